@@ -23,17 +23,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from broker.control.errors import Superseded
+from broker.control.errors import RegistrationSuperseded
 from broker.node.log_thread import logging_in_thread
 from broker.node.machine import check_no_broker_is_left_out, derive_broker_settings
-from broker.node.output import log_grpc_output, log_uncaught_exceptions, seems_to_want_json
+from broker.node.output import guess_json_log_enabled, log_grpc_output, log_uncaught_exceptions
 from broker.node.reloading import reload_settings, watch_sighup
 from broker.node.systemd import Notify, ServiceManagerReporter, service_manager_notifier
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import loopback_name_warnings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
-from broker.server.settings.memory import fit_to_memory
+from broker.server.settings.memory import fit_buffer_defaults_to_memory
 from broker.settings.loading import LoadedSettings
 from ottla import __version__
 from ottla.core.errors import ConfigError
@@ -42,17 +42,17 @@ from ottla.core.system.logs import configure_logging, logs_json_to_stderr, reope
 from ottla.core.system.operating_system import raise_descriptor_limit
 from ottla.core.text.characters import escape_unencodable_output, invisible_warning
 from ottla.core.text.redaction import without_secrets
-from storage.process.buffers import reuse_freed_buffers, share_one_heap
+from storage.process.buffers import let_malloc_keep_freed_memory, use_single_malloc_arena
 from storage.process.dataclass_cache import cached_dataclasses
 from storage.process.garbage_collection import tune_collector
 from storage.process.memory_use import limiting_cgroup
 
 if TYPE_CHECKING:
-    from broker.node.roles.parts import NodeParts
+    from broker.node.roles.parts import SharedNodeComponents
     from controller.generated import metadata_pb2
-    from controller.quorum.first_users import FirstUsers
+    from controller.quorum.first_users import FirstUsersLoader
 
-    BesideNode = Callable[[NodeParts], Coroutine[Any, Any, None]]
+    BesideNode = Callable[[SharedNodeComponents], Coroutine[Any, Any, None]]
 
 logger = logging.getLogger(__name__)
 
@@ -131,7 +131,7 @@ def build_parser() -> argparse.ArgumentParser:
 def main(
     arguments: Sequence[str] | None = None,
     *,
-    first_users: FirstUsers | None = None,
+    first_users: FirstUsersLoader | None = None,
     on_serving: Callable[[int], None] | None = None,
     beside_node: BesideNode | None = None,
 ) -> None:
@@ -144,7 +144,7 @@ def main(
     `on_serving` receives the node's id once it serves. `beside_node` returns a coroutine that
     starts before the node and is cancelled when the node stops.
     """
-    share_one_heap()
+    use_single_malloc_arena()
     escape_unencodable_output()
     parser = build_parser()
     options = parser.parse_args(arguments)
@@ -174,7 +174,7 @@ def main(
     notify = None if options.exit_with_parent else service_manager_notifier()
     if not (options.format or options.check):
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # see reloading.py
-        if seems_to_want_json(options.config):
+        if guess_json_log_enabled(options.config):
             configure_logging("info", "json")
             log_uncaught_exceptions()
     try:
@@ -280,7 +280,10 @@ def _load_nodes(
     nodes = [loaded] if broker_count is None else derive_broker_settings(loaded, broker_count)
     check_no_broker_is_left_out([node.settings for node in nodes])
     _, limit_bytes = limiting_cgroup() or (None, None)
-    return [fit_to_memory(node, limit_bytes, max(len(nodes), local_nodes)) for node in nodes]
+    return [
+        fit_buffer_defaults_to_memory(node, limit_bytes, max(len(nodes), local_nodes))
+        for node in nodes
+    ]
 
 
 def _check_and_print_settings(nodes: Sequence[LoadedSettings[NodeSettings]]) -> None:
@@ -353,9 +356,9 @@ def _first_users(
     return new_user_credentials(name, read_secret(password_file, logger.warning))
 
 
-def _format_metadata_folder(path: str, first_users: FirstUsers | None) -> None:
+def _format_metadata_folder(path: str, first_users: FirstUsersLoader | None) -> None:
     """Prepare the metadata folder; the start that comes later needs no --initialize."""
-    from controller.quorum.bootstrap import format_joiner, format_voter
+    from controller.quorum.bootstrap import format_initial_voter, format_joining_voter
 
     settings = load_node_settings(path, dict(os.environ)).settings
     validate(settings)
@@ -366,10 +369,10 @@ def _format_metadata_folder(path: str, first_users: FirstUsers | None) -> None:
     try:
         users = () if first_users is None else first_users()
         if settings.addresses.auto_join:
-            format_joiner(folder, settings.cluster_id, settings.node_id, users)
+            format_joining_voter(folder, settings.cluster_id, settings.node_id, users)
         else:
             voters = settings.addresses.voters()
-            format_voter(folder, settings.cluster_id, settings.node_id, voters, users)
+            format_initial_voter(folder, settings.cluster_id, settings.node_id, voters, users)
     except OSError as error:
         raise ConfigError(
             f"metadata.log.dir: cannot write to {folder} ({error.strerror}); mend its permissions, "
@@ -426,7 +429,7 @@ def _run(
     initialize: bool,
     join: bool,
     exit_with_parent: bool,
-    first_users: FirstUsers | None,
+    first_users: FirstUsersLoader | None,
     on_serving: Callable[[int], None] | None,
     beside_node: BesideNode | None,
     test_control: Path | None,
@@ -468,14 +471,14 @@ def _run(
         # writes to every object. To measure: time gc.collect(), and read /proc/PID/smaps_rollup.
         gc.freeze()
         tune_collector()
-        reuse_freed_buffers()
+        let_malloc_keep_freed_memory()
         gc.enable()  # the collector is off during the imports
         node, sighup = first_node, watch_sighup()
         while not stop.is_set():
             try:
                 await run(node, stop, sighup)
                 return
-            except Superseded as error:  # SAFETY.md, rule 23
+            except RegistrationSuperseded as error:  # SAFETY.md, rule 23
                 logger.error("%s: this node stops serving, and waits to register again", error)
             node = new_node(node.parts.settings)
             node.parts.was_superseded = True

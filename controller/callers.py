@@ -21,7 +21,7 @@ from controller.generated import metadata_pb2 as pb
 from ottla.core.certificates.names import identity
 from ottla.core.errors import ErrorCode, ProtocolError
 
-_NODE_NAME: Final = re.compile(r"node-\d+")
+_NODE_NAME_PATTERN: Final = re.compile(r"node-\d+")
 NODE_NAMES_FEATURE: Final = "ottla.node.names"
 """A feature flag of clusters that were created at `metadata.version` 27 or later.
 
@@ -46,7 +46,7 @@ COMMANDS_ABOUT_SENDER: Final = frozenset(
 )
 """Commands that a broker sends about itself. Their `broker_id` is the sender."""
 WARNING_INTERVAL_SECONDS: Final = 60
-WARNINGS_MAX: Final = 16
+WARNINGS_PER_INTERVAL_MAX: Final = 16
 """The most distinct warnings that are logged within WARNING_INTERVAL_SECONDS."""
 
 
@@ -66,7 +66,7 @@ class PlaintextCaller:
 
 
 def has_node_name(names: Collection[str]) -> bool:
-    return any(map(_NODE_NAME.fullmatch, names))
+    return any(map(_NODE_NAME_PATTERN.fullmatch, names))
 
 
 def certificate_fault(names: Collection[str], node_id: int, *, name_required: bool) -> str | None:
@@ -75,7 +75,7 @@ def certificate_fault(names: Collection[str], node_id: int, *, name_required: bo
     expected = identity(node_id)
     if expected in names:
         return None
-    others = sorted(filter(_NODE_NAME.fullmatch, names))
+    others = sorted(filter(_NODE_NAME_PATTERN.fullmatch, names))
     if others:
         return f"node {node_id} shows a certificate for {', '.join(others)}, not for {expected}"
     if name_required:
@@ -102,7 +102,7 @@ def check_sender(command: pb.Command, caller: Caller) -> None:
         )
 
 
-def check_session(broker_id: int, caller: Caller) -> None:
+def check_may_open_session(broker_id: int, caller: Caller) -> None:
     """Raise CLUSTER_AUTHORIZATION_FAILED if the caller may not hold the session of this broker."""
     fault = caller.identity_fault(broker_id)
     if fault is not None:
@@ -136,7 +136,7 @@ class RefusalLog:
                 for warned_fault, warned_seconds in self._warned.items()
                 if now - warned_seconds < WARNING_INTERVAL_SECONDS
             }
-            is_suppressed = fault in recent or len(recent) >= WARNINGS_MAX
+            is_suppressed = fault in recent or len(recent) >= WARNINGS_PER_INTERVAL_MAX
             self._warned = recent if is_suppressed else recent | {fault: now}
         if not is_suppressed:
             self._logger.warning("a call from %s is refused: %s", caller, fault)

@@ -22,7 +22,7 @@ CONNECT_MS_MAX: Final = 3_000
 KEEPALIVE_MS: Final = 500
 PING_TIMEOUT_MS: Final = 1_000
 """A silent connection is closed at most KEEPALIVE_MS + PING_TIMEOUT_MS after its last byte."""
-SERVER_PING_TIMEOUT_MS: Final = distance.SILENCE_MS_MAX
+SERVER_PING_TIMEOUT_MS: Final = distance.PEER_TIMEOUT_FLOOR_MS_MAX
 """How long a server waits for the response to a ping. It is the longest time-out, because a server
 sets it before it knows the distance of its callers. Callers reconnect by themselves.
 """
@@ -112,7 +112,9 @@ def channel_options(ping_ms_max: int = PING_TIMEOUT_MS) -> list[tuple[str, objec
     The options of an open channel cannot be changed. So if any other node is far away
     (distance.py), the channel gets the longest ping time-out from the start.
     """
-    ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.has_distant_peer() else 0)
+    ping_ms = max(
+        ping_ms_max, distance.PEER_TIMEOUT_FLOOR_MS_MAX if distance.has_distant_peer() else 0
+    )
     return [
         (name, ping_ms if name in _PING_TIMEOUT_OPTION_NAMES else value)
         for name, value in CHANNEL_OPTIONS
@@ -137,7 +139,7 @@ class RetiredChannels:
         self._closing: dict[asyncio.Task[None], grpc.aio.Channel] = {}
 
     def add(self, channel: grpc.aio.Channel) -> None:
-        task = asyncio.get_running_loop().create_task(_close_later(channel))
+        task = asyncio.get_running_loop().create_task(_close_after_grace_period(channel))
         self._closing[task] = channel
         task.add_done_callback(lambda ended: self._closing.pop(ended, None))
 
@@ -149,6 +151,6 @@ class RetiredChannels:
             await channel.close()
 
 
-async def _close_later(channel: grpc.aio.Channel) -> None:
+async def _close_after_grace_period(channel: grpc.aio.Channel) -> None:
     await asyncio.sleep(RETIRED_CHANNEL_GRACE_SECONDS)
     await channel.close()

@@ -6,9 +6,9 @@ therefore sometimes silent for seconds, although both ends are healthy. The adap
 `PeerDelayEstimator` (timeouts.py) cannot learn this, because the first such silence already exceeds
 the time-out.
 
-So a peer is treated as failed only after it has been silent for at least `silence_ms_min()`. The
-value comes from the round trips that the kernel measures, which a busy or stuck process does not
-extend. Within one region it is 0.
+So a peer is treated as failed only after it has been silent for at least `peer_timeout_ms_min()`.
+The value comes from the round trips that the kernel measures, which a busy or stuck process does
+not extend. Within one region it is 0.
 
 A process uses the value of its worst link for all peers, for two reasons. All its connections pass
 through the same network queues of its site, and gRPC does not expose its sockets, so they cannot be
@@ -22,10 +22,10 @@ from typing import Final
 
 from ottla.core.system.operating_system import read_tcp_state
 
-TIMEOUT_ROUND_TRIPS: Final = 30
+TIMEOUT_ROUND_TRIPS_MIN: Final = 30
 """The shortest time-out, in round trips. TCP can retransmit a packet four times in this time."""
-SILENCE_MS_MAX: Final = 9_000
-"""The upper limit of `silence_ms_min()`. It equals Kafka's broker.session.timeout.ms."""
+PEER_TIMEOUT_FLOOR_MS_MAX: Final = 9_000
+"""The upper limit of `peer_timeout_ms_min()`. It equals Kafka's broker.session.timeout.ms."""
 NEAR_ROUND_TRIP_MS: Final = 10
 """A round trip up to this long extends no time-out."""
 ROUND_TRIP_NOISE_MS: Final = 100
@@ -34,7 +34,7 @@ ROUND_TRIP_NOISE_MS: Final = 100
 _round_trips_ms: dict[object, float] = {}
 
 
-def measure(owner: object, connection: socket.socket) -> None:
+def record_round_trip(owner: object, connection: socket.socket) -> None:
     """Record the round trip of a connection, until `owner` measures again or calls `forget`."""
     state = read_tcp_state(connection)
     round_trip_ms = max(
@@ -54,7 +54,7 @@ def has_distant_peer() -> bool:
     return bool(_round_trips_ms)
 
 
-def silence_ms_min() -> int:
+def peer_timeout_ms_min() -> int:
     """Return how long a peer must be silent, in ms, before any time-out may treat it as failed."""
     longest_ms = max(_round_trips_ms.copy().values(), default=0)
-    return min(int(TIMEOUT_ROUND_TRIPS * longest_ms), SILENCE_MS_MAX)
+    return min(int(TIMEOUT_ROUND_TRIPS_MIN * longest_ms), PEER_TIMEOUT_FLOOR_MS_MAX)

@@ -27,7 +27,12 @@ from controller.metadata.state import (
     PartitionsChanged,
     Record,
 )
-from controller.state_machine import EVENTS_PER_LOOP_ITERATION, Applied, Event, Restored
+from controller.state_machine import (
+    EVENTS_PER_LOOP_ITERATION,
+    CommandApplied,
+    Event,
+    SnapshotRestored,
+)
 from storage.process.slicing import Steps
 
 HISTORY_BYTES_MAX: Final = 4 << 20
@@ -43,13 +48,13 @@ CHUNK_BYTES: Final = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class EncodedMetadataChange:
     """The encoded records that one command wrote, and their metadata offset."""
 
     offset: int
     chunks: tuple[bytes, ...]
-    """The records, as `chunks_of` encodes them. A small decoded message would use over ten times
-    the memory.
+    """The records, as `encode_record_chunks` encodes them. A small decoded message would use over
+    ten times the memory.
     """
 
     @property
@@ -57,7 +62,7 @@ class Change:
         return sum(map(len, self.chunks))
 
 
-def chunks_of(records: Iterable[Record]) -> Iterator[bytes]:
+def encode_record_chunks(records: Iterable[Record]) -> Iterator[bytes]:
     """Yield the records as encoded `SessionResponse` messages with no other field.
 
     A message contains the records of at most one step (`split_into_steps`).
@@ -113,7 +118,7 @@ class MetadataImage:
         """The image contains every command up to this index, including those that changed
         nothing."""
         self.changed = Signal()
-        self._history: deque[Change] = deque()
+        self._history: deque[EncodedMetadataChange] = deque()
         self._history_start = 0
         """The offset just before the oldest retained change.
 
@@ -137,7 +142,7 @@ class MetadataImage:
         change."""
         self._listeners.append(listener)
 
-    def add_removal_listener(self, listener: Callable[[int], None]) -> None:
+    def add_unregistration_listener(self, listener: Callable[[int], None]) -> None:
         """Call `listener` with the id of every broker that was unregistered."""
         self._removal_listeners.append(listener)
 
@@ -179,7 +184,7 @@ class MetadataImage:
                 old_leaders.update(_replaced_leaders(record, before))
 
         match event:
-            case Applied(index, records):
+            case CommandApplied(index, records):
                 change = yield from _encode(index, records)
                 yield from replay_atomically(self.state, records, note)
                 self._epoch_starts.extend(
@@ -188,7 +193,7 @@ class MetadataImage:
                 self.applied_index = index
                 if records:
                     self._add_to_history(change)
-            case Restored(offset, records):
+            case SnapshotRestored(offset, records):
                 state = ClusterState()
                 yield from replay(state, records, note)
                 self.state = state
@@ -208,7 +213,7 @@ class MetadataImage:
                     removed(broker.broker_id)
         self.changed.fire()
 
-    def _add_to_history(self, change: Change) -> None:
+    def _add_to_history(self, change: EncodedMetadataChange) -> None:
         self.offset = change.offset
         self._history.append(change)
         self._history_bytes += change.size
@@ -226,7 +231,7 @@ class MetadataImage:
         self._history_start = offset
         self.offset = offset
 
-    def has_reached(self, controller_epoch: int, offset: int) -> bool:
+    def was_at_offset_in_epoch(self, controller_epoch: int, offset: int) -> bool:
         """Return whether this metadata was at `offset` in `controller_epoch`, as far as the image
         knows.
 
@@ -236,7 +241,7 @@ class MetadataImage:
         later = (start for epoch, start in self._epoch_starts if epoch > controller_epoch)
         return offset <= next(later, self.offset)
 
-    def changes_since(self, offset: int) -> list[Change] | None:
+    def changes_since(self, offset: int) -> list[EncodedMetadataChange] | None:
         """Return the changes after `offset`, oldest first, or None if the history does not reach
         back that far.
         """
@@ -244,14 +249,14 @@ class MetadataImage:
             return []
         if offset < self._history_start:
             return None
-        newer: deque[Change] = deque()
+        newer: deque[EncodedMetadataChange] = deque()
         for change in reversed(self._history):
             if change.offset <= offset:
                 break
             newer.appendleft(change)
         return list(newer)
 
-    async def wait_index(self, index: int) -> None:
+    async def wait_for_log_index(self, index: int) -> None:
         """Wait until the image contains the command at `index`."""
         while self.applied_index < index:
             await self.changed.wait()
@@ -269,10 +274,10 @@ def _replaced_leaders(record: PartitionsChanged, before: ClusterState) -> Iterat
             yield old.leader_id
 
 
-def _encode(offset: int, records: Iterable[Record]) -> Steps[Change]:
+def _encode(offset: int, records: Iterable[Record]) -> Steps[EncodedMetadataChange]:
     chunks: list[bytes] = []
     for part in split_into_steps(records):
         if chunks:
             yield
-        chunks.extend(chunks_of(part))
-    return Change(offset, tuple(chunks))
+        chunks.extend(encode_record_chunks(part))
+    return EncodedMetadataChange(offset, tuple(chunks))

@@ -26,37 +26,46 @@ import grpc.aio
 
 from controller.active.active_controller import ActiveController
 from controller.active.expiry import purge_expired_topics, remove_expired_tokens
-from controller.active.fencing import RefusalProbe, ResponseProbe, make_refusal_probe, responds
+from controller.active.fencing import (
+    ConnectionRefusedProbe,
+    ProcessRespondsProbe,
+    make_refusal_probe,
+    process_responds,
+)
 from controller.active.registrations import (
     RefusedRegistrations,
     check_id_is_free,
-    check_level,
     check_logs_match_metadata,
+    check_metadata_version,
     check_no_metadata_lost,
 )
 from controller.active.session_streams import SessionContext, SessionStreams
 from controller.active.sessions import Sessions
 from controller.active.time_service import TimeService
 from controller.active.voter_watch import VoterWatch
-from controller.active.voters import VoterCalls, bounded_timeout
+from controller.active.voters import VoterRpcHandlers, bounded_timeout_ms
 from controller.callers import Caller, check_sender
 from controller.channels import MTU_PROBE_PADDING
 from controller.decisions.additions import ProposalContext
-from controller.decisions.commands import COMMANDS, Sender, check_bounds, fill_in_command
-from controller.decisions.upgrades import Software, finalize_fault
+from controller.decisions.commands import COMMANDS, AllowedSender, check_bounds, fill_in_command
+from controller.decisions.upgrades import NodeRelease, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from controller.image import MetadataImage
-from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level, level_fault
+from controller.metadata.rules import (
+    METADATA_VERSION_FEATURE,
+    finalized_level,
+    level_too_low_message,
+)
 from controller.mover.mover import Mover
 from controller.quorum.metadata_log import (
     CommandTooLarge,
     MetadataLog,
+    MonitoredVoter,
     NotLeader,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     QuorumAdmin,
     QuorumBusy,
-    WatchedVoter,
 )
 from controller.settings import ControllerSettings
 from controller.state_machine import EventBridge
@@ -99,8 +108,8 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         voters: QuorumAdmin | None = None,
         first_users: Sequence[metadata_pb2.ScramCredentialRecord] = (),
         rng: random.Random | None = None,
-        dial: RefusalProbe | None = None,
-        knock: ResponseProbe = responds,
+        dial: ConnectionRefusedProbe | None = None,
+        knock: ProcessRespondsProbe = process_responds,
         stored_time: ClusterTime | None = None,
     ) -> None:
         self.image = MetadataImage()
@@ -114,7 +123,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             settings,
             clock,
             rng or random.SystemRandom(),
-            self._supports_levels,
+            self._all_nodes_support_levels,
             level=lambda: finalized_level(self.image.state),
             full_broker_ids=self.sessions.full_broker_ids,
         )
@@ -129,7 +138,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             self._voter_levels,
             first_users,
         )
-        self._voters = VoterCalls(
+        self._voters = VoterRpcHandlers(
             voters, settings.cluster_id, self.active, self.image, self.sessions
         )
         other_clocks = dict if voters is None else voters.other_voter_clocks
@@ -141,7 +150,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """Yields the warnings about the metadata disks of the controllers."""
         self._watch = (
             VoterWatch(settings.node_id, log, self.active, clock)
-            if isinstance(log, WatchedVoter)
+            if isinstance(log, MonitoredVoter)
             else None
         )
         self.mover = Mover(self.active, self.image, self.sessions, settings, clock, self._propose)
@@ -272,7 +281,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             return pb.CallMoverResponse(result_json=await self._call_mover(request))
         except ProtocolError as error:
             return pb.CallMoverResponse(error_code=error.code, message=error.message or "")
-        except ProposalLost as error:
+        except ProposalOutcomeUnknown as error:
             message = f"the outcome is unknown: {error}"
             return pb.CallMoverResponse(error_code=ErrorCode.REQUEST_TIMED_OUT, message=message)
 
@@ -285,7 +294,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         from controller.mover.calls import call_mover
 
         self.active.check_caller(request.cluster_id, 0)
-        if (fault := level_fault(self.image.state, Level.GOALS, "this needs")) is not None:
+        if (
+            fault := level_too_low_message(self.image.state, Level.GOALS, "this needs")
+        ) is not None:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
         commits = not request.validate_only
         result = await call_mover(
@@ -304,7 +315,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             return await self._execute(request)
         except ProtocolError as error:
             return self._error_response(error, outcome_unknown=False)
-        except (ProposalLost, TimeoutError) as error:
+        except (ProposalOutcomeUnknown, TimeoutError) as error:
             lost = ProtocolError(ErrorCode.REQUEST_TIMED_OUT, f"the outcome is unknown: {error}")
             return self._error_response(lost, outcome_unknown=True)
 
@@ -322,20 +333,20 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         command = request.command
         controller_epoch = self.active.check_caller(request.cluster_id, command.controller_epoch)
         kind = command.WhichOneof("kind")
-        if kind is None or COMMANDS[kind].sender is not Sender.BROKER:
+        if kind is None or COMMANDS[kind].sender is not AllowedSender.BROKER:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, f"a broker cannot send the command {kind}"
             )
         check_bounds(command)
         command.controller_epoch = controller_epoch
         if kind == "register_broker":
-            check_level(self.image.state, Software.of(request.software))
+            check_metadata_version(self.image.state, NodeRelease.of(request.software))
             self._check_registration(request)
         # Update the cluster's time before it is written into the command, because this controller
         # may just have become active.
         self.time.decide()
         fill_in_command(command, self._proposer)
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = bounded_timeout_ms(request.timeout_ms)
         async with asyncio.timeout(timeout_ms / 1000):
             if kind == "reassign_partitions":
                 await self.mover.add_directories(command.reassign_partitions, timeout_ms)
@@ -365,13 +376,13 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """
         if self._quorum is None:
             return {self._settings.node_id: Level.LATEST}
-        reported = self._quorum.voter_software()
+        reported = self._quorum.voter_releases()
         return {
             voter_id: None if software is None else software.level_max
             for voter_id, software in reported.items()
         }
 
-    def _supports_levels(self, command: metadata_pb2.UpdateFeatures) -> bool:
+    def _all_nodes_support_levels(self, command: metadata_pb2.UpdateFeatures) -> bool:
         """Return whether the command raises metadata.version to a level that this release and all
         nodes support. Raises INVALID_UPDATE_VERSION with the nodes that do not.
         """
@@ -426,7 +437,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         result = metadata_pb2.Result.FromString(proposal.result)
         if result.error_code == ErrorCode.STALE_CONTROLLER_EPOCH:
             raise self.active.not_controller_error()
-        await self.image.wait_index(proposal.index)
+        await self.image.wait_for_log_index(proposal.index)
         return result
 
     # ---- Session

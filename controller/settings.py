@@ -15,8 +15,8 @@ from ottla.core.configs.broker_configs import (
 from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting, value_of
 
 _DAY_MS: Final = 24 * 60 * 60 * 1000
-_LEASE_MS: Final = 3_000
-_PING_MS: Final = 750
+_DEFAULT_LEASE_MS: Final = 3_000
+_DEFAULT_PING_TIMEOUT_MS: Final = 750
 """The default time-out of a ping.
 
 TCP can retransmit a lost packet twice in this time: after 200 ms and after 600 ms.
@@ -74,7 +74,7 @@ class ControllerSettings:
     )
     lease_ms: int = setting(
         "broker.session.timeout.ms",
-        _LEASE_MS,
+        _DEFAULT_LEASE_MS,
         "After this time without a heartbeat a broker is fenced, and other brokers lead its "
         "partitions. Where heartbeats are usually late, the controller waits up to three times as "
         "long. A broker whose machine is silent is fenced within a second, unless this setting is "
@@ -133,4 +133,4 @@ class ControllerSettings:
         raised `broker.session.timeout.ms` above its default, pauses of that length are meant to be
         tolerated, so pings get the same time-out.
         """
-        return self.lease_ms if self.lease_ms > _LEASE_MS else _PING_MS
+        return self.lease_ms if self.lease_ms > _DEFAULT_LEASE_MS else _DEFAULT_PING_TIMEOUT_MS

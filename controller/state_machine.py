@@ -26,7 +26,7 @@ from controller.decisions.decision import Decision, error_result
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.mirror_state import MirrorSecurity
+from controller.metadata.mirror_state import MirrorSourceCredentials
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, Record
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
@@ -39,7 +39,7 @@ EVENTS_PER_LOOP_ITERATION: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Applied:
+class CommandApplied:
     """The command at `index` was applied. Without records, it changed nothing."""
 
     index: int
@@ -47,14 +47,14 @@ class Applied:
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class SnapshotRestored:
     """A snapshot replaced the state. The last change in it was at `offset`."""
 
     offset: int
     records: tuple[Record, ...]
 
 
-Event = Applied | Restored
+Event = CommandApplied | SnapshotRestored
 
 
 class EventBridge:
@@ -120,12 +120,12 @@ class MetadataStateMachine:
     @no_pauses
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
-        old_secrets, command_secrets = self._link_secrets(), set[str]()
+        old_secrets, command_secrets = self._mirror_link_secrets(), set[str]()
         with short_gil_switch_interval():
             decision = self._decide(index, command, command_secrets)
             for record in decision.records:
                 self._state.replay(record)
-        new_secrets = self._link_secrets()
+        new_secrets = self._mirror_link_secrets()
         # The command contains a mirror's secret that the state does not keep, for example because
         # the command was refused. The Raft log stores it anyway, so the log must be purged up to
         # and including this command.
@@ -137,10 +137,10 @@ class MetadataStateMachine:
         if decision.records:
             self._offset = index
         if self._event_bridge is not None:
-            self._event_bridge.send(Applied(index, tuple(decision.records)))
+            self._event_bridge.send(CommandApplied(index, tuple(decision.records)))
         return decision.result.SerializeToString()
 
-    def _link_secrets(self) -> set[str]:
+    def _mirror_link_secrets(self) -> set[str]:
         """Return the passwords, tokens and keys of all mirror links, which copy topics from other
         clusters.
         """
@@ -186,8 +186,8 @@ class MetadataStateMachine:
         self._state, self._offset = decode_snapshot(data)
         self._check_level()
         if self._event_bridge is not None:
-            self._event_bridge.send(Restored(self._offset, tuple(self._state.to_records())))
+            self._event_bridge.send(SnapshotRestored(self._offset, tuple(self._state.to_records())))
 
 
-def _secrets_of(security: MirrorSecurity | pb.MirrorSecurity) -> set[str]:
+def _secrets_of(security: MirrorSourceCredentials | pb.MirrorSecurity) -> set[str]:
     return {security.password, security.token, security.key_pem} - {""}

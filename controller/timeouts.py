@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-HALF_LIFE_MS: Final = 15_000
+DELAY_WEIGHT_HALF_LIFE_MS: Final = 15_000
 """The weight of an observed delay halves in this time."""
 DELAY_MARGIN_FACTOR: Final = 6
 """A time-out is this many times the peer's usual delay."""
@@ -52,7 +52,7 @@ class PeerDelayEstimator:
 
     def _weight(self, now_ms: float) -> float:
         """Return the factor by which the recorded delays have decayed since the last `note`."""
-        return float(0.5 ** ((now_ms - self._noted_at_ms) / HALF_LIFE_MS))
+        return float(0.5 ** ((now_ms - self._noted_at_ms) / DELAY_WEIGHT_HALF_LIFE_MS))
 
 
 class StallDetector:

@@ -19,31 +19,37 @@ from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
 from storage import names
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.vfs import OpenMode, Vfs, write_all
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-PIECE_BYTES: Final = 512 << 10
-PIECES_MAX: Final = 16
-_DISK_SIZE_DIVISOR: Final = 32  # on a small disk, the ballast uses at most 1/32 of the space
+BALLAST_FILE_BYTES: Final = 512 << 10
+BALLAST_FILES_MAX: Final = 16
+_DISK_TO_BALLAST_RATIO_MIN: Final = (
+    32  # on a small disk, the ballast uses at most 1/32 of the space
+)
 
 
-def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False) -> T:
+def retry_freeing_ballast(
+    vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False
+) -> T:
     """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.
 
     `work` must be safe to repeat, so it must not sync data that it does not write again. Set
     `is_routine` for work that recurs while the disk stays full. Such work may remove only half of
     the pieces, so that the other half remains for the steps that free space.
     """
-    numbers = _removable_pieces(vfs, directory, is_routine=is_routine)
+    numbers = _removable_file_numbers(vfs, directory, is_routine=is_routine)
     while True:
         try:
             return work()
         except OSError as error:
-            if error.errno not in DISK_FULL or not any(_remove(vfs, directory, n) for n in numbers):
+            if error.errno not in DISK_FULL_ERRNOS or not any(
+                _remove(vfs, directory, n) for n in numbers
+            ):
                 raise
 
 
@@ -53,13 +59,15 @@ def fill_ballast(vfs: Vfs, directory: str, *, reserve_bytes: int = 0) -> None:
     Errors are ignored: the next call continues, and a failing disk is detected by other writes.
     """
     with contextlib.suppress(OSError):
-        paths = [_path(directory, number) for number in range(_piece_count(vfs, directory))]
+        paths = [
+            _path(directory, number) for number in range(_target_ballast_file_count(vfs, directory))
+        ]
         if not paths or _has_full_size(vfs, paths[-1]):
             return
-        if vfs.free_bytes(directory) < 2 * reserve_bytes + 4 * len(paths) * PIECE_BYTES:
+        if vfs.free_bytes(directory) < 2 * reserve_bytes + 4 * len(paths) * BALLAST_FILE_BYTES:
             return
-        vfs.mkdirs(os.path.join(directory, names.BALLAST))
-        piece = os.urandom(PIECE_BYTES)
+        vfs.mkdirs(os.path.join(directory, names.BALLAST_FOLDER))
+        piece = os.urandom(BALLAST_FILE_BYTES)
         for path in paths:
             if not _has_full_size(vfs, path):
                 with contextlib.closing(vfs.open(path, OpenMode.CREATE)) as file:
@@ -69,8 +77,8 @@ def fill_ballast(vfs: Vfs, directory: str, *, reserve_bytes: int = 0) -> None:
 def spare_ballast_bytes(vfs: Vfs, directory: str) -> int:
     """Return how many bytes routine work may still free, or 0 if the disk fails. Blocks."""
     with contextlib.suppress(OSError):
-        numbers = _removable_pieces(vfs, directory, is_routine=True)
-        return PIECE_BYTES * sum(vfs.exists(_path(directory, number)) for number in numbers)
+        numbers = _removable_file_numbers(vfs, directory, is_routine=True)
+        return BALLAST_FILE_BYTES * sum(vfs.exists(_path(directory, number)) for number in numbers)
     return 0
 
 
@@ -79,21 +87,24 @@ def free_spare_ballast(vfs: Vfs, directory: str) -> None:
 
     Blocks. Raises OSError.
     """
-    for number in _removable_pieces(vfs, directory, is_routine=True):
+    for number in _removable_file_numbers(vfs, directory, is_routine=True):
         _remove(vfs, directory, number)
 
 
-def _removable_pieces(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
+def _removable_file_numbers(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
     """Yield the numbers of the pieces that may be removed.
 
     This is a generator, so that successful work costs no further system call.
     """
-    kept_count = _piece_count(vfs, directory) // 2 if is_routine else 0
-    yield from reversed(range(kept_count, PIECES_MAX))
+    kept_count = _target_ballast_file_count(vfs, directory) // 2 if is_routine else 0
+    yield from reversed(range(kept_count, BALLAST_FILES_MAX))
 
 
-def _piece_count(vfs: Vfs, directory: str) -> int:
-    return min(PIECES_MAX, vfs.total_bytes(directory) // _DISK_SIZE_DIVISOR // PIECE_BYTES)
+def _target_ballast_file_count(vfs: Vfs, directory: str) -> int:
+    return min(
+        BALLAST_FILES_MAX,
+        vfs.total_bytes(directory) // _DISK_TO_BALLAST_RATIO_MIN // BALLAST_FILE_BYTES,
+    )
 
 
 def _has_full_size(vfs: Vfs, path: str) -> bool:
@@ -101,7 +112,7 @@ def _has_full_size(vfs: Vfs, path: str) -> bool:
     if not vfs.exists(path):
         return False
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
-        return file.size() >= PIECE_BYTES
+        return file.size() >= BALLAST_FILE_BYTES
 
 
 def _remove(vfs: Vfs, directory: str, number: int) -> bool:
@@ -116,4 +127,4 @@ def _remove(vfs: Vfs, directory: str, number: int) -> bool:
 
 
 def _path(directory: str, number: int) -> str:
-    return os.path.join(directory, names.BALLAST, str(number))
+    return os.path.join(directory, names.BALLAST_FOLDER, str(number))

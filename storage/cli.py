@@ -16,7 +16,7 @@ from ottla.cli.terminal.output import fail, flush, print_json, print_table, say,
 from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
-    from storage.inspection.selection import LogFolder, Selection
+    from storage.inspection.selection import LogFolder, LogSelection
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -142,7 +142,7 @@ def verify(
             if verbose or comparison.differs:
                 say(comparison.sentence())
         if comparisons and not verbose:
-            say(show.agreement_line(comparisons))
+            say(show.replica_agreement_line(comparisons))
         say(show.summary_line(directories, sum(c.differs for c in comparisons)))
     errors = sum(
         d.findings.errors + sum(log.findings.errors for log in d.logs) for d in directories
@@ -336,7 +336,7 @@ def _error_text(error: Exception) -> str:
 class _Progress:
     """Prints a line to standard error every two seconds while a check runs."""
 
-    def __init__(self, selections: list[Selection]) -> None:
+    def __init__(self, selections: list[LogSelection]) -> None:
         self._total = sum(len(selection.logs) for selection in selections)
         self._logs = 0
         self._bytes = 0

@@ -9,7 +9,7 @@ import errno
 
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
-DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
+DISK_FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 OUT_OF_DESCRIPTORS_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 """The errors for too many open files. The disk is fine, nothing was changed, and a retry may
 succeed.
@@ -58,7 +58,7 @@ class LogDamaged(ProtocolError):
         super().__init__(ErrorCode.KAFKA_STORAGE_ERROR, message)
 
 
-class NoFolder(ProtocolError):
+class LogFolderMissing(ProtocolError):
     """A log that must not begin empty has no folder. Nothing was created."""
 
     def __init__(self, message: str) -> None:

@@ -17,10 +17,10 @@ from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 FAILURES_BEFORE_REPORT: Final = 3
-REPORT_AFTER_MS: Final = 60_000
+REPORT_AFTER_FIRST_FAILURE_MS: Final = 60_000
 """Work is reported this long after the first of at least FAILURES_BEFORE_REPORT failures in a row.
 """
-FORGET_AFTER_MS: Final = 3_600_000
+FORGET_UNRETRIED_FAILURE_MS: Final = 3_600_000
 """A failure is forgotten if no retry has followed this long after the retry was due.
 
 The work is then assumed to be unnecessary.
@@ -76,7 +76,7 @@ class _Log(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _Failures:
+class _ConsecutiveFailures:
     """The failures of one kind of work on one log, since its last success."""
 
     count: int
@@ -86,11 +86,11 @@ class _Failures:
     is_wanted: Callable[[], bool]
 
 
-class FailingWork:
+class BackgroundFailureTracker:
     """Tracks the repeated failures of background work on the logs of one log directory."""
 
     def __init__(self) -> None:
-        self._failures: dict[Task, dict[_Log, _Failures]] = {task: {} for task in Task}
+        self._failures: dict[Task, dict[_Log, _ConsecutiveFailures]] = {task: {} for task in Task}
 
     def note_failure(
         self,
@@ -111,10 +111,10 @@ class FailingWork:
         if previous is not None and previous.expires_ms < now_ms:
             previous = None
         if len(failures) < LOGS_MAX:
-            failures[log] = _Failures(
+            failures[log] = _ConsecutiveFailures(
                 count=previous.count + 1 if previous else 1,
                 first_ms=previous.first_ms if previous else now_ms,
-                expires_ms=now_ms + retry_ms + FORGET_AFTER_MS,
+                expires_ms=now_ms + retry_ms + FORGET_UNRETRIED_FAILURE_MS,
                 error=str(error)[:_ERROR_CHARACTERS_MAX],
                 is_wanted=is_wanted,
             )
@@ -135,7 +135,7 @@ class FailingWork:
                 f"{log.topic}-{log.partition}": failures.error
                 for log, failures in current.items()
                 if failures.count >= FAILURES_BEFORE_REPORT
-                and now_ms - failures.first_ms >= REPORT_AFTER_MS
+                and now_ms - failures.first_ms >= REPORT_AFTER_FIRST_FAILURE_MS
             }
             if errors:
                 yield Problem.with_steps(

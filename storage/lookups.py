@@ -35,30 +35,30 @@ from storage.vfs import NotCached, run_from_page_cache
 
 T = TypeVar("T")
 
-LOADS_MAX: Final = 32
+LOADS_BEFORE_BLOCKING_MAX: Final = 32
 """After a look-up has waited this many times for missing data, it runs with blocking reads.
 
 So it finishes even if the page cache evicts the loaded bytes each time.
 """
-COMPUTATIONS_MAX: Final = 1_000
+COMPUTATIONS_PER_LOOKUP_MAX: Final = 1_000
 """After this many long computations, a look-up runs to its end without yielding.
 
 That happens if the log changes faster than the computations finish.
 """
 
 
-Waiters: TypeAlias = dict[Callable[[], object], None]
+WaiterCallbacks: TypeAlias = dict[Callable[[], object], None]
 """An ordered set of callbacks that wait for a download or a repair."""
 
 
-class NotDownloaded(ProtocolError):
+class DataNotAvailableYet(ProtocolError):
     """A look-up needs something from the archive, or a repair. Clients retry after this error.
 
     Each function in `waiters` is called once, when another attempt is worthwhile. `wait_ms` is how
     long to wait for that before reporting the error. It is 0 if the archive is slow or has failed.
     """
 
-    def __init__(self, message: str, waiters: Waiters, wait_ms: int) -> None:
+    def __init__(self, message: str, waiters: WaiterCallbacks, wait_ms: int) -> None:
         super().__init__(ErrorCode.REPLICA_NOT_AVAILABLE, message)
         self.waiters = waiters
         self.wait_ms = wait_ms
@@ -76,13 +76,13 @@ class NotDownloaded(ProtocolError):
         return woken.is_set()
 
 
-def wake(waiters: Waiters) -> None:
+def wake(waiters: WaiterCallbacks) -> None:
     """Call and remove all waiters."""
     while waiters:
         waiters.popitem()[0]()
 
 
-class _NotComputed(Exception):
+class _ComputationNeeded(Exception):
     """Aborts a look-up that needs the result of a long computation."""
 
     def __init__(self, key: Hashable, compute: Callable[[Pace], Any]) -> None:
@@ -106,7 +106,7 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
     """
     outcomes: dict[Hashable, Any] = {}
     load_count = 0
-    while load_count < LOADS_MAX and len(outcomes) < COMPUTATIONS_MAX:
+    while load_count < LOADS_BEFORE_BLOCKING_MAX and len(outcomes) < COMPUTATIONS_PER_LOOKUP_MAX:
         try:
             return _attempt(look_up, outcomes)
         except NotCached as missing:
@@ -117,13 +117,13 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
                 )
             except OSError:
                 break  # the blocking call below meets the same error, and handles it
-        except NotDownloaded as missing:
+        except DataNotAvailableYet as missing:
             load_count += 1
             if wait_ms_max is not None:
                 missing.wait_ms = min(missing.wait_ms, wait_ms_max)
             if not (missing.wait_ms and await missing.wait()):
                 raise
-        except _NotComputed as missing:
+        except _ComputationNeeded as missing:
             try:
                 outcomes[missing.key] = await Work(partial(missing.compute, PAUSING_PACE))
             except Exception as error:
@@ -148,9 +148,9 @@ def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, or raise WorkTooLong if it has to wait."""
     try:
         return _attempt(look_up, {})
-    except (NotCached, _NotComputed):
+    except (NotCached, _ComputationNeeded):
         raise WorkTooLong from None
-    except NotDownloaded as missing:
+    except DataNotAvailableYet as missing:
         if missing.wait_ms:
             raise WorkTooLong from None
         raise
@@ -170,7 +170,7 @@ def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
         try:
             return compute(BriefPace())
         except WorkTooLong:
-            raise _NotComputed(key, compute) from None
+            raise _ComputationNeeded(key, compute) from None
     if isinstance(outcomes[key], Exception):
         raise outcomes[key]
     return cast(T, outcomes[key])

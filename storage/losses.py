@@ -14,7 +14,7 @@ from ottla.core.health.problems import NAMES_MAX, Problem, ProblemKind
 from ottla.core.health.steps import command_step
 
 REPORT_DURATION_MS: Final = 86_400_000
-LOSSES_MAX: Final = 1_000
+REMEMBERED_LOSSES_MAX: Final = 1_000
 """Only this many of the latest losses are remembered."""
 
 
@@ -29,7 +29,7 @@ class RecentLosses:
     def note(self, clause: str, now_ms: int) -> None:
         """Record a loss. `clause` is its description: the partition, the records and the reason."""
         self._expires_ms[clause] = now_ms + REPORT_DURATION_MS
-        if len(self._expires_ms) > LOSSES_MAX:
+        if len(self._expires_ms) > REMEMBERED_LOSSES_MAX:
             del self._expires_ms[next(iter(self._expires_ms))]
 
     def clear(self) -> None:

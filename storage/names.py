@@ -58,15 +58,15 @@ SWAP_SUFFIX = ".swap"
 TEMPORARY_SUFFIX = ".tmp"
 UNCLEAN_MARKER = "unclean"
 MOVING_MARKER = "moving"
-MANIFEST = "manifest"
+MANIFEST_FILE = "manifest"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"
 STOP_MARK_FILE = "stop.mark"
-LOCK = ".lock"
-CHECKPOINTS = "checkpoints.lmdb"
-BALLAST = "ballast"
-USED_LOGS = "used-logs"
-PENDING_MOVES = "pending-moves"
+LOCK_FILE = ".lock"
+CHECKPOINTS_FOLDER = "checkpoints.lmdb"
+BALLAST_FOLDER = "ballast"
+USED_LOGS_FILE = "used-logs"
+PENDING_MOVES_FILE = "pending-moves"
 KEPT_FOLDER_SUFFIX = "-kept"
 DELETE_FOLDER_SUFFIX = "-delete"
 STRAY_FOLDER_SUFFIX = "-stray"
@@ -96,7 +96,7 @@ def base_offset_of(file_name: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def final_path(path: str) -> str:
+def path_without_cleaned_suffix(path: str) -> str:
     """Return the path that a segment's file has once its suffix `.cleaned` is removed."""
     return path.removesuffix(CLEANED_SUFFIX)
 
@@ -111,7 +111,7 @@ def folder_name(topic: str, partition: int) -> str:
     return f"{topic}-{partition}"
 
 
-def parse_folder(name: str) -> tuple[str, int] | None:
+def parse_log_folder_name(name: str) -> tuple[str, int] | None:
     """Return (topic, partition) of a log's folder, or None for any other or retired folder."""
     if name.endswith(
         (DELETE_FOLDER_SUFFIX, STRAY_FOLDER_SUFFIX, DAMAGED_FOLDER_SUFFIX, DIVERGED_FOLDER_SUFFIX)
@@ -134,12 +134,12 @@ def partition_of_set_aside(name: str) -> int | None:
 
 
 def partition_of_retired(name: str) -> int | None:
-    """Return the partition in a name that `retired_name` made, or None for any other name."""
+    """Return the partition in a name that `retired_folder_name` made, or None for any other name."""
     match = _RETIRED_FOLDER_PATTERN.fullmatch(name)
     return int(match[2]) if match else None
 
 
-def parse_set_aside(name: str) -> tuple[str, int] | None:
+def parse_set_aside_folder_name(name: str) -> tuple[str, int] | None:
     """Return (topic, partition) of a stray, damaged or diverged folder, or None for any other name.
 
     A long topic name may be shortened.
@@ -148,7 +148,7 @@ def parse_set_aside(name: str) -> tuple[str, int] | None:
     return (match[1], int(match[2])) if match else None
 
 
-def retired_name(topic: str, partition: int, unique: Uuid, ending: str) -> str:
+def retired_folder_name(topic: str, partition: int, unique: Uuid, ending: str) -> str:
     """Return the new name of a folder that goes out of use.
 
     The topic's name is shortened so that the whole name fits into 255 characters.

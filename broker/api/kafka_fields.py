@@ -35,14 +35,14 @@ Bytes: TypeAlias = bytes | memoryview
 
 
 @dataclass(frozen=True, slots=True)
-class Encoding:
+class FieldEncoding:
     """The functions that read and write counts and strings in one of the two encodings."""
 
     read_count: Callable[[Bytes, int], tuple[int, int]]
     read_text: Callable[[Bytes, int], tuple[str, int]]
     count: Callable[[int], bytes]
     text: Callable[[str], bytes]
-    null_text: bytes
+    encoded_null_string: bytes
     no_tags: bytes
 
 
@@ -102,19 +102,19 @@ def _encode_classic_text(text: str) -> bytes:
     return _TEXT_LENGTH_STRUCT.pack(len(data)) + data
 
 
-CLASSIC: Final = Encoding(
+CLASSIC_ENCODING: Final = FieldEncoding(
     _read_classic_count,
     _read_classic_text,
     _ARRAY_COUNT_STRUCT.pack,
     _encode_classic_text,
-    null_text=b"\xff\xff",
+    encoded_null_string=b"\xff\xff",
     no_tags=b"",
 )
-FLEXIBLE: Final = Encoding(
+FLEXIBLE_ENCODING: Final = FieldEncoding(
     _read_compact_count,
     _read_compact_text,
     _encode_compact_count,
     _encode_compact_text,
-    null_text=b"\0",
+    encoded_null_string=b"\0",
     no_tags=b"\0",
 )

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 REPORTED_AFTER_MS: Final = 60_000
 REFUSAL_ENDS_AFTER_MS: Final = 20_000
 """A refusal has ended after this time without an error. Clients retry far more often."""
-REFUSALS_MAX: Final = 2_000
+TRACKED_REFUSALS_MAX: Final = 2_000
 """The most refusals that are tracked. Further refusals are tracked once others have ended."""
-_REFUSAL_CODES: Final = frozenset(
+_UNHEALTHY_LEADER_CODES: Final = frozenset(
     {
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.LEADER_NOT_AVAILABLE,
@@ -66,7 +66,7 @@ class _Refusal:
     last_ms: int
 
 
-class LastingRefusals:
+class PersistentErrorTracker:
     """Tracks the errors of the partitions that this broker leads, including those of coordinators.
 
     An error for any other partition is not a refusal, since it sends the client to the leader.
@@ -79,7 +79,7 @@ class LastingRefusals:
 
     def note(self, api_key: ApiKey, code: int, subject: ErrorSubject) -> None:
         """Note that a request about `subject` has received this error."""
-        if code not in _REFUSAL_CODES:
+        if code not in _UNHEALTHY_LEADER_CODES:
             return
         partition = self._partition_of(api_key, subject)
         if partition is None or partition.leader_id != self._services.node_id:
@@ -88,7 +88,7 @@ class LastingRefusals:
         refusal = self._refusals.get(key)
         if refusal is not None and now_ms - refusal.last_ms <= REFUSAL_ENDS_AFTER_MS:
             refusal.last_ms = now_ms
-        elif refusal is not None or len(self._refusals) < REFUSALS_MAX:
+        elif refusal is not None or len(self._refusals) < TRACKED_REFUSALS_MAX:
             self._refusals[key] = _Refusal(now_ms, now_ms)
 
     def problems(self) -> Iterator[Problem]:

@@ -37,7 +37,7 @@ from ottla.core.health.problems import named
 from storage.manager.open_logs import PartitionKey
 from storage.process.slicing import Work, paced
 
-TRANSACTION_TOPIC: Final = "__transaction_state"
+TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
 CALL_MS_MAX: Final = 1_500
 CATCH_UP_MS_MAX: Final = 10_000
 REFILLING_HIGH_WATERMARK: Final = -2
@@ -97,7 +97,7 @@ class Cut:
     """
 
 
-class CutReader:
+class ConsistentCutReader:
     """Takes cuts: reads the offsets of all partitions as one consistent state.
 
     `topics` returns the topics to read. `is_backed_up` selects the topics that a restore point
@@ -126,7 +126,7 @@ class CutReader:
         """
         cut = Cut(timestamp_ms)
         topics = await Work(self._topics)
-        transactions = self._state().topic_named(TRANSACTION_TOPIC)
+        transactions = self._state().topic_named(TRANSACTION_STATE_TOPIC)
         requests = [
             await Work(
                 partial(
@@ -142,21 +142,21 @@ class CutReader:
             coordinator_ids = {leader_id for leader_id in leaders if leader_id is not None}
         release = pb.Request(release=pb.Release(token=token))
         # Hold the commits. The release must report the same leader epochs as the hold.
-        held_epochs = await self._call_coordinators(
+        held_epochs = await self._send_commit_hold_or_release(
             cut, coordinator_ids, pb.Request(hold=pb.Hold(token=token))
         )
         if cut.obstacle is not None:  # release at once: the cut has already failed
-            await self._call_coordinators(cut, coordinator_ids, release)
+            await self._send_commit_hold_or_release(cut, coordinator_ids, release)
             coordinator_ids = set()
         for by_leader in requests:
             await asyncio.gather(*(self._read_offsets(cut, *item) for item in by_leader.items()))
-        if held_epochs != await self._call_coordinators(cut, coordinator_ids, release):
+        if held_epochs != await self._send_commit_hold_or_release(cut, coordinator_ids, release):
             cut.obstacle = cut.obstacle or "a coordinator of transactions has moved"
         await self._catch_up(CATCH_UP_MS_MAX)
         cut.obstacle = await Work(partial(self._check, cut, held_epochs))
         return cut
 
-    async def _call_coordinators(
+    async def _send_commit_hold_or_release(
         self, cut: Cut, coordinator_ids: set[int], request: pb.Request
     ) -> dict[int, int]:
         """Send a hold or a release to the transaction coordinators.
@@ -224,10 +224,10 @@ class CutReader:
         ]
         if unreported_partitions:
             return f"no leader reports the end of {named('partition', unreported_partitions)}"
-        transactions = self._state().topic_named(TRANSACTION_TOPIC)
+        transactions = self._state().topic_named(TRANSACTION_STATE_TOPIC)
         if cut.obstacle is None and backed_up_topics and transactions is not None:
             unheld_partitions = [
-                f"{TRANSACTION_TOPIC}-{partition.index}"
+                f"{TRANSACTION_STATE_TOPIC}-{partition.index}"
                 for partition in transactions.partitions
                 if held_epochs.get(partition.index) != partition.leader_epoch
             ]

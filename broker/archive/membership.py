@@ -11,7 +11,7 @@ has committed. Otherwise one of these errors is raised:
     the archive's head is         because                                   error
     there, and ours is not        a new cluster has the same cluster.id     SharedClusterId
     higher, or another manifest   our disks are a clone, or rolled back     DivergedHistory
-    lower, without our manifest   the archive is an older copy              OlderArchive
+    lower, without our manifest   the archive is an older copy              ArchiveBehindCluster
     deleted, with its member      another cluster has retired this one      RetiredHistory
 
 A *member* object registers a history in the archive. A *pin* is an object by which one cluster
@@ -44,7 +44,7 @@ from storage.archive.manifests import (
 from storage.archive.store import ArchiveError, DamagedObject, MissingObject, Store
 from storage.generated.archive_pb2 import Head, Manifest, Member, Pin
 
-SEEDING_PIN_SUFFIX: Final = "-seeding"
+UNFINISHED_RESTORE_PIN_SUFFIX: Final = "-seeding"
 """The suffix in the name of a pin that lasts only until its restore is finished."""
 
 
@@ -72,7 +72,7 @@ STEPS_AFTER_DOWNLOAD: Final = (
 )
 
 
-class MembershipError(ArchiveError):
+class ArchiveOwnershipError(ArchiveError):
     """The cluster must not write to the archive until an operator decides."""
 
     steps: ClassVar[tuple[Step, ...]] = ()
@@ -83,7 +83,7 @@ class MembershipError(ArchiveError):
         return remedy_text(self.steps)
 
 
-class ForeignArchive(MembershipError):
+class ForeignArchive(ArchiveOwnershipError):
     """The archive belongs to other clusters."""
 
     steps: ClassVar[tuple[Step, ...]] = (
@@ -120,7 +120,7 @@ class RetiredHistory(ForeignArchive):
     )
 
 
-class OlderArchive(MembershipError, DamagedObject):
+class ArchiveBehindCluster(ArchiveOwnershipError, DamagedObject):
     """The archive ends before the committed manifest."""
 
     steps = (
@@ -161,8 +161,8 @@ async def is_highest_head(store: Store, head: ArchiveHead) -> bool:
     """Return whether a head is published and has no successor, without listing the store."""
     owner_id = layout.cluster_id_of_key(head.manifest_key)
     return (
-        await _read_published_key(store, owner_id, head.generation + 1) is None
-        and await _read_published_key(store, owner_id, head.generation) == head.manifest_key
+        await _read_head_manifest_key(store, owner_id, head.generation + 1) is None
+        and await _read_head_manifest_key(store, owner_id, head.generation) == head.manifest_key
     )
 
 
@@ -194,7 +194,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
     highest = await newest_head_generation(store, own_id)
     expected_key, published_key = (
         head.manifest_key,
-        await _read_published_key(store, own_id, highest),
+        await _read_head_manifest_key(store, own_id, highest),
     )
     # The committed manifest is not published yet, or the archive is an older copy.
     if highest < head.generation:
@@ -204,7 +204,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
             if not highest:
                 raise
             cause = f"is missing: the archive is an older copy, which ends at manifest {highest}"
-            raise OlderArchive(head.manifest_key, cause) from None
+            raise ArchiveBehindCluster(head.manifest_key, cause) from None
         expected_key = manifest.previous_key if highest == head.generation - 1 else ""
     if highest > head.generation or (
         expected_key and published_key and published_key != expected_key
@@ -216,7 +216,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
     return published_key == head.manifest_key
 
 
-async def _read_published_key(store: Store, owner_id: str, generation: int) -> str | None:
+async def _read_head_manifest_key(store: Store, owner_id: str, generation: int) -> str | None:
     """Return the key of the manifest that a head points to.
 
     Returns None if the head is missing, and an empty string if it is damaged.
@@ -256,7 +256,7 @@ async def _retired_by(store: Store, cluster_id: str) -> str | None:
 async def join(store: Store, own_id: str, timestamp_ms: int) -> None:
     """Make this history a member of the archive, unless it is a member already."""
     member = Member(cluster_id=own_id, joined_timestamp_ms=timestamp_ms)
-    await _write_once(store, layout.member_key(own_id), member)
+    await _write_unless_intact(store, layout.cluster_member_key(own_id), member)
 
 
 def pin_key(manifest_key: str, reader_id: str, suffix: str = "") -> str:
@@ -269,7 +269,7 @@ async def pin(store: Store, manifest_key: str, reader_id: str, suffix: str = "")
     history `reader_id`.
     """
     key = pin_key(manifest_key, reader_id, suffix)
-    await _write_once(store, key, Pin(manifest_key=manifest_key))
+    await _write_unless_intact(store, key, Pin(manifest_key=manifest_key))
 
 
 async def list_pins(store: Store, owner_ids: Iterable[str]) -> list[PinInfo]:
@@ -282,7 +282,7 @@ async def list_pins(store: Store, owner_ids: Iterable[str]) -> list[PinInfo]:
     )
 
 
-async def _write_once(store: Store, key: str, message: Message) -> None:
+async def _write_unless_intact(store: Store, key: str, message: Message) -> None:
     """Write an object unless it exists intact, because a locked bucket refuses to
     replace objects.
     """

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ottla.core.health.problems import NAMES_MAX
 
 
-class Notes:
+class OperatorNotes:
     """Collects sentences for the operator, and merges those that differ only in a name.
 
     A sentence may contain `{}`, which is replaced by the list of all names that were added with

@@ -15,7 +15,7 @@ and rejects reads of tiered records with a retriable error. It never concludes f
 records are gone.
 
 An *extent* is a range of one partition's batches inside an object of the archive. A look-up that
-must wait for the archive raises `NotDownloaded`, and its caller repeats the look-up later.
+must wait for the archive raises `DataNotAvailableYet`, and its caller repeats the look-up later.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.archive.reading import ArchivedRecords, ArchiveReader
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
-from storage.lookups import NotDownloaded, Waiters, wake
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
+from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
 
 if TYPE_CHECKING:
-    from broker.archive.uploads.continuity import LogComparisons
-    from broker.archive.view import ArchiveView
+    from broker.archive.uploads.continuity import LogArchiveComparer
+    from broker.archive.view import CommittedManifestCache
     from broker.control.metadata_cache import MetadataCache
     from ottla.core.clock import Clock
     from storage.generated.archive_pb2 import Partition as Archived
@@ -54,35 +54,35 @@ class RemoteTier:
 
     def __init__(
         self,
-        view: ArchiveView,
+        view: CommittedManifestCache,
         metadata: MetadataCache,
         clock: Clock,
         cache_bytes: int,
-        comparisons: LogComparisons | None = None,
+        comparisons: LogArchiveComparer | None = None,
     ) -> None:
         self.view = view
         self.metadata = metadata
         self.reader = ArchiveReader(view.store, clock, cache_bytes)
         self._comparisons = comparisons
         # Callbacks that `wake` calls after the next manifest.
-        self._waiters: Waiters = {}
+        self._waiters: WaiterCallbacks = {}
         view.subscribe(lambda: wake(self._waiters))
 
-    def hold(self, log: Log) -> ArchiveHold:
+    def hold(self, log: Log) -> ArchiveRetentionConstraint:
         """Return which records retention and compaction must leave in `log`."""
         state, config = self.metadata.state, log.config
         if finalized_level(state) < Level.ARCHIVE:
-            return NO_ARCHIVE_HOLD
+            return NO_ARCHIVE_CONSTRAINT
         # Retention is suspended in a restored topic until an operator releases the topic.
         is_suspended = log.topic_id in state.restores
         if not (config.is_tiered or wants_backup(state, log.topic, config)):
-            return ArchiveHold(is_suspended=is_suspended)
+            return ArchiveRetentionConstraint(is_suspended=is_suspended)
         # An outdated manifest cannot show that records are archived, because a later manifest may
         # have dropped the topic.
         is_view_reliable = self.view.is_current and self.view.is_owned
         archived = self.archived(log, config.is_tiered) if is_view_reliable else None
         if archived is None:
-            return ArchiveHold(0, is_suspended)
+            return ArchiveRetentionConstraint(0, is_suspended)
         end_offset = (
             _matching_end_offset(archived, log) if self._matches_archive(archived, log) else 0
         )
@@ -96,8 +96,8 @@ class RemoteTier:
             )
             end_offset = min([end_offset, *open_first_offsets])
         if not config.is_tiered:
-            return ArchiveHold(end_offset, is_suspended)
-        return ArchiveHold(end_offset, is_suspended, self.open(log).log_start_offset)
+            return ArchiveRetentionConstraint(end_offset, is_suspended)
+        return ArchiveRetentionConstraint(end_offset, is_suspended, self.open(log).log_start_offset)
 
     def _matches_archive(self, archived: Archived, log: Log) -> bool:
         """Return whether a comparison has found the same records in the log and the archive.
@@ -120,7 +120,7 @@ class RemoteTier:
         """
         return self.archived(log, True) is not None
 
-    def call_after_change(self, waiter: Callable[[], object]) -> None:
+    def call_after_next_manifest(self, waiter: Callable[[], object]) -> None:
         """Call `waiter` once after the next manifest, which may move the start of a partition."""
         self._waiters[waiter] = None
 
@@ -131,10 +131,10 @@ class RemoteTier:
             return None
         return topic.partitions[log.partition] if topic.is_tiered or not must_be_tiered else None
 
-    def manifest_needed_error(self, log: Log) -> NotDownloaded:
+    def manifest_needed_error(self, log: Log) -> DataNotAvailableYet:
         """Return the error for a look-up that needs a newer manifest."""
         view = self.view
-        return NotDownloaded(
+        return DataNotAvailableYet(
             f"this broker does not know yet where the archive has {log.topic}-{log.partition}",
             self._waiters,
             0 if view.is_current or view.error is not None else MANIFEST_WAIT_MS,
@@ -156,7 +156,7 @@ class RemoteTier:
 
 
 class TieredLog:
-    """Reads a partition as `Log` does, but from both tiers. Reads may raise NotDownloaded."""
+    """Reads a partition as `Log` does, but from both tiers. Reads may raise DataNotAvailableYet."""
 
     __slots__ = (
         "_archived",
@@ -190,7 +190,7 @@ class TieredLog:
         """
 
     def check_start_offset_known(self) -> None:
-        """Raise NotDownloaded if the start offset cannot be known without a newer manifest."""
+        """Raise DataNotAvailableYet if the start offset cannot be known without a newer manifest."""
         if not self._is_start_offset_known:
             raise self._tier.manifest_needed_error(self._log)
 
@@ -239,10 +239,10 @@ class TieredLog:
                 f"{log.topic}-{log.partition} starts at {self.log_start_offset}, above {offset}",
             )
         if offset < log.log_start_offset:
-            archived_slice = self._archived_records(offset + 1).read(offset, max_bytes)
+            archived_slice = self._archive_only_records(offset + 1).read(offset, max_bytes)
             if archived_slice is not None:
                 return archived_slice if at_least_one or archived_slice.size <= max_bytes else None
-            self._archived_records(log.log_start_offset)  # raises if the manifest is too old
+            self._archive_only_records(log.log_start_offset)  # raises if the manifest is too old
             offset = log.log_start_offset
         return log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
 
@@ -259,7 +259,7 @@ class TieredLog:
                 transaction.last_offset,
                 transaction.first_offset,
             )
-            for transaction in self._archived_records(remote_end).aborted_transactions(
+            for transaction in self._archive_only_records(remote_end).aborted_transactions(
                 offset, remote_end
             )
         }
@@ -267,16 +267,19 @@ class TieredLog:
             # List each transaction once: librdkafka forgets one entry at each marker.
             for aborted in log.aborted_transactions(local_start, end_offset):
                 by_last_offset.setdefault(aborted.last_offset, aborted)
-        transactions = [*by_last_offset.values(), *self._aborted_by_restore(remote_end)]
+        transactions = [
+            *by_last_offset.values(),
+            *self._aborted_without_archived_marker(remote_end),
+        ]
         return sorted(transactions, key=lambda aborted: aborted.last_offset)
 
-    def _aborted_by_restore(self, end_offset: int) -> Iterator[AbortedTransaction]:
+    def _aborted_without_archived_marker(self, end_offset: int) -> Iterator[AbortedTransaction]:
         """Yield the transactions below `end_offset` whose markers the archive lacks.
 
         `RemoteTier.hold` normally keeps such a transaction in the local log. If the transaction
         begins below the local start, either a restore has aborted it, or this broker's manifest is
         too old to contain the marker. Only a leader with a current manifest can rule out the second
-        case. Other replicas raise NotDownloaded.
+        case. Other replicas raise DataNotAvailableYet.
         """
         tier, log, archived = self._tier, self._log, self._archived
         for transaction in archived.open_transactions if archived else ():
@@ -297,7 +300,7 @@ class TieredLog:
     def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> TimestampAndOffset | None:
         log = self._log
         if self.log_start_offset < log.log_start_offset:
-            archived_match = self._archived_records(log.log_start_offset).find_timestamp(
+            archived_match = self._archive_only_records(log.log_start_offset).find_timestamp(
                 timestamp_ms
             )
             if archived_match is not None:
@@ -310,12 +313,12 @@ class TieredLog:
         local_match = log.max_timestamp_offset(end_offset)
         if self.log_start_offset >= log.log_start_offset:
             return local_match
-        return self._archived_records(log.log_start_offset).find_max_timestamp(local_match)
+        return self._archive_only_records(log.log_start_offset).find_max_timestamp(local_match)
 
-    def _archived_records(self, end_offset: int) -> ArchivedRecords:
+    def _archive_only_records(self, end_offset: int) -> ArchivedRecords:
         """Return the records that only the archive has.
 
-        Raises NotDownloaded unless this broker's copy of the manifest reaches `end_offset`.
+        Raises DataNotAvailableYet unless this broker's copy of the manifest reaches `end_offset`.
         """
         archived, log = self._archived, self._log
         if archived is None or archived.end_offset < end_offset:

@@ -13,13 +13,13 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.manifests.retiring import retired_ids
+from broker.archive.manifests.retiring import retired_history_ids
 from broker.archive.membership import list_pins
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.backup import BackupStatus, RestorePoint
 from storage.archive.manifests import cluster_ids
-from storage.archive.points import list_points
+from storage.archive.points import list_restore_points
 from storage.archive.store import ArchiveError
 from storage.generated import archive_pb2 as pb
 from storage.process.slicing import Work, paced
@@ -47,12 +47,12 @@ def describe_points(cluster_id: str, points: Iterable[pb.RestorePoint]) -> list[
 async def all_points(store: Store, cluster_id: str | None) -> list[RestorePoint]:
     """Return the points of one cluster, or of all if `cluster_id` is None. Raises ArchiveError."""
     points: list[RestorePoint] = []
-    for owner_id, stored_points in await list_points(store, cluster_id):
+    for owner_id, stored_points in await list_restore_points(store, cluster_id):
         points += await Work(partial(describe_points, owner_id, stored_points))
     return points
 
 
-async def pin_notes(archive: Archive) -> list[str]:
+async def describe_cross_cluster_pins(archive: Archive) -> list[str]:
     """Describe which clusters read this cluster's objects, and whose objects this cluster reads."""
     if (manifest := archive.view.manifest) is None:
         return []
@@ -71,7 +71,7 @@ async def pin_notes(archive: Archive) -> list[str]:
             notes.append(f"This cluster reads objects of cluster {pin.owner_id}, and pins them.")
         elif pin.owner_id not in own_ids or pin.reader(own_ids):
             continue
-        elif reader_id := pin.reader(retired_ids(manifest)):
+        elif reader_id := pin.reader(retired_history_ids(manifest)):
             advice = "'ottla backup prune' frees them for good."
             if wait_ms := archive.maintenance.ms_until_pins_deletable(reader_id):
                 advice = (
@@ -111,7 +111,7 @@ def _deletion_notes(manifest: pb.Manifest) -> Iterator[str]:
         )
 
 
-def status_of(
+def backup_status(
     archive: Archive, cluster_id: str, timestamp_ms: int, notes: Iterable[str] = ()
 ) -> BackupStatus:
     """Return the status of the backup. Only the archive coordinator knows all its fields.

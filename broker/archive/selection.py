@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from broker.archive.cuts import TRANSACTION_TOPIC
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import INTERNAL_TOPICS, ClusterState, TopicMetadata
 from ottla.core.levels import Level
@@ -52,6 +52,6 @@ def wants_backup(state: ClusterState, name: str, config: LogConfig) -> bool:
 
     Offsets, transactional ids and schemas are backed up regardless of the settings.
     """
-    if name == TRANSACTION_TOPIC:
+    if name == TRANSACTION_STATE_TOPIC:
         return finalized_level(state) >= Level.ARCHIVE_FORMAT_2
     return config.is_backed_up or name in INTERNAL_TOPICS or name == SCHEMAS_TOPIC

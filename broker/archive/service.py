@@ -21,18 +21,30 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.archive.cuts import CATCH_UP_MS_MAX
-from broker.archive.manifests.coordinator import ArchiveCoordinator, ClusterAccess, coordinator_id
+from broker.archive.manifests.coordinator import (
+    ArchiveCoordinator,
+    CoordinatorDependencies,
+    coordinator_id,
+)
 from broker.archive.manifests.maintenance import Maintenance
-from broker.archive.membership import STEPS_AFTER_DOWNLOAD, ForeignArchive, OlderArchive, history_id
-from broker.archive.refill.refill_transactions import Transactions, list_unfinished
-from broker.archive.refill.refilling import Refills
+from broker.archive.membership import (
+    STEPS_AFTER_DOWNLOAD,
+    ArchiveBehindCluster,
+    ForeignArchive,
+    history_id,
+)
+from broker.archive.refill.refill_transactions import (
+    TransactionCoordinatorLike,
+    list_unfinished_producers,
+)
+from broker.archive.refill.refilling import ArchiveRefillManager
 from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.remote import RemoteTier
-from broker.archive.restore.restoring import RestoreHost, Restorer
-from broker.archive.uploads.continuity import LogComparisons
+from broker.archive.restore.restoring import RestoreDependencies, Restorer
+from broker.archive.uploads.continuity import LogArchiveComparer
 from broker.archive.uploads.early_uploads import EarlyUploads
 from broker.archive.uploads.uploader import TransactionCommitHold, Uploader
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
@@ -54,14 +66,14 @@ if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.manager import ReplicaManager
-    from broker.rpc.links import Transport
+    from broker.rpc.links import InterBrokerTransport
     from broker.settings.archive import ArchiveSettings
     from ottla.core.clock import Clock
     from storage.generated.archive_pb2 import RestorePoint
 
 logger = logging.getLogger(__name__)
 
-FLUSH_MS_MAX: Final = 5_000
+SHUTDOWN_POINT_TIMEOUT_MS: Final = 5_000
 REPORTED_OUTAGE_MS_MIN: Final = 5_000
 """The shortest interruption of the archive that is reported as a problem. A failover interrupts the
 archive for a moment.
@@ -107,32 +119,34 @@ class Archive:
         client: ControllerClient,
         replicas: ReplicaManager,
         commits: TransactionCommitHold,
-        transport: Transport,
+        transport: InterBrokerTransport,
         reader: SliceReader,
         clock: Clock,
         chance: random.Random,
-        restore_host: RestoreHost,
-        transactions: Transactions | None = None,
+        restore_host: RestoreDependencies,
+        transactions: TransactionCoordinatorLike | None = None,
     ) -> None:
         self.settings = settings
         self.counts = StoreRequestCounts()
-        self.store: Store = _CountedStore(store, self.counts)
-        self.view = ArchiveView(self.store, self._committed_key)
+        self.store: Store = _RequestCountingStore(store, self.counts)
+        self.view = CommittedManifestCache(self.store, self._committed_key)
         self.view.is_owned = False  # until `run` has checked it
         self._catch_up = client.catch_up.wait
-        self._comparisons = LogComparisons(self.store, reader)
+        self._comparisons = LogArchiveComparer(self.store, reader)
         self.remote = RemoteTier(
             self.view, metadata, clock, settings.cache_bytes, self._comparisons
         )
         replicas.use_archive(self.remote)
-        self._refills = Refills(self.remote, reader, clock, self._call, replicas.resume)
-        replicas.set_leader_wait_check(self._refills.must_wait)
+        self._refills = ArchiveRefillManager(
+            self.remote, reader, clock, self._call, replicas.resume
+        )
+        replicas.set_leader_suspension_check(self._refills.must_wait)
         self._transactions = transactions
         self._node_id = node_id
         self._metadata = metadata
         self._transport = transport
         self._clock = clock
-        cluster = ClusterAccess(
+        cluster = CoordinatorDependencies(
             cluster_id=cluster_id,
             node_id=node_id,
             state=lambda: metadata.state,
@@ -203,7 +217,7 @@ class Archive:
             # stale. The metadata determines the key prefix under which the upload is stored.
             await self._catch_up(CATCH_UP_MS_MAX)
         if request.HasField("unfinished"):
-            return await list_unfinished(self._transactions, request.unfinished)
+            return await list_unfinished_producers(self._transactions, request.unfinished)
         return await self._early_uploads.serve(request)
 
     async def flush(self) -> None:
@@ -212,7 +226,7 @@ class Archive:
         if state.archive_head is None or (broker_id := coordinator_id(state)) is None:
             return
         try:
-            await self._call(broker_id, pb.Request(flush=True), FLUSH_MS_MAX)
+            await self._call(broker_id, pb.Request(flush=True), SHUTDOWN_POINT_TIMEOUT_MS)
         except ProtocolError as error:
             logger.warning("the archive may lack the last records: %s", error)
 
@@ -221,7 +235,7 @@ class Archive:
 
     def status(self) -> Status:
         coordinator = self.coordinator
-        if not coordinator.has_role:
+        if not coordinator.is_archive_coordinator:
             return Status(False, 0, None)
         error = coordinator.error
         return Status(True, coordinator.lag, str(error) if error else coordinator.obstacle)
@@ -232,9 +246,9 @@ class Archive:
         yield from self.restorer.problems()
         yield from self._refills.problems()
         coordinator = self.coordinator
-        own_error = coordinator.error if coordinator.has_role else None
+        own_error = coordinator.error if coordinator.is_archive_coordinator else None
         error = self.view.refusal or own_error or self.view.error
-        missing_keys = coordinator.sweeper.missing if coordinator.has_role else []
+        missing_keys = coordinator.sweeper.missing if coordinator.is_archive_coordinator else []
         since_ms = coordinator.failing_since_ms
         tolerated_outage_ms = max(self.settings.lag_ms_max // 2, REPORTED_OUTAGE_MS_MIN)
         now_ms = self._clock.now_ms()
@@ -250,7 +264,7 @@ class Archive:
                     else error.steps
                 ),
             )
-        elif isinstance(error, OlderArchive):
+        elif isinstance(error, ArchiveBehindCluster):
             yield Problem.with_steps(ProblemKind.ARCHIVE_DAMAGED, str(error), *error.steps)
         elif isinstance(error, DamagedObject) or missing_keys:
             lacks = f"the archive lacks {named('object', missing_keys)}, or they are damaged"
@@ -277,7 +291,7 @@ class Archive:
                 ),
                 inspection_step("{} shows the progress", "backup", "status"),
             )
-        elif coordinator.has_role and (failure := self.maintenance.failure):
+        elif coordinator.is_archive_coordinator and (failure := self.maintenance.failure):
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_BEHIND,
                 f"expired and deleted records stay in the archive: {failure}",
@@ -303,7 +317,7 @@ class Archive:
         A folder that is not mounted, or not shared, looks like an empty archive.
         """
         if self.view.manifest is None or self.view.error is not None:
-            await self.store.get(layout.member_key(history_id(self._metadata.state)))
+            await self.store.get(layout.cluster_member_key(history_id(self._metadata.state)))
 
     async def _call(self, broker_id: int, request: pb.Request, timeout_ms: int) -> bytes:
         """Send a request to a broker, which may be this one. Raises ProtocolError."""
@@ -316,7 +330,7 @@ class Archive:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "it did not respond in time") from None
 
 
-class _CountedStore:
+class _RequestCountingStore:
     """A `Store` that counts its requests, errors and bytes."""
 
     def __init__(self, store: Store, counts: StoreRequestCounts) -> None:

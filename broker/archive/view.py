@@ -34,7 +34,7 @@ class KeyedManifest(NamedTuple):
     manifest: Manifest
 
 
-class ArchiveView:
+class CommittedManifestCache:
     """Keeps an in-memory copy of the committed manifest.
 
     The copy may be outdated. It is replaced by newer manifests, and never modified. `committed_key`
@@ -117,7 +117,7 @@ class ArchiveView:
                     if key == self._committed_key():  # else the check used stale metadata
                         self.is_owned, self.refusal = True, None
             is_known, checked_key = self.is_owned or self.refusal is not None, self.key
-            retry_ms = min(backoff.next_ms(), interval_ms)
+            retry_ms = min(backoff.next_delay_ms(), interval_ms)
             await asyncio.sleep((interval_ms if is_known else retry_ms) / 1000)
 
     async def run(self) -> None:
@@ -135,7 +135,7 @@ class ArchiveView:
                 if self.error is None:
                     logger.warning("cannot read the archive's manifest: %s", error)
                 self.error = error
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
             else:
                 backoff.reset()
                 await self._changed.wait()

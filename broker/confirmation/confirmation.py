@@ -26,9 +26,9 @@ from broker.confirmation.machine import TICK_MS, ConfirmationMachine
 from broker.confirmation.verdict import Verdict, VerdictSummary
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion
-from broker.rpc.links import Transport
+from broker.rpc.links import InterBrokerTransport
 from controller import distance
-from controller.active.fencing import RefusalProbe
+from controller.active.fencing import ConnectionRefusedProbe
 from controller.generated import control_pb2 as pb
 from controller.image import Signal
 from controller.metadata.rules import finalized_level
@@ -50,7 +50,7 @@ CONFIRMATION_OVERDUE_MS: Final = 2 * TICK_MS
 RETRY_MS: Final = 100
 
 
-class Control(Protocol):
+class ControllerClientLike(Protocol):
     """The part of ControllerClient that `Confirmation` uses."""
 
     @property
@@ -73,10 +73,10 @@ class Confirmation:
         self,
         node_id: int,
         metadata: MetadataCache,
-        control: Control,
-        peers: Transport,
+        control: ControllerClientLike,
+        peers: InterBrokerTransport,
         *,
-        refuses: RefusalProbe,
+        refuses: ConnectionRefusedProbe,
         now_ms: Callable[[], int],
         heartbeat_ms: int,
         patience_ms: int,
@@ -131,7 +131,7 @@ class Confirmation:
         ):
             return True
         # The confirmation has expired, or expires soon.
-        self._ask_controller()
+        self._request_heartbeat()
         return now_ms < self._machine.until_ms
 
     async def wait(self, *, is_read: bool) -> Verdict | None:
@@ -145,8 +145,10 @@ class Confirmation:
         machine, metadata = self._machine, self._metadata
         ticket = self._ticket = machine.number
         if machine.unconfirmed_ms > self._heartbeat_ms + CONFIRMATION_OVERDUE_MS:
-            self._ask_peers()
-        timer = asyncio.get_running_loop().call_later(PEER_QUERY_DELAY_MS / 1000, self._ask_peers)
+            self._start_peer_queries()
+        timer = asyncio.get_running_loop().call_later(
+            PEER_QUERY_DELAY_MS / 1000, self._start_peer_queries
+        )
         try:
             while machine.confirmed_number <= ticket and not self.is_confirmed():
                 brokers, offset = metadata.state.brokers, metadata.applied_offset
@@ -239,7 +241,7 @@ class Confirmation:
     @property
     def _response_timeout_ms(self) -> int:
         """How long other nodes may take to respond. Long network round trips extend it."""
-        return max(self._response_timeout_ms_min, distance.silence_ms_min())
+        return max(self._response_timeout_ms_min, distance.peer_timeout_ms_min())
 
     def _tick(self) -> None:
         if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
@@ -249,7 +251,7 @@ class Confirmation:
         if self._machine.unconfirmed_ms > self._heartbeat_ms + CONFIRMATION_OVERDUE_MS:
             self._ticket = self._machine.number
         if self._ticket is not None:
-            self._ask_peers()
+            self._start_peer_queries()
             self._update_verdict()
 
     def _update_verdict(self) -> None:
@@ -264,7 +266,7 @@ class Confirmation:
             self.current_verdict = verdict
             self.survey = VerdictSummary() if verdict is None else verdict.survey(state)
             self.is_refusing = verdict is not None and (
-                verdict.is_cut_off or self.survey.refuses_partition
+                verdict.is_cut_off or self.survey.refuses_any_partition
             )
             if was_refusing or self.is_refusing:
                 self.on_refusals()
@@ -273,12 +275,12 @@ class Confirmation:
         # Wake the requests in `wait`.
         self._changed.fire()
 
-    def _ask_controller(self) -> None:
+    def _request_heartbeat(self) -> None:
         if not self._has_asked_controller:
             self._has_asked_controller = True
             self._control.beat()
 
-    def _ask_peers(self) -> None:
+    def _start_peer_queries(self) -> None:
         for peer_id in self._metadata.state.brokers:
             is_asked = (
                 peer_id in self._peer_query_tasks and not self._peer_query_tasks[peer_id].done()
@@ -293,7 +295,7 @@ class Confirmation:
     def _must_query_peer(self, peer_id: int) -> bool:
         if self._ticket is None or peer_id == self._node_id:
             return False
-        return not self._machine.has_outcome(peer_id, self._ticket)
+        return not self._machine.has_peer_query_outcome(peer_id, self._ticket)
 
     async def _query_peer_until_resolved(self, peer_id: int) -> None:
         """Ask one broker until it responds, or is found dead, after the latest ticket was taken.
@@ -306,11 +308,11 @@ class Confirmation:
         ):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._response_timeout_ms / 1000):
-                    await self._ask_peer(peer)
+                    await self._query_peer(peer)
 
-    async def _ask_peer(self, peer: BrokerRegistration) -> None:
+    async def _query_peer(self, peer: BrokerRegistration) -> None:
         number = self._machine.begin_peer_query(peer.broker_id)
-        previous_report = self._machine.report_of(peer.broker_id)
+        previous_report = self._machine.latest_peer_report(peer.broker_id)
         question = RoleQuestion(
             broker_id=self._node_id,
             broker_epoch=self._control.broker_epoch or 0,
@@ -329,7 +331,7 @@ class Confirmation:
                 return
             # The broker refuses connections, so it counts as dead.
             report = None
-        self._machine.on_outcome(peer.broker_id, number, report)
+        self._machine.on_peer_query_outcome(peer.broker_id, number, report)
         self._update_verdict()
 
 

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from broker.confirmation.verdict import Report, Verdict
+from broker.confirmation.verdict import PeerReport, Verdict
 from controller.metadata.state import BrokerRegistration
 
 TICK_MS: Final = 250
@@ -25,10 +25,10 @@ REMEMBERED_HEARTBEATS_MAX: Final = 256
 
 
 @dataclass(slots=True)
-class _Peer:
+class _PeerQueryState:
     number: int = 0
     """The number of the latest question that has had an outcome."""
-    report: Report | None = None
+    report: PeerReport | None = None
     """The outcome of that question: the broker's report, or None if the broker is dead."""
     is_asked: bool = False
     silent_ms: int = 0
@@ -70,7 +70,7 @@ class ConfirmationMachine:
         A *handover* is the controller's notice that this broker is about to lose a partition.
         Confirmations from before it are ignored.
         """
-        self._peers: dict[int, _Peer] = {}
+        self._peers: dict[int, _PeerQueryState] = {}
         self._declared_dead: set[int] = set()
         """The silent brokers that an operator has declared dead."""
 
@@ -111,21 +111,21 @@ class ConfirmationMachine:
 
     def begin_peer_query(self, peer_id: int) -> int:
         """Return the number of a question that is about to be sent."""
-        self._peers.setdefault(peer_id, _Peer()).is_asked = True
+        self._peers.setdefault(peer_id, _PeerQueryState()).is_asked = True
         self.number += 1
         return self.number
 
-    def on_outcome(self, peer_id: int, number: int, report: Report | None) -> None:
+    def on_peer_query_outcome(self, peer_id: int, number: int, report: PeerReport | None) -> None:
         """Record another broker's response to question `number`. `report` is None if it is dead."""
         if number > self.confirmed_number:
-            self._peers[peer_id] = _Peer(number, report)
+            self._peers[peer_id] = _PeerQueryState(number, report)
         if report is not None and peer_id in self._declared_dead:
             self._declared_dead.clear()
 
-    def has_outcome(self, peer_id: int, ticket: int) -> bool:
+    def has_peer_query_outcome(self, peer_id: int, ticket: int) -> bool:
         return peer_id in self._peers and self._peers[peer_id].number > ticket
 
-    def report_of(self, peer_id: int) -> Report | None:
+    def latest_peer_report(self, peer_id: int) -> PeerReport | None:
         return self._peers[peer_id].report if peer_id in self._peers else None
 
     def on_operator_override(self) -> None:
@@ -183,13 +183,15 @@ class ConfirmationMachine:
         """
         others = brokers.keys() - {self._node_id}
         outcomes = {
-            peer: self._peers[peer].report for peer in others if self.has_outcome(peer, ticket)
+            peer: self._peers[peer].report
+            for peer in others
+            if self.has_peer_query_outcome(peer, ticket)
         }
         # Wait until each other broker has an outcome or is silent.
         if others - self._silent_broker_ids(brokers, patience_ms) - outcomes.keys():
             return None
         verdict = self._build_verdict(outcomes, brokers, offset, patience_ms)
-        if verdict.has_few_responses:
+        if verdict.has_minority_of_responses:
             is_unanimous = is_read and others <= outcomes.keys()
         else:
             is_unanimous = self._unfenced_peer_ids(brokers) <= outcomes.keys()
@@ -218,7 +220,7 @@ class ConfirmationMachine:
 
     def _build_verdict(
         self,
-        outcomes: Mapping[int, Report | None],
+        outcomes: Mapping[int, PeerReport | None],
         brokers: Mapping[int, BrokerRegistration],
         offset: int,
         patience_ms: int,
@@ -228,14 +230,15 @@ class ConfirmationMachine:
         silent = (
             self._silent_broker_ids(brokers, patience_ms) - outcomes.keys() - self._declared_dead
         )
-        last_reports = filter(None, map(self.report_of, silent))
+        last_reports = filter(None, map(self.latest_peer_report, silent))
         return Verdict(
             self._node_id,
             offset,
             reports,
             dead=frozenset(outcomes.keys() - reports.keys()),
             silent=frozenset(silent),
-            has_few_responses=is_alone or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
+            has_minority_of_responses=is_alone
+            or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
             is_behind_silent_broker=any(report.offset > offset for report in last_reports),
         )

@@ -9,16 +9,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.confirmation.verdict import Report
+from broker.confirmation.verdict import PeerReport
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion, RoleReport
 from controller.metadata.staging import RECORDS_PER_STEP
 from controller.metadata.state import PartitionMetadata
-from storage.process.slicing import Steps, run_steps, steps_for_each
+from storage.process.slicing import Steps, run_one_step_per_loop_turn, steps_for_each
 
 
 async def respond(metadata: MetadataCache, payload: bytes) -> bytes:
-    report = await run_steps(_build_report(metadata, RoleQuestion.FromString(payload)))
+    report = await run_one_step_per_loop_turn(
+        _build_report(metadata, RoleQuestion.FromString(payload))
+    )
     return report.SerializeToString()
 
 
@@ -44,7 +46,7 @@ def _build_report(metadata: MetadataCache, question: RoleQuestion) -> Steps[Role
     return report
 
 
-def decode_report(payload: bytes, before: Report | None) -> Report | None:
+def decode_report(payload: bytes, before: PeerReport | None) -> PeerReport | None:
     """Decode another broker's report. Returns None if that broker has no metadata.
 
     `before` is that broker's previous report.
@@ -55,4 +57,4 @@ def decode_report(payload: bytes, before: Report | None) -> Report | None:
     if before is not None and before.offset == message.offset:
         return replace(before, is_fenced=message.is_fenced)
     leader_epochs = {(led.topic_id, led.index): led.leader_epoch for led in message.led}
-    return Report(message.offset, message.is_fenced, leader_epochs)
+    return PeerReport(message.offset, message.is_fenced, leader_epochs)

@@ -19,11 +19,13 @@ from typing import Final, NamedTuple
 from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
 
-UNCONFIRMED: Final = "this broker may have been replaced, and no other node confirms its role"
+UNCONFIRMED_BROKER_MESSAGE: Final = (
+    "this broker may have been replaced, and no other node confirms its role"
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class PeerReport:
     """The state of this broker according to the metadata of another broker."""
 
     offset: int
@@ -40,7 +42,7 @@ class VerdictSummary(NamedTuple):
 
     serves_partition: bool = True
     """Whether clients can read at least one partition that the broker leads."""
-    refuses_partition: bool = False
+    refuses_any_partition: bool = False
     """Whether the broker refuses the committed records of at least one of its replicas."""
     is_isolated: bool = False
     """Whether the broker may be cut off, and no other replica confirms any of its partitions."""
@@ -53,14 +55,14 @@ class Verdict:
     node_id: int
     offset: int
     """The offset of this broker's metadata."""
-    reports: Mapping[int, Report]
+    reports: Mapping[int, PeerReport]
     dead: frozenset[int] = frozenset()
     """The brokers that refuse connections, or have no metadata."""
     silent: frozenset[int] = frozenset()
     """The brokers that do not respond but may be running, except those that an operator has
     declared dead.
     """
-    has_few_responses: bool = False
+    has_minority_of_responses: bool = False
     """Whether fewer than half of the other brokers respond.
 
     The refused connections may then be caused by a firewall, while those brokers still run. In that
@@ -79,11 +81,11 @@ class Verdict:
         """Whether this broker leads the partition, and no other replica can have succeeded it."""
         if partition.leader_id != self.node_id or self._is_contradicted(partition):
             return False
-        successors = possible_successors(state, partition)
+        successors = possible_new_leaders(state, partition)
         if is_read:
             return self.silent.isdisjoint(successors)
         return all(
-            replica in self.reports or (replica in self.dead and not self.has_few_responses)
+            replica in self.reports or (replica in self.dead and not self.has_minority_of_responses)
             for replica in successors
         )
 
@@ -151,14 +153,14 @@ class Verdict:
         return None
 
     @property
-    def refusal_causes(self) -> Hashable:
+    def leadership_change_key(self) -> Hashable:
         """A value that changes whenever the result of `covers` may change for a partition."""
         offsets = frozenset(
             (broker_id, report.offset) for broker_id, report in self.reports.items()
         )
         return self.offset, offsets, self.dead, self.silent
 
-    def agrees_with(self, broker_id: int | None) -> bool:
+    def is_up_to_date_with(self, broker_id: int | None) -> bool:
         """Whether `broker_id` responds, and knows of no change that this broker has missed."""
         report = None if broker_id is None else self.reports.get(broker_id)
         return report is not None and report.offset <= self.offset
@@ -166,7 +168,7 @@ class Verdict:
     def waits_for_silent_replica(self, state: ClusterState) -> bool:
         """Whether this broker refuses a read because a replica of that partition is silent."""
         return bool(self.silent) and any(
-            not self.silent.isdisjoint(possible_successors(state, partition))
+            not self.silent.isdisjoint(possible_new_leaders(state, partition))
             if partition.leader_id == self.node_id
             else not self.allows_committed_access(state, partition)
             for partition in state.partitions()
@@ -176,7 +178,9 @@ class Verdict:
     def survey(self, state: ClusterState) -> VerdictSummary:
         """Apply the verdict to each replica of this broker, and summarize the results."""
         if self.fenced_by is not None:
-            return VerdictSummary(serves_partition=False, refuses_partition=True, is_isolated=True)
+            return VerdictSummary(
+                serves_partition=False, refuses_any_partition=True, is_isolated=True
+            )
         if self.is_metadata_current and not self.silent:
             return VerdictSummary()
         serves = refuses = has_witness = False
@@ -191,7 +195,7 @@ class Verdict:
         return VerdictSummary(serves, refuses, is_isolated=self.is_cut_off and not has_witness)
 
 
-def possible_successors(state: ClusterState, partition: PartitionMetadata) -> list[int]:
+def possible_new_leaders(state: ClusterState, partition: PartitionMetadata) -> list[int]:
     """Return the other replicas that a controller could elect.
 
     They include every live replica, because it may just be joining the ISR.

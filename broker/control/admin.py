@@ -14,7 +14,7 @@ from typing import Final
 
 from broker.control.commands import CommandOutcome, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
-from broker.control.requests import NewPartitions, NewTopic, TopicResult, Undelete
+from broker.control.requests import NewPartitions, NewTopic, TopicResult, TopicToUndelete
 from controller.decisions.bounds import check_config_sizes
 from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
@@ -103,7 +103,7 @@ class TopicAdmin:
                 raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
 
     async def _undelete(
-        self, name: str, deleted: Undelete, validate_only: bool, timeout_ms: int
+        self, name: str, deleted: TopicToUndelete, validate_only: bool, timeout_ms: int
     ) -> TopicResult:
         message = pb.UndeleteTopic(
             topic_id=deleted.topic_id,
@@ -145,7 +145,7 @@ class TopicAdmin:
                 topics.append(_topic_reference_by_id(topic_ids[name]))
             else:
                 topics.append(_topic_reference_by_name(name))
-        results = await self._delete(topics, timeout_ms)
+        results = await self._send_delete_command(topics, timeout_ms)
         outdated = [
             position
             for position, name in enumerate(names)
@@ -153,7 +153,7 @@ class TopicAdmin:
         ]
         if outdated:
             # This broker's metadata was outdated: the name belongs to another topic, or to none.
-            retried = await self._delete(
+            retried = await self._send_delete_command(
                 [_topic_reference_by_name(str(names[position])) for position in outdated],
                 timeout_ms,
             )
@@ -172,7 +172,9 @@ class TopicAdmin:
             for name, result in zip(names, results, strict=True)
         ]
 
-    async def _delete(self, topics: list[pb.TopicName], timeout_ms: int) -> list[pb.TopicResult]:
+    async def _send_delete_command(
+        self, topics: list[pb.TopicName], timeout_ms: int
+    ) -> list[pb.TopicResult]:
         """Send one command that deletes the topics, and return a result for each.
 
         If a response is lost, the command is sent again and may find that a topic is already gone.

@@ -15,14 +15,14 @@ from typing import Final
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
 from broker.control.commands import COMMAND_ITEMS_MAX, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
-from broker.control.requests import RestoredTopic
-from controller.decisions.topic_commands import PARTITIONS_MAX
+from broker.control.requests import TopicToRestore
+from controller.decisions.topic_commands import PARTITIONS_PER_COMMAND_MAX
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
-TIMEOUT_MS: Final = 15_000
+COMMAND_TIMEOUT_MS: Final = 15_000
 
 
 class ArchiveAdmin:
@@ -50,10 +50,12 @@ class ArchiveAdmin:
             head=pb.ArchiveHead(generation=generation, manifest_key=manifest_key),
             previous_generation=generation - 1,
         )
-        await self._execute(pb.Command(commit_manifest=message), TIMEOUT_MS, on_all_brokers=False)
+        await self._execute(
+            pb.Command(commit_manifest=message), COMMAND_TIMEOUT_MS, on_all_brokers=False
+        )
 
     async def delete_before(
-        self, floors: Mapping[tuple[Uuid, int], int], timeout_ms: int = TIMEOUT_MS
+        self, floors: Mapping[tuple[Uuid, int], int], timeout_ms: int = COMMAND_TIMEOUT_MS
     ) -> None:
         """Raise the offsets below which the archived records of partitions count as deleted.
 
@@ -66,7 +68,11 @@ class ArchiveAdmin:
             await self._execute(pb.Command(raise_archive_floors=message), timeout_ms)
 
     async def restore_topics(
-        self, topics: Sequence[RestoredTopic], next_producer_id: int, *, validate_only: bool = False
+        self,
+        topics: Sequence[TopicToRestore],
+        next_producer_id: int,
+        *,
+        validate_only: bool = False,
     ) -> None:
         """Create topics that are filled from the archive. The error codes are those of
         CreateTopics.
@@ -78,13 +84,13 @@ class ArchiveAdmin:
         for is_validation in (True,) if validate_only else (True, False):
             for message in parts:
                 message.creation.validate_only = is_validation
-                await self._execute(pb.Command(restore_topics=message), TIMEOUT_MS)
+                await self._execute(pb.Command(restore_topics=message), COMMAND_TIMEOUT_MS)
 
     async def finish_restores(self, topic_ids: Sequence[Uuid]) -> None:
         """Mark the restores of these topics as finished."""
         for part in split_for_commands(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
-            await self._execute(pb.Command(finish_restores=message), TIMEOUT_MS)
+            await self._execute(pb.Command(finish_restores=message), COMMAND_TIMEOUT_MS)
 
     async def release(self, topic_ids: Sequence[Uuid]) -> None:
         """Remove the topics' restore entries, so that retention applies to the topics.
@@ -93,7 +99,7 @@ class ArchiveAdmin:
         """
         for part in split_for_commands(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
-            await self._execute(pb.Command(release_restores=message), TIMEOUT_MS)
+            await self._execute(pb.Command(release_restores=message), COMMAND_TIMEOUT_MS)
 
     async def _execute(
         self, command: pb.Command, timeout_ms: int, *, on_all_brokers: bool = True
@@ -103,20 +109,22 @@ class ArchiveAdmin:
             await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
 
 
-def _split_into_commands(topics: Sequence[RestoredTopic]) -> Iterator[list[RestoredTopic]]:
+def _split_into_commands(topics: Sequence[TopicToRestore]) -> Iterator[list[TopicToRestore]]:
     """Split the topics into one or more parts, each within the limits of one command."""
-    part: list[RestoredTopic] = []
+    part: list[TopicToRestore] = []
     partition_count = 0
     for topic in topics:
         partition_count += topic.partition_count
-        if part and (partition_count > PARTITIONS_MAX or len(part) == COMMAND_ITEMS_MAX):
+        if part and (
+            partition_count > PARTITIONS_PER_COMMAND_MAX or len(part) == COMMAND_ITEMS_MAX
+        ):
             yield part
             part, partition_count = [], topic.partition_count
         part.append(topic)
     yield part
 
 
-def _restore_message(topics: Sequence[RestoredTopic], next_producer_id: int) -> pb.RestoreTopics:
+def _restore_message(topics: Sequence[TopicToRestore], next_producer_id: int) -> pb.RestoreTopics:
     message = pb.RestoreTopics(next_producer_id=next_producer_id)
     for topic in paced(topics):
         message.creation.topics.add(

@@ -21,29 +21,34 @@ from broker.control.admin import TopicAdmin
 from broker.control.archive_admin import ArchiveAdmin
 from broker.control.commands import CommandSender, split_for_commands
 from broker.control.config_admin import ConfigAdmin, FeatureAdmin, QuotaAdmin
-from broker.control.errors import Superseded
-from broker.control.locator import ControllerLocator, KnownController, OpenChannel, open_channel
-from broker.control.log_end_reports import LogPositions
+from broker.control.errors import RegistrationSuperseded
+from broker.control.locator import (
+    ControllerLocator,
+    KnownController,
+    OpenChannel,
+    make_channel_opener,
+)
+from broker.control.log_end_reports import GetLogPositions
 from broker.control.metadata_cache import MetadataCache, MetadataCatchUp, MetadataDelta
 from broker.control.partition_admin import PartitionAdmin
-from broker.control.partition_reports import PartitionReports
-from broker.control.replica_reports import ReplicaStates
+from broker.control.partition_reports import PartitionReporter
+from broker.control.replica_reports import GetUnhealthyReplicaStates
 from broker.control.requests import (
     BrokerIdentity,
-    DirectoryReport,
+    DirectoryStopReport,
     IsrProposal,
-    LogPosition,
+    LogEndPosition,
     NewPartitions,
     NewTopic,
     TopicResult,
 )
-from broker.control.security_admin import AclAdmin, TokenAdmin, UserAdmin
+from broker.control.security_admin import AclAdmin, DelegationTokenAdmin, ScramUserAdmin
 from broker.control.session import ConfirmationListener, ControlSession
-from broker.control.set_aside_reports import SetAsideReports
+from broker.control.set_aside_reports import SetAsideFolderReporter
 from broker.control.settings import ControlSettings
-from broker.control.time_receiver import TimeReceiver
+from broker.control.time_receiver import ClusterTimeReceiver
 from broker.control.voters import VoterAdmin
-from controller.active.registrations import NO_SESSION_SUFFIX, refusal_problem
+from controller.active.registrations import NO_SESSION_ERROR_SUFFIX, refusal_problem
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoint_messages, missed_marker_message
@@ -61,9 +66,9 @@ from storage.process.tasks import unwrap_single_error
 __all__ = [
     "BrokerIdentity",
     "ControllerClient",
-    "DirectoryReport",
+    "DirectoryStopReport",
     "IsrProposal",
-    "LogPosition",
+    "LogEndPosition",
     "NewPartitions",
     "NewTopic",
     "TopicResult",
@@ -119,10 +124,10 @@ class ControllerClient:
         *,
         credentials: grpc.ChannelCredentials | None = None,
         ready: asyncio.Event | None = None,
-        log_positions: LogPositions | None = None,
-        replica_states: ReplicaStates | None = None,
+        log_positions: GetLogPositions | None = None,
+        replica_states: GetUnhealthyReplicaStates | None = None,
         replicas_changed: asyncio.Event | None = None,
-        set_aside: SetAsideReports | None = None,
+        set_aside: SetAsideFolderReporter | None = None,
         rng: random.Random | None = None,
         channels: OpenChannel | None = None,
     ) -> None:
@@ -141,13 +146,13 @@ class ControllerClient:
         self._refusal: Problem | None = None
         """Why the controller refuses the registration."""
         self._session: ControlSession | None = None
-        self._time_receiver = TimeReceiver(identity.broker_id, clock)
+        self._time_receiver = ClusterTimeReceiver(identity.broker_id, clock)
         # Tracks how late the controller's responses usually are, across sessions.
         self._usual_delay = PeerDelayEstimator()
         self._locator = ControllerLocator(
             identity.cluster_id,
             settings,
-            channels or open_channel(credentials),
+            channels or make_channel_opener(credentials),
             rng,
             identity.broker_id,
         )
@@ -159,14 +164,14 @@ class ControllerClient:
         self.quotas = QuotaAdmin(self.commands, cache)
         self.acls = AclAdmin(self.commands, cache)
         self.catch_up = MetadataCatchUp(self.commands, cache)
-        self.users = UserAdmin(self.commands, cache)
-        self.tokens = TokenAdmin(self.commands, cache, rng)
+        self.users = ScramUserAdmin(self.commands, cache)
+        self.tokens = DelegationTokenAdmin(self.commands, cache, rng)
         self.features = FeatureAdmin(self.commands, cache)
         self.partitions = PartitionAdmin(self.commands, cache)
         self.archive = ArchiveAdmin(self.commands, cache)
         self.voters = VoterAdmin(self.commands, identity.cluster_id, clock)
         self._set_aside = set_aside
-        self.reports = PartitionReports(
+        self.reports = PartitionReporter(
             identity,
             self.commands,
             cache,
@@ -175,7 +180,7 @@ class ControllerClient:
             log_positions=log_positions or _no_log_positions,
             replica_states=replica_states or dict,
             replicas_changed=replicas_changed or asyncio.Event(),
-            untold_folders=self._unreported_folders,
+            untold_folders=self._unreported_set_aside_folders,
         )
         self.wait_for_new_logs: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
         """Waits until the new logs are open, so that a client's first request finds a created
@@ -226,7 +231,7 @@ class ControllerClient:
                     group.create_task(self.reports.isr.run())
                     group.create_task(self.reports.log_ends.run())
                     group.create_task(self.reports.replicas.run())
-                    group.create_task(self._announce_ready())
+                    group.create_task(self._send_heartbeat_when_ready())
                     group.create_task(self._report_disks())
                     if self._set_aside is not None:
                         group.create_task(self._set_aside.run())
@@ -252,11 +257,13 @@ class ControllerClient:
             finally:
                 self.commands.set_controller(None)
             if end_reason.code is ErrorCode.STALE_BROKER_EPOCH:
-                raise Superseded(end_reason.message or str(end_reason))
+                raise RegistrationSuperseded(end_reason.message or str(end_reason))
             if end_reason.code is ErrorCode.INVALID_REGISTRATION:
                 raise ConfigError(end_reason.message or str(end_reason))
             self._refusal = refusal_problem(end_reason)
-            retries_forever = waits_for_id or (end_reason.message or "").endswith(NO_SESSION_SUFFIX)
+            retries_forever = waits_for_id or (end_reason.message or "").endswith(
+                NO_SESSION_ERROR_SUFFIX
+            )
             if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or retries_forever:
                 duplicate_since_ms = None
             elif duplicate_since_ms is None:
@@ -344,9 +351,11 @@ class ControllerClient:
         A fenced broker must first report its set-aside folders.
         """
         can_serve = self._ready is None or self._ready.is_set()
-        return can_serve and (self.unfenced.is_set() or self._unreported_folders() is None)
+        return can_serve and (
+            self.unfenced.is_set() or self._unreported_set_aside_folders() is None
+        )
 
-    def _unreported_folders(self) -> pb.SetAsideReport | None:
+    def _unreported_set_aside_folders(self) -> pb.SetAsideReport | None:
         return None if self._set_aside is None else self._set_aside.pending_report()
 
     def _on_response(self, response: control_pb2.SessionResponse) -> None:
@@ -365,7 +374,7 @@ class ControllerClient:
             if self.measure_disks is not None and (session := self._session) is not None:
                 session.report(await self.measure_disks())
 
-    async def _announce_ready(self) -> None:
+    async def _send_heartbeat_when_ready(self) -> None:
         """Send a heartbeat as soon as the broker can serve clients."""
         if self._ready is not None:
             await self._ready.wait()
@@ -512,5 +521,5 @@ class ControllerClient:
         return True
 
 
-def _no_log_positions(wanted: Sequence[tuple[Uuid, int]]) -> Sequence[LogPosition]:
+def _no_log_positions(wanted: Sequence[tuple[Uuid, int]]) -> Sequence[LogEndPosition]:
     return ()

@@ -45,7 +45,7 @@ _ATTEMPT_TIMEOUT_MARGIN_MS = 500
 
 The controller's timeout error then arrives first, and that error has more detail.
 """
-WAIT_MS_MAX: Final = 120_000
+CLIENT_TIMEOUT_MS_MAX: Final = 120_000
 """The upper limit for the timeout in a client's request."""
 DEFAULT_DECISION_TIMEOUT_MS: Final = 10_000
 """How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
@@ -184,7 +184,7 @@ class CommandSender:
         return self._rng.uniform(settings.retry_ms_min, settings.retry_ms_max) / 1000
 
 
-async def run_while_client_waits(
+async def run_with_disconnect_check(
     has_left: Callable[[], bool], request: Awaitable[Result]
 ) -> Result:
     """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
@@ -249,18 +249,22 @@ def duplicate_names(names: Iterable[str]) -> frozenset[str]:
     return frozenset(name for name, count in Counter(paced(names)).items() if count > 1)
 
 
-def bounded_timeout(timeout_ms: int) -> int:
-    """Return the client's timeout, limited to 0 … WAIT_MS_MAX."""
-    return min(max(timeout_ms, 0), WAIT_MS_MAX)
+def clamp_client_timeout_ms(timeout_ms: int) -> int:
+    """Return the client's timeout, limited to 0 … CLIENT_TIMEOUT_MS_MAX."""
+    return min(max(timeout_ms, 0), CLIENT_TIMEOUT_MS_MAX)
 
 
 def decision_timeout_ms(timeout_ms: int) -> int:
-    """Return how long a request waits for the controller, given a result of `bounded_timeout`."""
+    """Return how long a request waits for the controller, given a result of
+    `clamp_client_timeout_ms`.
+    """
     return timeout_ms or DEFAULT_DECISION_TIMEOUT_MS
 
 
 @contextlib.asynccontextmanager
-async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncIterator[None]:
+async def controller_time_limit(
+    timeout_ms: int, message: str, grace_ms: int = 0
+) -> AsyncIterator[None]:
     """Limit a wait for the controller. Raises REQUEST_TIMED_OUT with `message`.
 
     If the request's timeout is 0, the code is NOT_CONTROLLER instead. For such a request,
@@ -279,6 +283,8 @@ async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncI
 
 
 async def await_controller(call: Awaitable[Result], timeout_ms: int) -> Result:
-    """Return the controller's response, or raise the error of `time_limit`."""
-    async with time_limit(timeout_ms, "the controller did not respond in time", _GRACE_MS):
+    """Return the controller's response, or raise the error of `controller_time_limit`."""
+    async with controller_time_limit(
+        timeout_ms, "the controller did not respond in time", _GRACE_MS
+    ):
         return await call

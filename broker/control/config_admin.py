@@ -20,8 +20,12 @@ from broker.control.admin import LOCAL_METADATA_WAIT_MS
 from broker.control.commands import CommandSender
 from broker.control.metadata_cache import MetadataCache
 from controller.decisions.bounds import check_config_sizes
-from controller.decisions.config_commands import check_change
-from controller.decisions.features import DEPENDENT_FEATURES, IMPLIED_LEVELS, dependent_levels
+from controller.decisions.config_commands import validate_config_change
+from controller.decisions.features import (
+    CONSTANT_FEATURE_LEVELS,
+    DEPENDENT_FEATURES,
+    dependent_levels,
+)
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import quota_entity_message
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -108,7 +112,7 @@ class ConfigAdmin:
         spec = _CONFIG_SPECS_BY_RESOURCE_TYPE.get(resource_type, {}).get(change.key)
         if spec is not None and change.operation is ConfigOperation.SET:
             value = spec.canonical(value)
-        check_change(resource_type, change.key, value, change.operation)
+        validate_config_change(resource_type, change.key, value, change.operation)
         match change.operation:
             case ConfigOperation.SET:
                 return pb.ConfigChange(key=change.key, value=value)
@@ -152,17 +156,17 @@ class FeatureAdmin:
         """
         self._check_dependent_features(wanted)
         for name, level, _ in wanted:
-            if IMPLIED_LEVELS.get(name, level) != level:
+            if CONSTANT_FEATURE_LEVELS.get(name, level) != level:
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
-                    f"{name} is always {IMPLIED_LEVELS[name]} and cannot be set to {level}",
+                    f"{name} is always {CONSTANT_FEATURE_LEVELS[name]} and cannot be set to {level}",
                 )
         command = pb.Command(
             update_features=pb.UpdateFeatures(
                 updates=[
                     pb.FeatureUpdate(name=name, level=level, downgrade=downgrade)
                     for name, level, downgrade in paced(wanted)
-                    if name not in DEPENDENT_FEATURES and name not in IMPLIED_LEVELS
+                    if name not in DEPENDENT_FEATURES and name not in CONSTANT_FEATURE_LEVELS
                 ],
                 validate_only=validate_only,
             )

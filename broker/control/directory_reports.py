@@ -14,8 +14,8 @@ from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
-from storage.manager.placement import NewCopy
-from storage.process.slicing import run_steps, steps_for_each
+from storage.manager.placement import NewReplicaPlacement
+from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache, MetadataDelta
@@ -26,11 +26,11 @@ logger = logging.getLogger(__name__)
 
 CHANGES_PER_REPORT_MAX: Final = 1_000
 LOGS_PER_STEP: Final = 500
-PAUSE_MS_MIN: Final = 100
-PAUSE_MS_MAX: Final = 5_000
+RETRY_PAUSE_MS_MIN: Final = 100
+RETRY_PAUSE_MS_MAX: Final = 5_000
 
 
-class DirectoryReports:
+class ReplicaDirectoryReporter:
     """Reports which log directory stores each replica, and implements the log manager's
     `Placement`.
 
@@ -40,7 +40,7 @@ class DirectoryReports:
     When a directory goes missing, the controller assumes that the replicas recorded in other
     directories are intact. The recorded directory must therefore never be wrong. A log that moves
     between directories is first reported as being in no directory (NIL_UUID). Only then may its
-    copy in the new directory replace it (`may_swap`).
+    copy in the new directory replace it (`may_swap_in_moved_log`).
 
     `send` returns once this broker's metadata contains the report. It raises ProtocolError.
     """
@@ -65,12 +65,12 @@ class DirectoryReports:
     def _is_enabled(self) -> bool:
         return finalized_level(self._cache.state) >= Level.DIRECTORIES
 
-    def _stored_directory(self, topic_id: Uuid, index: int) -> ReplicaDirectory | None:
+    def _directory_in_metadata(self, topic_id: Uuid, index: int) -> ReplicaDirectory | None:
         return self._cache.state.replica_directories.get((topic_id, index, self._broker_id))
 
     # ---- Placement
 
-    def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
+    def placement_for_new_log(self, topic_id: Uuid, partition: int) -> NewReplicaPlacement | None:
         """Return where to create a replica's log, and whether this broker never had that log
         before. Returns None if the partition is unknown or has never changed, or if the metadata
         does not record directories yet.
@@ -85,9 +85,9 @@ class DirectoryReports:
             or not self._is_enabled
         ):
             return None
-        stored = self._stored_directory(topic_id, partition)
+        stored = self._directory_in_metadata(topic_id, partition)
         if stored is not None and not stored.is_planned:
-            return NewCopy(None, is_first=False)
+            return NewReplicaPlacement(None, is_first=False)
         has_had_log = broker_id in (
             *partition_metadata.isr,
             *partition_metadata.elr,
@@ -95,11 +95,11 @@ class DirectoryReports:
             *partition_metadata.replicas_missing_directory,
         )
         is_first = broker_id in partition_metadata.adding_replicas and not has_had_log
-        return NewCopy(None if stored is None else stored.directory_id, is_first)
+        return NewReplicaPlacement(None if stored is None else stored.directory_id, is_first)
 
-    def may_swap(self, topic_id: Uuid, partition: int) -> bool:
+    def may_swap_in_moved_log(self, topic_id: Uuid, partition: int) -> bool:
         """Whether a log that moves between directories may be replaced by its copy."""
-        stored = self._stored_directory(topic_id, partition)
+        stored = self._directory_in_metadata(topic_id, partition)
         is_announced = stored is not None and stored.directory_id == NIL_UUID
         return not self._is_enabled or (
             is_announced and (topic_id, partition) not in self._in_flight
@@ -115,7 +115,7 @@ class DirectoryReports:
         """Report changes until cancelled. Start this task before any log is opened."""
         self._logs.placement = self
         self._cache.subscribe(self._on_delta)
-        backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)
+        backoff = Backoff(RETRY_PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX)
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -124,7 +124,7 @@ class DirectoryReports:
                 backoff.reset()
             except ProtocolError as error:
                 logger.info("the directories of logs were not reported: %s", error)
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
                 self._changed.set()
 
     def _on_delta(self, delta: MetadataDelta) -> None:
@@ -141,7 +141,9 @@ class DirectoryReports:
                 self._in_flight.add((log.topic_id, log.partition))
 
         if self._is_enabled:
-            await run_steps(steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP))
+            await run_one_step_per_loop_turn(
+                steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP)
+            )
         for start in range(0, len(changes), CHANGES_PER_REPORT_MAX):
             await self._send(changes[start : start + CHANGES_PER_REPORT_MAX])
         self._in_flight.clear()
@@ -157,7 +159,7 @@ class DirectoryReports:
         ):
             return None
         directory_id = NIL_UUID if key in self._logs.moving.copies else log.directory.directory_id
-        stored = self._stored_directory(*key)
+        stored = self._directory_in_metadata(*key)
         if stored is not None and stored.directory_id == directory_id and not stored.is_planned:
             return None
         return pb.DirectoryChange(

@@ -15,7 +15,7 @@ from controller.generated import control_pb2 as pb
 from controller.metadata.rules import finalized_level
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
-from storage.process.slicing import run_steps, steps_for_each
+from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -56,7 +56,7 @@ async def measure_disks(
                 else 0,
             )
 
-    await run_steps(steps_for_each([*logs.logs()], measure, LOGS_PER_STEP))
+    await run_one_step_per_loop_turn(steps_for_each([*logs.logs()], measure, LOGS_PER_STEP))
     if reports_each_directory:
         file_systems: list[str] = []
         for directory in logs.directories:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ottla.core.errors import ConfigError, ProtocolError
 
 
-class Superseded(ConfigError):
+class RegistrationSuperseded(ConfigError):
     """The controller has dropped the registration of this incarnation (this run of the broker).
 
     The node stops the broker and starts a new incarnation within the same process.

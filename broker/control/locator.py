@@ -57,11 +57,11 @@ OTHER_CLUSTER_REPORT_SECONDS: Final = 300.0
 The report must expire, because a broker that has found its controller stops asking the other
 addresses.
 """
-RESTART_QUERY_TIMEOUT_MS: Final = 500
+EPOCH_QUERY_TIMEOUT_MS: Final = 500
 """How long a restarting broker waits for each other controller in `_find_highest_epoch`."""
 CHANNEL_AGE_SECONDS_MIN: Final = 1.0
 """The age in seconds below which a gRPC channel is not replaced."""
-PING_MS_MAX: Final = 10_000
+PING_TIMEOUT_MS: Final = 10_000
 """How long gRPC waits for a controller's response to a ping.
 
 A controller responds to pings on its event loop, which may be slow. The session (session.py) has a
@@ -75,9 +75,9 @@ OpenChannel: TypeAlias = Callable[[str], grpc.aio.Channel]
 """Opens a channel to host:port."""
 
 
-def open_channel(credentials: grpc.ChannelCredentials | None) -> OpenChannel:
+def make_channel_opener(credentials: grpc.ChannelCredentials | None) -> OpenChannel:
     """Return a function that opens channels with these credentials, or in plaintext without any."""
-    return lambda address: channels.open_channel(address, credentials, PING_MS_MAX)
+    return lambda address: channels.open_channel(address, credentials, PING_TIMEOUT_MS)
 
 
 class ControllerLocator:
@@ -197,7 +197,7 @@ class ControllerLocator:
         async def query(address: str) -> KnownController:
             try:
                 response = await self._stub(address).Locate(
-                    self._request, timeout=RESTART_QUERY_TIMEOUT_MS / 1000
+                    self._request, timeout=EPOCH_QUERY_TIMEOUT_MS / 1000
                 )
             except grpc.aio.AioRpcError:
                 return found

@@ -17,7 +17,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.control.requests import LogPosition
+from broker.control.requests import LogEndPosition
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import PARTITIONS_PER_RECORD, ClusterState, PartitionMetadata
@@ -36,12 +36,12 @@ The report suggests the next ones after these have been run.
 """
 
 PartitionId = tuple[Uuid, int]
-LogPositions = Callable[[Sequence[PartitionId]], Sequence[LogPosition]]
+GetLogPositions = Callable[[Sequence[PartitionId]], Sequence[LogEndPosition]]
 """Returns the positions of those of the given logs that are open, or too damaged to open."""
 RETRY_MS = 300
 
 
-class LogEndReports:
+class LogEndReporter:
     """Reports the log ends of one broker.
 
     `send` sends a report, and raises ProtocolError if that fails. `has_new_directory` is true if
@@ -52,7 +52,7 @@ class LogEndReports:
         self,
         broker_id: int,
         cache: MetadataCache,
-        positions: LogPositions,
+        positions: GetLogPositions,
         send: Callable[[pb.ReportLogEnds], Awaitable[object]],
         *,
         has_new_directory: bool = False,
@@ -122,8 +122,8 @@ class LogEndReports:
             elections = []
             # Suggest no unclean election while a disk is not mounted. Its directory is offline, so
             # the election could not use it.
-            if not any(_lacks_mount(state, broker_id) for broker_id in broker_ids):
-                elections = _unclean_elections(state, keys)
+            if not any(_has_missing_mount(state, broker_id) for broker_id in broker_ids):
+                elections = _unclean_election_commands(state, keys)
                 elections[0] = elections[0].only_if("if the disk is lost for good")
             yield Problem.with_steps(
                 ProblemKind.DIRECTORY_MISSING,
@@ -199,12 +199,12 @@ class LogEndReports:
             return  # the partitions stay in `_pending` and are reported after a pause
 
 
-def _lacks_mount(state: ClusterState, broker_id: int) -> bool:
+def _has_missing_mount(state: ClusterState, broker_id: int) -> bool:
     broker = state.brokers.get(broker_id)
     return broker is not None and any(mount.is_missing for mount in broker.mounts)
 
 
-def _unclean_elections(state: ClusterState, keys: set[PartitionId]) -> list[Step]:
+def _unclean_election_commands(state: ClusterState, keys: set[PartitionId]) -> list[Step]:
     """Return the operator's commands for an unclean election of exactly the partitions in `keys`.
 
     The commands must not cover other leaderless partitions. Those may just be waiting for a stopped

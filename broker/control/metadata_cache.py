@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from broker.control.commands import CommandSender, decision_timeout_ms, time_limit
+from broker.control.commands import CommandSender, controller_time_limit, decision_timeout_ms
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import (
     MirroredTopic,
@@ -44,20 +44,20 @@ from controller.metadata.state import (
     QuotasChanged,
     Record,
     ReplicaDirectory,
-    Restore,
     RestoreReleased,
     ScramCredentialChanged,
     ScramCredentialRemoved,
     TopicCreated,
     TopicMetadata,
     TopicRemoved,
+    TopicRestore,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.security.acls import Acl, AclPermission
 from ottla.core.security.scram import ScramMechanism
 from storage.process.interpreter import gc_untrack
-from storage.process.slicing import Steps, run_all_steps, steps_for_each
+from storage.process.slicing import Steps, run_steps_without_pausing, steps_for_each
 
 
 @dataclass(slots=True)
@@ -78,7 +78,7 @@ class MetadataDelta:
     purged: dict[Uuid, str] = field(default_factory=dict)
     """The names, by topic id, of the deleted topics that this change makes impossible to undelete.
     """
-    is_name_reused: bool = False
+    is_topic_name_reused: bool = False
     """Whether the former name of a topic belongs to another topic."""
     undeleted: bool = False
     """Whether a topic was undeleted. False after a snapshot."""
@@ -99,7 +99,7 @@ class MetadataDelta:
     """The changes of access control entries, in their order. A snapshot also fills this list."""
     tokens: set[str] = field(default_factory=set)
     """The ids of delegation tokens that are new, renewed or removed. Empty after a snapshot."""
-    token_owners: set[str] = field(default_factory=set)
+    removed_token_owners: set[str] = field(default_factory=set)
     """The owners of removed delegation tokens. A snapshot also fills this set."""
     accounts: set[str] = field(default_factory=set)
     """The principals whose groups or cut-off changed.
@@ -117,7 +117,7 @@ class MetadataDelta:
         gc_untrack(self.acls)
 
 
-Listener = Callable[[MetadataDelta], Steps[None] | None]
+MetadataListener = Callable[[MetadataDelta], Steps[None] | None]
 """A function that is called after each change of the metadata. If its work grows with the delta, it
 is a generator (controller/metadata/staging.py).
 """
@@ -148,7 +148,7 @@ class MetadataCache:
         """The controller epoch and the offset of the metadata that the previous process left on
         disk.
         """
-        self._listeners: list[Listener] = []
+        self._listeners: list[MetadataListener] = []
         self._unfinished_listeners: deque[Steps[None]] = deque()
         """The listeners that have yet to finish the latest change."""
         self._previous_offset = 0
@@ -161,7 +161,7 @@ class MetadataCache:
         """The metadata offset up to which all listeners have applied every change."""
         return self._previous_offset if self._unfinished_listeners else self.offset
 
-    def subscribe(self, listener: Listener) -> Callable[[], None]:
+    def subscribe(self, listener: MetadataListener) -> Callable[[], None]:
         """Call `listener` after every change, until the returned function is called."""
         self._listeners.append(listener)
 
@@ -189,7 +189,7 @@ class MetadataCache:
 
     # ---- for the session with the controller
 
-    def check_not_older(self, controller_epoch: int, offset: int) -> None:
+    def check_controller_epoch(self, controller_epoch: int, offset: int) -> None:
         """Raise STALE_CONTROLLER_EPOCH for metadata from a controller that has been replaced."""
         if controller_epoch < self.controller_epoch or offset < self.offset:
             raise ProtocolError(
@@ -200,31 +200,33 @@ class MetadataCache:
 
     def apply(self, records: Iterable[Record], offset: int, controller_epoch: int) -> None:
         """Apply the records up to `offset` at once, without the pauses of `apply_in_steps`."""
-        run_all_steps(self.apply_in_steps([*records], offset, controller_epoch))
+        run_steps_without_pausing(self.apply_in_steps([*records], offset, controller_epoch))
 
     def install(self, state: ClusterState, offset: int, controller_epoch: int) -> None:
-        """Replace the image by a snapshot at once, without the pauses of `install_in_steps`."""
-        run_all_steps(self.install_in_steps(state, offset, controller_epoch))
+        """Replace the image by a snapshot at once, without the pauses of
+        `install_snapshot_in_steps`.
+        """
+        run_steps_without_pausing(self.install_snapshot_in_steps(state, offset, controller_epoch))
 
     def apply_in_steps(
         self, records: Sequence[Record], offset: int, controller_epoch: int
     ) -> Steps[None]:
         """Apply the records up to `offset`."""
-        self.check_not_older(controller_epoch, offset)
+        self.check_controller_epoch(controller_epoch, offset)
         delta = MetadataDelta()
         yield from replay_atomically(self.state, records, partial(_add_record_to_delta, delta))
         if delta.deleted:
             delta.partitions = [p for p in delta.partitions if p.topic_id in self.state.topics]
-            delta.is_name_reused = not self.state.topic_ids.keys().isdisjoint(
+            delta.is_topic_name_reused = not self.state.topic_ids.keys().isdisjoint(
                 delta.deleted.values()
             )
         yield from self._advance_offset_and_notify(offset, controller_epoch, delta)
 
-    def install_in_steps(
+    def install_snapshot_in_steps(
         self, state: ClusterState, offset: int, controller_epoch: int
     ) -> Steps[None]:
         """Replace the whole image by a snapshot."""
-        self.check_not_older(controller_epoch, offset)
+        self.check_controller_epoch(controller_epoch, offset)
         delta = yield from _snapshot_delta(self.state, state)
         self.state = state
         yield from self._advance_offset_and_notify(offset, controller_epoch, delta)
@@ -280,7 +282,9 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
     def note_old_topic(topic: TopicMetadata) -> None:
         if topic.topic_id not in after.topics:
             delta.deleted[topic.topic_id] = topic.name
-        delta.is_name_reused |= after.topic_ids.get(topic.name, topic.topic_id) != topic.topic_id
+        delta.is_topic_name_reused |= (
+            after.topic_ids.get(topic.name, topic.topic_id) != topic.topic_id
+        )
 
     def note_new_acl(acl: Acl) -> None:
         if acl not in before.acls:
@@ -296,7 +300,7 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
 
     def note_old_token(token: DelegationToken) -> None:
         if token.token_id not in after.delegation_tokens:
-            delta.token_owners.add(token.owner)
+            delta.removed_token_owners.add(token.owner)
 
     def note_old_password(key: tuple[str, ScramMechanism]) -> None:
         if after.scram_credentials.get(key) != before.scram_credentials[key]:
@@ -350,7 +354,7 @@ def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterSt
             delta.brokers.add(record.broker_id)
         case ConfigsChanged():
             delta.configs.add((record.resource_type, record.resource_name))
-        case Restore(topic_id) | RestoreReleased(topic_id):
+        case TopicRestore(topic_id) | RestoreReleased(topic_id):
             if topic_id in before.topics:
                 delta.configs.add((TOPIC, before.topics[topic_id].name))
         case MirrorLink() | MirrorLinkRemoved():
@@ -369,7 +373,7 @@ def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterSt
             delta.tokens.add(record.token_id)
         case DelegationTokenRemoved(token_id):
             delta.tokens.add(token_id)
-            delta.token_owners.add(before.delegation_tokens[token_id].owner)
+            delta.removed_token_owners.add(before.delegation_tokens[token_id].owner)
         case ScramCredentialChanged(user, mechanism) | ScramCredentialRemoved(user, mechanism):
             if (user, mechanism) in before.scram_credentials:
                 delta.users_with_changed_password.add(user)
@@ -407,14 +411,14 @@ class MetadataCatchUp:
     async def wait(self, timeout_ms: int) -> None:
         """Return once the image has all changes from before this call.
 
-        Raises the errors of `time_limit`.
+        Raises the errors of `controller_time_limit`.
         """
         sent_before = self._sent_count
         too_slow = (
             "this broker did not receive the current metadata from the active controller in "
             "time, and changed nothing: try again, or run 'ottla doctor'"
         )
-        async with time_limit(timeout_ms, too_slow), self._lock:
+        async with controller_time_limit(timeout_ms, too_slow), self._lock:
             # A command that was sent after this call began has already completed.
             if self._completed_number > sent_before:
                 return

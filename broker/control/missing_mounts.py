@@ -17,11 +17,11 @@ from collections.abc import Iterator, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import DirectoryMount
-from controller.quorum.remedies import mount_steps, start_node_step, stop_node_step
+from controller.quorum.remedies import mount_disk_steps, start_node_step, stop_node_step
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from storage.directories.directory import LogDirectory
-from storage.directories.folders import Folders
+from storage.directories.folders import PartitionFolders
 from storage.vfs import Vfs
 
 
@@ -40,7 +40,7 @@ class MissingMounts:
         """Remember which directories contain no logs. This call blocks on disk I/O."""
         for directory in directories:
             with contextlib.suppress(OSError):
-                if not directory.offline and not Folders(vfs).list_partitions(directory):
+                if not directory.offline and not PartitionFolders(vfs).list_partitions(directory):
                     # Encode the path as the registration does, so that `check` finds it.
                     self._empty_directories[directory.path.encode(errors="replace").decode()] = (
                         directory
@@ -67,12 +67,12 @@ class MissingMounts:
             self.checked.set()
 
     def problems(self) -> Iterator[Problem]:
-        return map(self._problem, self._missing)
+        return map(self._missing_mount_problem, self._missing)
 
-    def _problem(self, mount: DirectoryMount) -> Problem:
+    def _missing_mount_problem(self, mount: DirectoryMount) -> Problem:
         """Describe a missing disk, with the steps to mount it or to do without it."""
         broker_id, path = self._broker_id, mount.path
-        steps = mount_steps(broker_id, mount.mount_point)
+        steps = mount_disk_steps(broker_id, mount.mount_point)
         effect, change = "is offline", f"replace {path} with another folder in log.dirs"
         if path not in self._empty_directories:
             effect = "fills the file system below"

@@ -32,7 +32,7 @@ def has_throttled_move(partition: PartitionMetadata) -> bool:
     return is_limited and bool(partition.copying_replicas)
 
 
-class MoveRates:
+class ReassignmentThrottles:
     """Derives this broker's replication rate limits from the moves in the partitions' metadata.
 
     A limit therefore disappears with its move, and nobody has to remove it. A broker has one

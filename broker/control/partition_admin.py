@@ -15,7 +15,7 @@ from typing import Final
 from broker.control.commands import CommandOutcome, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import PartitionResult
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
@@ -50,10 +50,10 @@ class PartitionAdmin:
             results += await self._reassign(part, replication_factor_may_change, timeout_ms)
         with contextlib.suppress(TimeoutError, ProtocolError):
             async with asyncio.timeout(min(VERIFICATION_WAIT_MS_MAX, timeout_ms / 2) / 1000):
-                await self._wait_for_verifiers(targets)
+                await self._wait_for_move_verification(targets)
         return results
 
-    async def _wait_for_verifiers(self, names: Iterable[tuple[str, int]]) -> None:
+    async def _wait_for_move_verification(self, names: Iterable[tuple[str, int]]) -> None:
         """Wait until none of the partitions has a reassignment that still awaits verification.
 
         Before the controller removes a replica, a remaining replica (the *verifier*) checks that it
@@ -62,13 +62,13 @@ class PartitionAdmin:
         result for small logs, which are verified quickly.
         """
         for topic, index in paced(names):
-            while self._awaits_verifier(topic, index):
+            while self._move_awaits_verification(topic, index):
                 await self._cache.wait_offset(self._cache.offset + 1, VERIFICATION_WAIT_MS_MAX)
 
-    def _awaits_verifier(self, topic: str, index: int) -> bool:
+    def _move_awaits_verification(self, topic: str, index: int) -> bool:
         state = self._cache.state
         partition = state.partition(state.topic_ids.get(topic, b""), index)
-        return partition is not None and verifier_of(state, partition) is not None
+        return partition is not None and removal_verifier_of(state, partition) is not None
 
     async def _reassign(
         self,

@@ -7,15 +7,15 @@ from collections.abc import Callable, Sequence
 
 from broker.control.commands import CommandSender
 from broker.control.isr_batches import IsrChangeBatcher
-from broker.control.log_end_reports import LogEndReports, LogPositions
+from broker.control.log_end_reports import GetLogPositions, LogEndReporter
 from broker.control.metadata_cache import MetadataCache
-from broker.control.replica_reports import ReplicaReports, ReplicaStates
+from broker.control.replica_reports import GetUnhealthyReplicaStates, ReplicaStateReporter
 from broker.control.requests import BrokerIdentity
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 
 
-class PartitionReports:
+class PartitionReporter:
     """Owns the queues of ISR changes, log ends and replica states, and sends their commands.
 
     Each command carries this broker's id and epoch, and does not wait until other brokers apply it.
@@ -34,8 +34,8 @@ class PartitionReports:
         *,
         broker_epoch: Callable[[], int],
         timeout_ms: int,
-        log_positions: LogPositions,
-        replica_states: ReplicaStates,
+        log_positions: GetLogPositions,
+        replica_states: GetUnhealthyReplicaStates,
         replicas_changed: asyncio.Event,
         untold_folders: Callable[[], pb.SetAsideReport | None],
     ) -> None:
@@ -45,7 +45,7 @@ class PartitionReports:
         self._cache = cache
         self._timeout_ms = timeout_ms
         self.isr = IsrChangeBatcher(cache, self._send_isr)
-        self.log_ends = LogEndReports(
+        self.log_ends = LogEndReporter(
             identity.broker_id,
             cache,
             log_positions,
@@ -54,7 +54,7 @@ class PartitionReports:
                 directory.last_broker_epoch is None for directory in identity.directories
             ),
         )
-        self.replicas = ReplicaReports(
+        self.replicas = ReplicaStateReporter(
             identity.broker_id,
             cache,
             replica_states,

@@ -43,7 +43,7 @@ def random_range_start(next_producer_id: int, rng: Random) -> int:
     return start + rng.randrange(_random_step_max(start))
 
 
-def estimate_issued_id_bound(next_producer_id: int) -> int:
+def estimate_producer_id_bound(next_producer_id: int) -> int:
     """Return an id above all that a cluster has probably issued since a restore point.
 
     A restore point is a backup from which a cluster can be restored. `next_producer_id` is the
@@ -55,7 +55,7 @@ def estimate_issued_id_bound(next_producer_id: int) -> int:
 
 def range_start_after_restore(next_producer_id: int) -> int:
     """Return the counter for a cluster that continues from a restore point with this counter."""
-    return random_range_start(estimate_issued_id_bound(next_producer_id), SystemRandom())
+    return random_range_start(estimate_producer_id_bound(next_producer_id), SystemRandom())
 
 
 def _random_step_max(start: int) -> int:

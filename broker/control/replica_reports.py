@@ -24,11 +24,11 @@ BATCH_MAX: Final = 1_000
 CHECK_INTERVAL_MS: Final = 500
 """How often the replicas' states are compared with the metadata if `changed` is not set."""
 PAUSE_MS_MIN: Final = 100
-PAUSE_MS_MAX: Final = 5_000
+RETRY_PAUSE_MS_MAX: Final = 5_000
 METADATA_WAIT_MS_MAX: Final = 2_000
 
 PartitionId: TypeAlias = tuple[Uuid, int]
-ReplicaStates = Callable[[], Mapping[PartitionId, ReplicaState]]
+GetUnhealthyReplicaStates = Callable[[], Mapping[PartitionId, ReplicaState]]
 """Returns the state of each replica of this broker that does not work (is not ABLE)."""
 SendReport = Callable[[pb.ReportReplicas], Awaitable[control_pb2.ExecuteResponse]]
 
@@ -40,7 +40,7 @@ _REPLICA_STATE_TO_PROTO: Final = {
 }
 
 
-class ReplicaReports:
+class ReplicaStateReporter:
     """Reports to the controller which replicas of this broker do not work (SAFETY.md, rule 9).
 
     A broker reports that a disk is full, that a log directory failed or that a log is damaged. It
@@ -59,7 +59,7 @@ class ReplicaReports:
         self,
         broker_id: int,
         cache: MetadataCache,
-        states: ReplicaStates,
+        states: GetUnhealthyReplicaStates,
         changed: asyncio.Event,
         send: SendReport,
         untold_folders: Callable[[], pb.SetAsideReport | None] = lambda: None,
@@ -92,7 +92,7 @@ class ReplicaReports:
         yield from steps_for_each(delta.partitions, track, PARTITIONS_PER_RECORD)
 
     async def run(self) -> None:
-        backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)
+        backoff = Backoff(PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX)
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_MS / 1000):
@@ -103,7 +103,7 @@ class ReplicaReports:
                 backoff.reset()
             except ProtocolError as error:
                 logger.info("the state of replicas was not reported to the controller: %s", error)
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
                 self._changed.set()
 
     async def _report(self) -> None:
@@ -131,11 +131,11 @@ class ReplicaReports:
         for key in sorted({*states, *self._failed_in_metadata}):
             partition = self._cache.state.partition(*key)
             state = states.get(key, ReplicaState.ABLE)
-            if partition is not None and not self._is_in_metadata(partition, state):
+            if partition is not None and not self._metadata_has_state(partition, state):
                 unreported.append((key, state))
         return unreported
 
-    def _is_in_metadata(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
+    def _metadata_has_state(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
         """Return whether the metadata already shows this state, or needs none for this broker."""
         broker_id = self._broker_id
         if broker_id not in partition.replicas:

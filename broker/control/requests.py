@@ -17,7 +17,7 @@ from storage.directories.directory import StopState
 
 
 @dataclass(frozen=True, slots=True)
-class DirectoryReport:
+class DirectoryStopReport:
     """How the last use of a log directory ended (SAFETY.md, rule 2)."""
 
     directory_id: Uuid
@@ -42,7 +42,7 @@ class BrokerIdentity:
     internal_port: int
     """The address at which other nodes connect to this one."""
     rack: str | None
-    directories: tuple[DirectoryReport, ...]
+    directories: tuple[DirectoryStopReport, ...]
     topic_ids: tuple[Uuid, ...] = ()
     """Some of the topics whose logs are in these directories."""
     offline_paths: tuple[str, ...] = ()
@@ -69,7 +69,7 @@ class IsrProposal(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class LogPosition:
+class LogEndPosition:
     """Where a replica's log of a partition ends."""
 
     topic_id: Uuid
@@ -96,7 +96,7 @@ class ReplicaState(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Undelete:
+class TopicToUndelete:
     """A deleted topic to bring back.
 
     The client's ACLs are checked for `deleted_name`, the topic's former name.
@@ -119,12 +119,12 @@ class NewTopic:
     replication_factor: int = -1
     assignments: Mapping[int, Sequence[int]] | None = None
     configs: Mapping[str, str | None] = field(default_factory=dict)
-    undelete: Undelete | None = None
+    undelete: TopicToUndelete | None = None
     """The deleted topic to bring back under `name`. If it is set, the other fields are ignored."""
 
 
 @dataclass(frozen=True, slots=True)
-class RestoredTopic:
+class TopicToRestore:
     """A topic to restore from a backup.
 
     Its records come from the topic `source_topic_id` in the archive manifest (the backup's table of

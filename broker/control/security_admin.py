@@ -37,7 +37,7 @@ COMPARISONS_MAX: Final = 200_000
 Larger requests are split, because the controller quorum does nothing else while it executes a
 command.
 """
-Credentials: TypeAlias = Sequence[tuple[str, int, ScramCredential | None]]
+ScramCredentialChanges: TypeAlias = Sequence[tuple[str, int, ScramCredential | None]]
 """Changes of SCRAM credentials, each as the user, the mechanism's number and the new credential. A
 credential of None removes the old one.
 """
@@ -109,7 +109,7 @@ def _split_filters(filters: Sequence[AclFilter], entries: int) -> Iterator[Seque
     part: list[AclFilter] = []
     comparisons = 0
     for acl_filter in filters:
-        cost = 1 if acl_filter.only_match() is not None else entries
+        cost = 1 if acl_filter.as_exact_acl() is not None else entries
         if part and (comparisons + cost > COMPARISONS_MAX or len(part) == COMMAND_ITEMS_MAX):
             yield part
             part, comparisons = [], 0
@@ -119,7 +119,7 @@ def _split_filters(filters: Sequence[AclFilter], entries: int) -> Iterator[Seque
         yield part
 
 
-class UserAdmin:
+class ScramUserAdmin:
     """Changes the SCRAM credentials of users on behalf of this broker's clients.
 
     `alter` returns once every live broker has applied the change, or at the timeout. From then on,
@@ -131,7 +131,7 @@ class UserAdmin:
         self._cache = cache
 
     async def alter(
-        self, wanted: Credentials, timeout_ms: int
+        self, wanted: ScramCredentialChanges, timeout_ms: int
     ) -> dict[str, tuple[ErrorCode, str | None]]:
         """Change credentials, and return (code, message) for each user.
 
@@ -203,7 +203,7 @@ def _results_by_user(
     }
 
 
-class TokenAdmin:
+class DelegationTokenAdmin:
     """Creates, renews and expires delegation tokens on behalf of this broker's clients.
 
     Each call returns once every live broker has applied the change, or at the timeout. It raises

@@ -28,7 +28,7 @@ from controller.metadata.state import ClusterState, Record
 from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
-from storage.process.slicing import Steps, run_steps
+from storage.process.slicing import Steps, run_one_step_per_loop_turn
 
 logger = logging.getLogger(__name__)
 
@@ -41,7 +41,7 @@ LARGE_MESSAGE_WAIT_MS_MAX: Final = 600_000
 """How long the broker waits for a message that the controller has announced as large.
 
 A dead connection is still detected early: if no bytes arrive, gRPC closes it far sooner
-(locator.PING_MS_MAX).
+(locator.PING_TIMEOUT_MS).
 """
 
 
@@ -78,11 +78,13 @@ class MetadataReceiver:
         if snapshot:
             state = ClusterState()
             yield from replay(state, records)
-            yield from cache.install_in_steps(state, message.offset, message.controller_epoch)
+            yield from cache.install_snapshot_in_steps(
+                state, message.offset, message.controller_epoch
+            )
         elif records:
             yield from cache.apply_in_steps(records, message.offset, message.controller_epoch)
         else:
-            cache.check_not_older(message.controller_epoch, message.offset)
+            cache.check_controller_epoch(message.controller_epoch, message.offset)
             return False
         if (fault := THIS_RELEASE.level_support_fault(finalized_level(cache.state))) is not None:
             raise ProtocolError(ErrorCode.INVALID_REGISTRATION, fault)
@@ -237,11 +239,13 @@ class ControlSession:
             )
             wait_ms = max(
                 wait_ms,
-                LARGE_MESSAGE_WAIT_MS_MAX if expects_large_message else distance.silence_ms_min(),
+                LARGE_MESSAGE_WAIT_MS_MAX
+                if expects_large_message
+                else distance.peer_timeout_ms_min(),
             )
             try:
                 async with asyncio.timeout(wait_ms / 1000) as waiting:
-                    search = group.create_task(self._end_if_replaced(waiting))
+                    search = group.create_task(self._end_if_controller_replaced(waiting))
                     try:
                         message = await call.read()
                     finally:
@@ -270,13 +274,13 @@ class ControlSession:
             self.beat()
         else:
             self._on_response(message)
-            if await run_steps(receiver.receive(message)):
+            if await run_one_step_per_loop_turn(receiver.receive(message)):
                 self.beat()
             self.caught_up = self.caught_up or not message.more
         if self._confirmation is not None:
             self._confirmation.on_applied(message)
 
-    async def _end_if_replaced(self, waiting: asyncio.Timeout) -> None:
+    async def _end_if_controller_replaced(self, waiting: asyncio.Timeout) -> None:
         """End the wait for a message if the message is overdue and the controller is replaced."""
         await asyncio.sleep((self._heartbeat_ms + HEARTBEAT_OVERDUE_MS) / 1000)
         if await self._has_successor() and not waiting.expired():

@@ -14,7 +14,7 @@ from controller.decisions.set_aside_commands import with_reported_folders
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
-from storage.names import parse_set_aside
+from storage.names import parse_set_aside_folder_name
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -27,7 +27,7 @@ number of the rest.
 CHECK_INTERVAL_MS: Final = 2_000
 
 
-class SetAsideReports:
+class SetAsideFolderReporter:
     """Builds the report of the set-aside folders that the controller does not know yet.
 
     A new replica replaces each folder that was set aside. Once that replica is in sync, it may be
@@ -60,7 +60,7 @@ class SetAsideReports:
         report = pb.SetAsideReport()
         for directory, folder_names in self._folders.by_directory().items():
             report.directory_ids.append(directory.directory_id)
-            names = [name for name in folder_names if parse_set_aside(name) is not None]
+            names = [name for name in folder_names if parse_set_aside_folder_name(name) is not None]
             for name in names[:FOLDERS_MAX]:
                 path = os.path.join(directory.path, name)
                 report.folders.add(directory_id=directory.directory_id, path=path)

@@ -20,7 +20,7 @@ from ottla.core.text.units import offset_text, time_text
 _SYNCHRONIZE_ADVICE: Final = "synchronize that machine's clock, for example with NTP"
 
 
-class TimeReceiver:
+class ClusterTimeReceiver:
     """Applies the cluster's time from the active controller (controller/active/time_service.py)."""
 
     def __init__(self, node_id: int, clock: Clock) -> None:

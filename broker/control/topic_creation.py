@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-WAIT_MS: Final = 2_000
+CREATION_WAIT_MS: Final = 2_000
 CONCURRENT_CREATIONS_MAX: Final = 1_000
 """How many topics are created at once. Requests for more get LEADER_NOT_AVAILABLE."""
 WARNING_INTERVAL_SECONDS: Final = 60
 
-ReservedNames = Callable[[Collection[str]], Awaitable[Collection[str]]]
+FindReservedTopicNames = Callable[[Collection[str]], Awaitable[Collection[str]]]
 """Takes topic names, and returns those that must not be created automatically.
 
 For example, a name is reserved while a backup of the topic may be restored
@@ -34,14 +34,14 @@ For example, a name is reserved while a backup of the topic may be restored
 """
 
 
-class TopicCreation:
+class AutoTopicCreator:
     """Creates topics on first use, with at most one creation under way for each name."""
 
     __slots__ = ("_running", "declared", "mirrored", "reserved", "size")
 
     def __init__(self) -> None:
-        self.reserved: ReservedNames | None = None
-        self.mirrored: ReservedNames | None = None
+        self.reserved: FindReservedTopicNames | None = None
+        self.mirrored: FindReservedTopicNames | None = None
         """Returns those of the given names that a mirror will create as copies of another cluster's
         topics.
         """
@@ -96,7 +96,7 @@ class TopicCreation:
             if topic_name_fault(name) is not None:
                 errors[name] = ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
             elif name in reserved:
-                errors[name] = reserved_error()
+                errors[name] = reserved_topic_name_error()
             elif name in mirrored:
                 errors[name] = ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, "a mirror creates it")
             elif (running := self._running.get(name)) is not None:
@@ -114,7 +114,7 @@ class TopicCreation:
             for topic in to_create:
                 self._running.pop(topic.name).set_result(None)
         if in_progress:
-            await asyncio.wait(in_progress, timeout=WAIT_MS / 1000)
+            await asyncio.wait(in_progress, timeout=CREATION_WAIT_MS / 1000)
         return errors
 
     async def _create(
@@ -122,11 +122,11 @@ class TopicCreation:
     ) -> dict[str, ProtocolError]:
         names = [topic.name for topic in topics]
         try:
-            async with asyncio.timeout(2 * WAIT_MS / 1000):
+            async with asyncio.timeout(2 * CREATION_WAIT_MS / 1000):
                 results = await controller.create_topics(
                     topics,
                     validate_only=False,
-                    timeout_ms=WAIT_MS,
+                    timeout_ms=CREATION_WAIT_MS,
                 )
         except (ProtocolError, TimeoutError) as error:
             logger.info("topics %s, requested by %s, were not created: %s", names, client, error)
@@ -175,7 +175,7 @@ def not_created_text(topic: str, cause: object) -> str:
     return f"{topic} could not be created: {cause}; run 'ottla doctor'"
 
 
-def reserved_error() -> ProtocolError:
+def reserved_topic_name_error() -> ProtocolError:
     """Return the error for a name that is reserved for a restore from a backup."""
     return ProtocolError(
         ErrorCode.LEADER_NOT_AVAILABLE,

@@ -7,7 +7,7 @@ transaction committed or aborted.
 `__transaction_state` is not restored as a topic: this cluster may have its own, with open
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and
 appends the outcomes of the ids that hash to its partitions and are not in use. It then appends a
-`RestoreMark` record, which shows that the partition is done.
+`BackupRestoreMarker` record, which shows that the partition is done.
 
 `Work` runs a function in time slices, and `paced` lets the event loop run between the items of a
 loop.
@@ -21,16 +21,16 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.control.producer_ranges import estimate_issued_id_bound
+from broker.control.producer_ranges import estimate_producer_id_bound
 from broker.coordinators.groups.requests import FetchRequest
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC
 from broker.coordinators.transactions import records
-from broker.coordinators.transactions.machine import IDS_PER_DEADLINE_CALL, TransactionMachine
-from broker.coordinators.transactions.records import Record, RestoreMark, StoredTransaction
-from broker.coordinators.transactions.restored import restored_outcome
+from broker.coordinators.transactions.machine import IDS_PER_DEADLINE_CALL, TransactionStateMachine
+from broker.coordinators.transactions.records import BackupRestoreMarker, Record, StoredTransaction
+from broker.coordinators.transactions.restored import state_after_restore
 from ottla.core.errors import DecodeError
 from ottla.record.batch import iter_headers, iter_records
-from storage.archive.manifests import extents_of, read_location, read_message
+from storage.archive.manifests import extents_of, read_bytes_at_location, read_message
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, Partition
 from storage.process.slicing import Work, paced
@@ -77,18 +77,20 @@ class RestoredCoordinators:
 
     def partitions_lacking_outcomes(self, manifest_key: str) -> list[int]:
         """Return the partitions of `__transaction_state` that this broker leads, and that are not
-        loaded or lack this manifest's `RestoreMark`.
+        loaded or lack this manifest's `BackupRestoreMarker`.
         """
         topic, lacking = self._transactions.topic.metadata, []
         for partition in topic.partitions if topic else ():
             if partition.leader_id == self._node_id:
-                machine = self._transactions.runtime.machine_at(partition.index)
+                machine = self._transactions.runtime.active_state_machine(partition.index)
                 if machine is None or machine.mark.manifest_key != manifest_key:
                     lacking.append(partition.index)
         return lacking
 
-    async def add_outcomes(self, store: Store, manifest_key: str) -> None:
-        """Append the outcomes and the `RestoreMark` to each loaded partition that lacks them."""
+    async def add_transaction_outcomes(self, store: Store, manifest_key: str) -> None:
+        """Append the outcomes and the `BackupRestoreMarker` to each loaded partition that lacks
+        them.
+        """
         indexes = [
             *filter(
                 self._transactions.runtime.is_active, self.partitions_lacking_outcomes(manifest_key)
@@ -97,15 +99,17 @@ class RestoredCoordinators:
         if not indexes:
             return
         manifest = await read_message(store, Manifest, manifest_key)
-        outcomes = await read_outcomes(store, manifest)
+        outcomes = await read_transaction_outcomes(store, manifest)
         by_index = await Work(partial(self._records_by_partition, outcomes))
         # The mark stores an upper bound for the producer ids that the old cluster has issued.
-        mark = RestoreMark(estimate_issued_id_bound(manifest.next_producer_id), manifest_key)
+        mark = BackupRestoreMarker(
+            estimate_producer_id_bound(manifest.next_producer_id), manifest_key
+        )
         for index in indexes:
             new = [*by_index[index], Record("", None, mark)]
             for first in range(0, len(new), IDS_PER_DEADLINE_CALL):
                 adopt = partial(
-                    TransactionMachine.adopt, new=new[first : first + IDS_PER_DEADLINE_CALL]
+                    TransactionStateMachine.adopt, new=new[first : first + IDS_PER_DEADLINE_CALL]
                 )
                 await self._transactions.runtime.submit(index, adopt)
 
@@ -119,7 +123,9 @@ class RestoredCoordinators:
         return by_index
 
 
-async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTransaction]:
+async def read_transaction_outcomes(
+    store: Store, manifest: Manifest
+) -> dict[str, StoredTransaction]:
     """Return the outcomes of the transactions in a restore point, by transactional id.
 
     Ids in a damaged partition are left out. Raises StoreError if the archive cannot be read.
@@ -146,7 +152,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
             point.lacks or point.generation != manifest.generation for point in manifest.points[-1:]
         )
         return {
-            name: restored_outcome(
+            name: state_after_restore(
                 stored,
                 is_whole=is_complete and stored.producer_id not in aborted,
                 is_final=manifest.is_final,
@@ -172,5 +178,5 @@ async def _read_transactions(store: Store, partition: Partition) -> dict[str, St
     # An extent is a range of the partition's batches in the archive.
     async for extent in extents_of(store, partition):
         if extent.location.size:
-            await asyncio.to_thread(replay, await read_location(store, extent.location))
+            await asyncio.to_thread(replay, await read_bytes_at_location(store, extent.location))
     return transactions

@@ -18,7 +18,7 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from broker.http.connection import CONNECTION_STATE_KEY, HttpConnection
-from broker.http.routes import HttpLimits, HttpRequest, HttpResponse, Route, Site
+from broker.http.routes import HttpLimits, HttpRequest, HttpResponse, Route, WebSiteApp
 
 logger = logging.getLogger(__name__)
 
@@ -44,20 +44,20 @@ class RequestPacer:
         loop = asyncio.get_running_loop()
         if self._passed < self._per_turn:
             if not self._passed:
-                loop.call_soon(self._next_turn)
+                loop.call_soon(self._resume_waiting_tasks)
             self._passed += 1
         else:
             self._waiting.append(loop.create_future())
             await self._waiting[-1]
 
-    def _next_turn(self) -> None:
+    def _resume_waiting_tasks(self) -> None:
         self._passed = 0
         while self._waiting and self._passed < self._per_turn:
             if not (future := self._waiting.popleft()).done():
                 future.set_result(None)
                 self._passed += 1
         if self._passed:
-            asyncio.get_running_loop().call_soon(self._next_turn)
+            asyncio.get_running_loop().call_soon(self._resume_waiting_tasks)
 
 
 class HttpApp:
@@ -66,7 +66,9 @@ class HttpApp:
     A GET or HEAD request is cancelled when the client disconnects.
     """
 
-    def __init__(self, routes: Mapping[str, Route], site: Site | None, limits: HttpLimits) -> None:
+    def __init__(
+        self, routes: Mapping[str, Route], site: WebSiteApp | None, limits: HttpLimits
+    ) -> None:
         self._routes = routes
         self._site = site
         self._limits = limits
@@ -115,7 +117,7 @@ class HttpApp:
         """Return the time limit of a response. A separate limit applies until the site is ready."""
         site = self._site
         if site is not None and not site.is_ready and site.serves(path):
-            return self._limits.first_response_seconds_max
+            return self._limits.startup_response_seconds_max
         return self._limits.response_seconds_max
 
     async def _serve(
@@ -124,7 +126,7 @@ class HttpApp:
         site = self._site
         if site is None or not site.serves(scope["path"]):
             response = await self._route(Request(scope, receive))
-        elif self._try_admit(connection, site):
+        elif self._try_take_site_slot(connection, site):
             await self._pacer.enter()
             await site(scope, receive, send)
             return
@@ -133,13 +135,13 @@ class HttpApp:
             response = _to_starlette_response(HttpResponse(503, text.encode()), close=True)
         await response(scope, receive, send)
 
-    def _try_admit(self, connection: HttpConnection, site: Site) -> bool:
+    def _try_take_site_slot(self, connection: HttpConnection, site: WebSiteApp) -> bool:
         """Count the connection against the site's limit. Returns False if the site is full.
 
         The site has its own limit so that connections remain available for probes and scrapes.
         """
         slot, connections_max = connection.slot, site.connections_max
-        return not connections_max or slot.slots.try_move_to_site(slot, connections_max)
+        return not connections_max or slot.slots.try_take_site_slot(slot, connections_max)
 
     async def _route(self, request: Request) -> Response:
         """Discard the request's body, and return the response of the route for its path."""

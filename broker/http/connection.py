@@ -26,7 +26,7 @@ from uvicorn.server import ServerState
 
 from broker.http.connection_slots import ConnectionSlot
 from broker.http.routes import HttpLimits
-from broker.tls.peers import end_when_revoked
+from broker.tls.peers import close_when_peer_revoked
 from broker.tls.transport import accept as accept_tls
 
 CONNECTION_STATE_KEY: Final = "ottla.connection"
@@ -144,7 +144,7 @@ class HttpConnection(H11Protocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         # Abort the connection if the peer's certificate is revoked later.
-        end_when_revoked(transport, self.abort)
+        close_when_peer_revoked(transport, self.abort)
         self.timeout_keep_alive_task = self.loop.call_later(
             self._limits.idle_seconds_max, transport.close
         )
@@ -229,9 +229,9 @@ class HttpConnection(H11Protocol):
             self._send_timer = None
         if not self.closed.is_set() and self.transport.get_write_buffer_size():
             self._send_timer = self.loop.call_later(
-                self._limits.send_seconds_max, self._abort_if_unsent
+                self._limits.send_seconds_max, self._abort_if_response_unsent
             )
 
-    def _abort_if_unsent(self) -> None:
+    def _abort_if_response_unsent(self) -> None:
         if self.transport.get_write_buffer_size():
             self.transport.abort()

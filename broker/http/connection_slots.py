@@ -64,7 +64,7 @@ class ConnectionSlots:
             return True
         return self._evict_one(self._other_slots, address)
 
-    def try_move_to_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
+    def try_take_site_slot(self, slot: ConnectionSlot, connections_max: int) -> bool:
         """Move a connection into the site's slots. Returns False if the site has no slot for it."""
         if slot in self._other_slots:
             if len(self._site_slots) >= connections_max and not self._evict_one(

@@ -19,18 +19,18 @@ from typing import Final
 
 from broker.http.routes import API_PATH, CONSOLE_PATH
 
-_SECTIONS_WITHOUT_METADATA: Final = """
+_METADATA_FREE_PATH_SECTIONS: Final = """
     /health /metrics /openapi.json /console/static /console/logout"""
-_SECTIONS_WITH_METADATA: Final = """
+_METADATA_READING_PATH_SECTIONS: Final = """
     /console /console/login /console/password /console/users /console/rights /console/quotas
     /console/topics /console/dead-letters /console/schemas /console/schema /console/groups
     /console/group /console/transactions /console/brokers /console/reassignments /console/mirrors
     /console/audit
     /v1/topics /v1/groups
     / /v1/metadata /subjects /schemas /compatibility /config /mode /contexts"""
-NEEDS_CONFIRMATION: Final[Mapping[str, bool]] = {
-    **dict.fromkeys(_SECTIONS_WITHOUT_METADATA.split(), False),
-    **dict.fromkeys(_SECTIONS_WITH_METADATA.split(), True),
+NEEDS_CURRENT_METADATA_BY_SECTION: Final[Mapping[str, bool]] = {
+    **dict.fromkeys(_METADATA_FREE_PATH_SECTIONS.split(), False),
+    **dict.fromkeys(_METADATA_READING_PATH_SECTIONS.split(), True),
 }
 
 
@@ -40,9 +40,9 @@ def path_section(path: str) -> str:
     return "/" + "/".join(segments[: 2 if f"/{segments[0]}" in (CONSOLE_PATH, API_PATH) else 1])
 
 
-def needs_confirmation(path: str) -> bool:
+def path_needs_current_metadata(path: str) -> bool:
     """Whether a request for `path` needs a confirmation that the broker is current.
 
     An unknown path needs one, since its login is checked before the path is looked up.
     """
-    return NEEDS_CONFIRMATION.get(path_section(path), True)
+    return NEEDS_CURRENT_METADATA_BY_SECTION.get(path_section(path), True)

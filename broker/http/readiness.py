@@ -7,7 +7,7 @@
                  that the quorum has committed
 
 A node that starts or drains is not ready. The reasons are sentences for people. They name at most
-`REPLICAS_NAMED_MAX` replicas.
+`REPLICAS_IN_REASONS_MAX` replicas.
 
 The table above lists when each role is ready. *Serving* is a weaker condition: whether new clients
 may be sent to the node. It ignores failures that affect all brokers at once, such as a lost quorum,
@@ -33,14 +33,14 @@ from ottla.core.health.problems import Problem, ProblemKind
 
 logger = logging.getLogger(__name__)
 
-REPLICAS_NAMED_MAX: Final = 10
+REPLICAS_IN_REASONS_MAX: Final = 10
 FENCED_REASON: Final = "the broker is fenced"
 CHECK_INTERVAL_MS: Final = 1_000
-LOG_REPEAT_MS: Final = 5 * 60_000
+PROBLEM_LOG_REPEAT_MS: Final = 5 * 60_000
 """A kind of problem is logged again after this time, even if its text changes more often."""
 
 
-class Flag(Protocol):
+class ReadOnlyEvent(Protocol):
     """An asyncio.Event, for code that only reads it."""
 
     def is_set(self) -> bool: ...
@@ -50,9 +50,9 @@ class BrokerStatus(Protocol):
     """This broker's state, as seen by its client of the active controller."""
 
     @property
-    def registered(self) -> Flag: ...
+    def registered(self) -> ReadOnlyEvent: ...
     @property
-    def unfenced(self) -> Flag: ...
+    def unfenced(self) -> ReadOnlyEvent: ...
     @property
     def caught_up(self) -> bool: ...
 
@@ -110,7 +110,7 @@ class Readiness:
                 self._catch_up_checks.clear()
         return reasons
 
-    def add_problems(self, source: Callable[[], Iterator[Problem]]) -> None:
+    def add_problem_source(self, source: Callable[[], Iterator[Problem]]) -> None:
         self._problem_sources.append(source)
 
     def problems(self) -> list[Problem]:
@@ -158,10 +158,10 @@ def replica_not_ready_reasons(
         if broker_id in lagging_replicas(partition)
         if not able_only or _can_catch_up(partition, broker_id)
     ]
-    for name, index in lagging[:REPLICAS_NAMED_MAX]:
+    for name, index in lagging[:REPLICAS_IN_REASONS_MAX]:
         yield f"the replica of {name}-{index} is not in its ISR"
-    if len(lagging) > REPLICAS_NAMED_MAX:
-        yield f"{len(lagging) - REPLICAS_NAMED_MAX} more replicas are not in their ISR"
+    if len(lagging) > REPLICAS_IN_REASONS_MAX:
+        yield f"{len(lagging) - REPLICAS_IN_REASONS_MAX} more replicas are not in their ISR"
 
 
 def _can_catch_up(partition: PartitionMetadata, broker_id: int) -> bool:
@@ -250,7 +250,9 @@ class ProblemLog:
             del self._logged_ms[kind]
             logger.info("the problem %s has ended", kind.value)
         recently_logged = {
-            kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_REPEAT_MS
+            kind
+            for kind, at_ms in self._logged_ms.items()
+            if now_ms - at_ms < PROBLEM_LOG_REPEAT_MS
         }
         previous_counts = self._counts
         self._counts = Counter(problem.kind for problem in problems)

@@ -30,7 +30,7 @@ _REGISTRY_ROOTS: Final = frozenset(
 )
 
 
-def is_registry(path: str) -> bool:
+def is_schema_registry_path(path: str) -> bool:
     """Whether a path, without the base path, belongs to the schema registry.
 
     A client whose URL ends with a slash may send a double slash, so outer slashes are ignored.
@@ -42,7 +42,7 @@ def is_registry(path: str) -> bool:
     )
 
 
-def registry_error(code: int, message: str) -> bytes:
+def schema_registry_error_body(code: int, message: str) -> bytes:
     """Return the body of an error, as the clients of a schema registry expect it."""
     return json.dumps({"error_code": code, "message": message}, separators=(",", ":")).encode()
 
@@ -72,7 +72,7 @@ Route = Callable[[HttpRequest], Awaitable[HttpResponse]]
 """Serves GET and HEAD of one path, to everyone who can connect."""
 
 
-class Site(Protocol):
+class WebSiteApp(Protocol):
     """An ASGI application beside the routes: the console and the HTTP API."""
 
     @property
@@ -107,6 +107,6 @@ class HttpLimits:
     body_bytes_max: int
     request_seconds_max: float
     response_seconds_max: float
-    first_response_seconds_max: float
+    startup_response_seconds_max: float
     send_seconds_max: float
     idle_seconds_max: float

@@ -30,13 +30,13 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.api.network.descriptors import Descriptors
+from broker.api.network.descriptors import FileDescriptorBudget
 from broker.http.connection_slots import ConnectionSlot, ConnectionSlots
-from broker.http.routes import HttpLimits, Site
+from broker.http.routes import HttpLimits, WebSiteApp
 from broker.http.routes import HttpRequest as HttpRequest
 from broker.http.routes import HttpResponse as HttpResponse
 from broker.http.routes import Route as Route
-from broker.ports.listening import BacklogAcceptor, bind_fault, hosts_of_listener
+from broker.ports.listening import BacklogAcceptor, bind_failure_message, hosts_of_listener
 from ottla.core.errors import ConfigError
 from ottla.core.system.installed_files import FilesReplaced
 from storage.process.interpreter import compute_in_thread
@@ -51,7 +51,7 @@ HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 64 * 1024
 REQUEST_SECONDS_MAX: Final = 10.0
 RESPONSE_SECONDS_MAX: Final = 20.0
-FIRST_RESPONSE_SECONDS_MAX: Final = 60.0
+STARTUP_RESPONSE_SECONDS_MAX: Final = 60.0
 """The time limit for a request that arrives before the site is ready.
 
 The site starts slowly on a busy machine.
@@ -75,7 +75,7 @@ class HttpServer:
         host: str,
         port: int,
         routes: Mapping[str, Route],
-        site: Site | None = None,
+        site: WebSiteApp | None = None,
         *,
         ipv6_loopback: bool = False,
     ) -> None:
@@ -100,7 +100,9 @@ class HttpServer:
                 asyncio.Protocol, hosts, self.port, start_serving=False
             )
         except OSError as error:
-            raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
+            raise ConfigError(
+                bind_failure_message(self._host, self.port, error, "http.listener")
+            ) from error
         # asyncio only binds the sockets. This class accepts connections on duplicates of them.
         self._sockets = [
             socket.socket(fileno=os.dup(listening.fileno())) for listening in bound_server.sockets
@@ -112,7 +114,9 @@ class HttpServer:
                 listening.listen(self._connections_max() * 2)
         except OSError as error:
             self._close_sockets()
-            raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
+            raise ConfigError(
+                bind_failure_message(self._host, self.port, error, "http.listener")
+            ) from error
         self.port = self._sockets[0].getsockname()[1]
 
     async def run(self) -> None:
@@ -143,7 +147,7 @@ class HttpServer:
             address, count = str(peer[0]), len(self._slots)
             # If file descriptors are short, only CONNECTIONS_MAX connections are allowed.
             is_full = count >= self._connections_max() or (
-                count >= CONNECTIONS_MAX and Descriptors().shortage() is not None
+                count >= CONNECTIONS_MAX and FileDescriptorBudget().shortage() is not None
             )
             if is_full and not self._slots.evict_for(address):
                 _refuse(client, f"{count} connections are open: close some, or try again later")
@@ -198,10 +202,10 @@ class HttpServer:
     async def _load_connection_server(self) -> ConnectionServer:
         async with self._load_lock:
             if self._connection_server is None:
-                self._connection_server = await compute_in_thread(self._import_libraries)
+                self._connection_server = await compute_in_thread(self._build_connection_server)
         return self._connection_server
 
-    def _import_libraries(self) -> ConnectionServer:
+    def _build_connection_server(self) -> ConnectionServer:
         from broker.http.app import HttpApp
         from broker.http.connection import ConnectionServer
 
@@ -210,7 +214,7 @@ class HttpServer:
             BODY_BYTES_MAX,
             REQUEST_SECONDS_MAX,
             RESPONSE_SECONDS_MAX,
-            FIRST_RESPONSE_SECONDS_MAX,
+            STARTUP_RESPONSE_SECONDS_MAX,
             SEND_SECONDS_MAX,
             IDLE_SECONDS_MAX,
         )

@@ -17,7 +17,7 @@ from typing import Final
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
 from broker.control.commands import CommandSender
 from broker.control.metadata_cache import MetadataCache
-from controller.decisions.topic_commands import PARTITIONS_MAX
+from controller.decisions.topic_commands import PARTITIONS_PER_COMMAND_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import mirror_link_message, mirrored_topic_message
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink
@@ -26,7 +26,7 @@ from ottla.core.identifiers import Uuid, random_uuid
 from storage.process.slicing import Work, paced
 
 TIMEOUT_MS: Final = 15_000
-COMMAND_TOPICS_MAX: Final = 200
+TOPICS_PER_COMMAND_MAX: Final = 200
 """The most topics in a command that contains the settings of each topic."""
 
 
@@ -143,9 +143,9 @@ class MirrorAdmin:
         Return the errors, by topic id.
         """
         errors: dict[Uuid, ProtocolError] = {}
-        for start in range(0, len(topics), COMMAND_TOPICS_MAX):
+        for start in range(0, len(topics), TOPICS_PER_COMMAND_MAX):
             message = pb.FollowTopics()
-            for change in topics[start : start + COMMAND_TOPICS_MAX]:
+            for change in topics[start : start + TOPICS_PER_COMMAND_MAX]:
                 message.topics.add(
                     topic_id=change.topic_id,
                     partition_count=change.partition_count,
@@ -179,7 +179,9 @@ def _split_into_commands(topics: Sequence[NewMirroredTopic]) -> Iterator[list[Ne
     partition_count = 0
     for topic in topics:
         partition_count += topic.partition_count
-        is_full = partition_count > PARTITIONS_MAX or len(part) == COMMAND_TOPICS_MAX
+        is_full = (
+            partition_count > PARTITIONS_PER_COMMAND_MAX or len(part) == TOPICS_PER_COMMAND_MAX
+        )
         if part and (is_full or topic.replaces or part[0].replaces):
             yield part
             part, partition_count = [], topic.partition_count

@@ -39,7 +39,7 @@ class AdminCall:
     may_see_topic: Callable[[str], bool] = lambda topic: True
     may_see_group: Callable[[str], bool] = lambda group: True
     shown: Callable[[str], str] = str
-    """Removes from a sentence the topics that the user may not see (`VisibleTopics.text`)."""
+    """Removes from a sentence the topics that the user may not see (`TopicNameMasker.text`)."""
 
 
 AdminHandler: TypeAlias = Callable[[AdminCall], Awaitable[object]]

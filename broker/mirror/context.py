@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from broker.mirror.admin import MirrorAdmin
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteOffsetCache
-    from broker.rpc.links import Transport
+    from broker.rpc.links import InterBrokerTransport
     from broker.shares.lazy import LazyShareGroups
     from controller.metadata.mirror_state import MirrorLink
     from controller.metadata.state import ClusterState
@@ -54,7 +54,7 @@ class MirrorContext:
     metadata: MetadataCache
     controller: ControllerClient
     admin: MirrorAdmin
-    transport: Transport
+    transport: InterBrokerTransport
     """The transport that delivers calls to `respond` on other brokers."""
     replicas: ReplicaManager
     groups: GroupCoordinator
@@ -79,7 +79,7 @@ class MirrorContext:
         return self.metadata.state
 
     @property
-    def is_runner(self) -> bool:
+    def is_link_runner(self) -> bool:
         return link_runner_broker_id(self.state) == self.node_id
 
     def link(self, name: str) -> MirrorLink:
@@ -119,7 +119,7 @@ class MirrorContext:
                 ErrorCode.REQUEST_TIMED_OUT, f"broker {broker_id} did not respond in time"
             ) from None
 
-    async def call_runner(
+    async def call_link_runner(
         self, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
     ) -> Any:
         """Call the broker that runs the links. Raises NOT_CONTROLLER if there is none."""

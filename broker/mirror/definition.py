@@ -11,7 +11,7 @@ import re
 from dataclasses import replace
 from typing import Final, get_args
 
-from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
+from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 from ottla.client.connections.cluster import parse_bootstrap
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM, Mechanism
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
@@ -27,7 +27,9 @@ _OPTION_FIELDS: Final = (
     "syncs_rights",
     "syncs_schemas",
 )
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+_PEM_CERTIFICATE_PATTERN: Final = re.compile(
+    r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----"
+)
 
 
 def describe_link(link: MirrorLink) -> Link:
@@ -110,13 +112,13 @@ def _parse_addresses(text: str) -> tuple[str, ...]:
     return addresses
 
 
-def _to_mirror_security(requested: SourceSecurity) -> MirrorSecurity:
+def _to_mirror_security(requested: SourceSecurity) -> MirrorSourceCredentials:
     key = requested.tls_key or requested.tls_cert
     if key and not (requested.tls_cert and "PRIVATE KEY-----" in key):
         raise _invalid_request(
             "a client certificate and its key belong together, both as text in PEM"
         )
-    security = MirrorSecurity(
+    security = MirrorSourceCredentials(
         is_tls=requested.tls or bool(requested.tls_ca or requested.tls_cert),
         ca_pem=_extract_certificates(requested.tls_ca, "authority"),
         certificate_pem=_extract_certificates(requested.tls_cert, "client certificate"),
@@ -128,13 +130,13 @@ def _to_mirror_security(requested: SourceSecurity) -> MirrorSecurity:
     return _with_secret(security, requested.secret)
 
 
-def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
+def _with_login(stored: MirrorSourceCredentials, change: LoginChange) -> MirrorSourceCredentials:
     """Apply a change of the login or the encryption. The result has no password or token."""
     security = replace(stored, password="", token="")
     if change.tls is False:
         if change.tls_ca:
             raise _invalid_request("an authority needs TLS: leave out --no-from-tls")
-        security = MirrorSecurity(mechanism=stored.mechanism, user=stored.user)
+        security = MirrorSourceCredentials(mechanism=stored.mechanism, user=stored.user)
     elif change.tls_ca is not None:
         security = replace(
             security, is_tls=True, ca_pem=_extract_certificates(change.tls_ca, "authority")
@@ -152,19 +154,19 @@ def _extract_certificates(text: str, what: str) -> str:
 
     Only the field `key_pem` is treated as a secret, so a key in another field could be revealed.
     """
-    certificates = _CERTIFICATE.findall(text)
+    certificates = _PEM_CERTIFICATE_PATTERN.findall(text)
     if text and not certificates:
         raise _invalid_request(f"the {what} must be text in PEM: brokers read no file for a mirror")
     return "".join(f"{certificate}\n" for certificate in certificates)
 
 
-def _with_secret(security: MirrorSecurity, secret: str) -> MirrorSecurity:
+def _with_secret(security: MirrorSourceCredentials, secret: str) -> MirrorSourceCredentials:
     if security.mechanism == TOKEN_MECHANISM:
         return replace(security, token=secret)
     return replace(security, password=secret)
 
 
-def _check_security(security: MirrorSecurity) -> None:
+def _check_security(security: MirrorSourceCredentials) -> None:
     if not (security.mechanism or security.user or security.password):
         return
     if security.mechanism not in get_args(Mechanism):

@@ -19,11 +19,11 @@ from broker.mirror.definition import changed_link, describe_link, new_link
 from broker.mirror.long_calls import as_long_running_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
-from broker.mirror.switches.late_writes import read_promotion
-from broker.mirror.switches.reversal import UNFINISHED_REASON
-from broker.mirror.switches.tails import LogTailReader, fault_sentences
+from broker.mirror.switches.late_writes import query_link_promotion
+from broker.mirror.switches.reversal import UNFINISHED_REVERSAL_REASON
+from broker.mirror.switches.tails import LogEndStateReader, fault_sentences
 from broker.mirror.syncing.hidden import is_ottla
-from broker.mirror.syncing.preview import check_source
+from broker.mirror.syncing.preview import preview_link
 from broker.mirror.syncing.rights import copy_denials_to_aside_name
 from broker.mirror.syncing.topics import mirroring_topics, plan_mirrored_topics
 from controller.decisions.mirror_commands import check_link, delete_link
@@ -46,11 +46,11 @@ from ottla.protocol.calls.mirror import (
 
 ATTEMPTS_MAX: Final = 5
 NOTES_MAX: Final = 20
-CATCH_UP_MS: Final = 10_000
+METADATA_CATCH_UP_MS: Final = 10_000
 """The longest wait for this broker's metadata to catch up with the controller."""
 
 
-class Links:
+class LinkAdminHandlers:
     """Serves the actions on links, on any broker.
 
     Only a new link, address, credential or pattern needs a call to the source.
@@ -59,7 +59,7 @@ class Links:
     leaders, and can abort their open transactions.
     """
 
-    def __init__(self, context: MirrorContext, tails: LogTailReader) -> None:
+    def __init__(self, context: MirrorContext, tails: LogEndStateReader) -> None:
         self._context = context
         self._tails = tails
         context.actions[Action.LIST] = self._list
@@ -76,11 +76,11 @@ class Links:
         plan = await self._plan(link)
         if not call.is_trial:
             link = replace(link, source_cluster_id=plan.link.source_cluster_id)
-            generation = await self._first_generation(link, plan.topics)
+            generation = await self._initial_link_generation(link, plan.topics)
             await self._context.admin.put_link(replace(link, generation=generation))
         return plan
 
-    async def _first_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
+    async def _initial_link_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
         """Return the generation of a new link, which is usually 0.
 
         The generation counts how often the direction between two clusters was reversed. The source
@@ -90,7 +90,7 @@ class Links:
         """
         with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
             if len(topics) > 0 and await source.call(is_ottla, topics):
-                source_promotion = await source.call(read_promotion, link.name)
+                source_promotion = await source.call(query_link_promotion, link.name)
                 if (
                     source_promotion.is_complete
                     and source_promotion.link.source_cluster_id == self._context.cluster_id
@@ -139,7 +139,7 @@ class Links:
                 )
             await self._replace_stopped_copies(self._context.link(name), stopped, call.is_trial)
         elif unchecked := [
-            topic for topic, copy in stopped.items() if copy.reason == UNFINISHED_REASON
+            topic for topic, copy in stopped.items() if copy.reason == UNFINISHED_REVERSAL_REASON
         ]:
             # The local log may have records that the source never had. If the source has deleted
             # those offsets, the copier's comparison would not detect these records.
@@ -180,7 +180,7 @@ class Links:
             except ProtocolError as error:
                 if error.code is not ErrorCode.INVALID_UPDATE_VERSION or attempt == ATTEMPTS_MAX:
                     raise
-            await self._context.controller.catch_up.wait(CATCH_UP_MS)
+            await self._context.controller.catch_up.wait(METADATA_CATCH_UP_MS)
         return describe_link(link)
 
     def _topics(self, link_name: str) -> dict[str, MirroredTopic]:
@@ -239,7 +239,7 @@ class Links:
     async def _plan(self, link: MirrorLink) -> LinkPlan:
         """Read the source, and return which topics the link would copy. Nothing is stored."""
         with _translate_source_errors():
-            preview = await check_source(self._context, link)
+            preview = await preview_link(self._context, link)
             link = replace(link, source_cluster_id=preview.cluster_id)
             if not link.revision:
                 check_link(self._context.state, link)

@@ -22,7 +22,7 @@ from ottla.protocol.calls.mirror import STILL_WORKING
 CALLER_WAIT_SECONDS: Final = 45.0
 ABANDONED_SECONDS_MAX: Final = 10.0
 """How long work continues without a caller."""
-CALLS_MAX: Final = 32
+RUNNING_CALLS_MAX: Final = 32
 
 
 @dataclass(slots=True)
@@ -45,7 +45,7 @@ class LongCalls:
     async def result(self, key: Hashable, begin: Callable[[], Awaitable[object]]) -> object:
         """Begin the work with this key, or join it. Raises its error, or REQUEST_TIMED_OUT."""
         if key not in self._calls:
-            if len(self._calls) >= CALLS_MAX:
+            if len(self._calls) >= RUNNING_CALLS_MAX:
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "too many mirror commands run")
             self._calls[key] = _Call(asyncio.ensure_future(begin()))
         call = self._calls[key]

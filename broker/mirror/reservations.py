@@ -16,7 +16,7 @@ from broker.mirror.context import MirrorContext
 from broker.mirror.source import Source, SourceError
 from controller.metadata.mirror_state import MirrorLink
 
-LISTING_MS_MAX: Final = 3_000
+TOPIC_LISTING_TIMEOUT_MS: Final = 3_000
 LISTING_CACHE_MS: Final = 1_000
 """How long a listing is reused, since clients retry often."""
 
@@ -54,9 +54,9 @@ class TopicNameReservations:
             link.name, (requested_ms - LISTING_CACHE_MS, frozenset())
         )
         if requested_ms - listed_ms >= LISTING_CACHE_MS:
-            source = Source(link, LISTING_MS_MAX)
+            source = Source(link, TOPIC_LISTING_TIMEOUT_MS)
             with contextlib.closing(source), contextlib.suppress(SourceError, TimeoutError):
-                async with asyncio.timeout(LISTING_MS_MAX / 1000):
+                async with asyncio.timeout(TOPIC_LISTING_TIMEOUT_MS / 1000):
                     names = frozenset((await source.topics()).found)
             self._listings[link.name] = self._context.clock.now_ms(), names
         return names

@@ -16,14 +16,14 @@ from typing import Final
 
 from broker.mirror.context import MirrorContext
 from broker.mirror.copying.copier import Copier
-from broker.mirror.links import Links
+from broker.mirror.links import LinkAdminHandlers
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.reporting.verify import Verifier
 from broker.mirror.reservations import TopicNameReservations
 from broker.mirror.switches.late_writes import LateWriteWatcher
 from broker.mirror.switches.switching import SwitchService
-from broker.mirror.switches.tails import LogTailReader
-from broker.mirror.syncing.runner import Runners
+from broker.mirror.switches.tails import LogEndStateReader
+from broker.mirror.syncing.runner import LinkRunnerRegistry
 from ottla.core.health.problems import Problem
 
 logger = logging.getLogger(__name__)
@@ -47,10 +47,11 @@ class MirrorService:
         link's name.
         """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
-        # `Links` and `Verifier` register their handlers in `context`, which keeps them alive.
-        Links(context, LogTailReader(context, self.copier))
+        # `LinkAdminHandlers` and `Verifier` register their handlers in `context`, which keeps them
+        # alive.
+        LinkAdminHandlers(context, LogEndStateReader(context, self.copier))
         self.reservations = TopicNameReservations(context)
-        self.runners = Runners(context)
+        self.runners = LinkRunnerRegistry(context)
         late_writes = LateWriteWatcher(context)
         self.monitor = Monitor(context, self.copier, self.runners, late_writes)
         switching = SwitchService(
@@ -71,7 +72,7 @@ class MirrorService:
         async with asyncio.TaskGroup() as group:
             group.create_task(_run_all(self._broker_tasks))
             while True:
-                links = self.context.state.mirror_links if self.context.is_runner else {}
+                links = self.context.state.mirror_links if self.context.is_link_runner else {}
                 links_to_run = {(link.name, link.source_cluster_id) for link in links.values()}
                 if ended := [running.pop(key) for key in running.keys() - links_to_run]:
                     for task in ended:

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from broker.mirror.source_network import ReadOnlyNetwork, Sockets
+from broker.mirror.source_network import InterruptibleSockets, ReadOnlyNetwork
 from broker.mirror.source_network import SourceError as SourceError
 from ottla.client.connections.cluster import Cluster, describe_topic
 from ottla.client.connections.connection import Connection
@@ -46,7 +46,7 @@ from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
 
 if TYPE_CHECKING:
-    from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
+    from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -59,7 +59,7 @@ _FETCH_VERSION_MIN: Final = 10
 _BROKERS_AT_ONCE_MAX: Final = 64
 
 
-def missing_right_text(operation: str, resource: str) -> str:
+def missing_permission_text(operation: str, resource: str) -> str:
     return f"the link's user lacks the right {operation} on {resource} at the source; grant it"
 
 
@@ -84,7 +84,7 @@ class Source:
         self._link = link
         self._timeout_ms = timeout_ms
         self._thread = ThreadPoolExecutor(1, "mirror-source")
-        self._sockets = Sockets(link.name)
+        self._sockets = InterruptibleSockets(link.name)
         self._cluster: _SourceCluster | None = None
 
     @property
@@ -244,7 +244,7 @@ def _error_code_of(error: Exception) -> ErrorCode:
     return ErrorCode.NETWORK_EXCEPTION
 
 
-def _tls_context(security: MirrorSecurity) -> ssl.SSLContext | None:
+def _tls_context(security: MirrorSourceCredentials) -> ssl.SSLContext | None:
     if not security.is_tls:
         return None
     try:
@@ -283,7 +283,7 @@ class _SourceCluster(Cluster):
 
     def connection(self, node_id: int, timeout_ms: int | None = None) -> Connection:
         if not self._has_threads:
-            self._find_addresses([node_id])
+            self._refresh_broker_addresses([node_id])
         return super().connection(node_id, timeout_ms)
 
     def close_ended_connections(self) -> None:
@@ -309,7 +309,7 @@ class _SourceCluster(Cluster):
         node_ids = [*node_ids]
         if len(node_ids) > 1:
             with contextlib.suppress(ClientError):  # `function` reports each unreachable broker
-                self._find_addresses(node_ids)
+                self._refresh_broker_addresses(node_ids)
         return super().for_brokers(node_ids, function)
 
     def _each(self, items: Sequence[Item], function: Callable[[Item], T]) -> list[T]:
@@ -326,7 +326,7 @@ class _SourceCluster(Cluster):
             self._has_threads = False
         return [future.result() for future in futures]
 
-    def _find_addresses(self, node_ids: Iterable[int]) -> None:
+    def _refresh_broker_addresses(self, node_ids: Iterable[int]) -> None:
         """Refresh the metadata if a broker has no connection: its address may have changed."""
         if any(
             connection is None or connection.closed

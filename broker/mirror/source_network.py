@@ -46,16 +46,16 @@ BUSY_NETWORK_WAIT_MS_MAX: Final = 60_000
 
 The wait is limited because the connection may be broken.
 """
-FIRST_RESPONSE_BYTES: Final = 512 << 10
+INITIAL_FETCH_BYTES: Final = 512 << 10
 RESPONSE_BYTES_MIN: Final = 32 << 10
 _FETCH_SIZE_GROWTH_FACTOR_MAX: Final = 4
 """The largest factor by which one response raises the fetch size.
 
 A traffic shaper lets a small burst pass at full speed, so a fast response proves little.
 """
-_SENT_BYTES_MAX: Final = 16 << 10
+_SOCKET_WRITE_BYTES_MAX: Final = 16 << 10
 """The most bytes in one write, because TLS applies a time-out to the whole write."""
-_KEY_AND_VERSION: Final = Struct(">4xhh")
+_API_KEY_AND_VERSION_STRUCT: Final = Struct(">4xhh")
 _READ_ONLY_APIS: Final = frozenset(
     {
         *(ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE),
@@ -78,7 +78,7 @@ class _LinkTraffic:
     slow_response_byte_count: int = 0
     last_arrival_seconds: float = -math.inf
 
-    def was_busy(self, within_ms: int) -> bool:
+    def received_recently(self, within_ms: int) -> bool:
         return monotonic() - self.last_arrival_seconds < within_ms / 1000
 
 
@@ -90,13 +90,13 @@ def slow_response_bytes(link_name: str) -> int:
     return _traffic_by_link.get(link_name, _LinkTraffic()).slow_response_byte_count
 
 
-class Sockets:
+class InterruptibleSockets:
     """The sockets of one `Source`, which another thread can interrupt, and their traffic."""
 
     def __init__(self, link_name: str) -> None:
         self.is_closed = False
         self.traffic = _traffic_by_link.setdefault(link_name, _LinkTraffic())
-        self.response_bytes = FIRST_RESPONSE_BYTES
+        self.response_bytes = INITIAL_FETCH_BYTES
         """The largest response that is not expected to be slow."""
         self._lock = threading.Lock()
         self._open: weakref.WeakSet[socket.socket] = weakref.WeakSet()
@@ -143,7 +143,7 @@ class ReadOnlyNetwork(SocketNetwork):
     While slow responses occupy the network, it retries a connection that timed out.
     """
 
-    def __init__(self, context: ssl.SSLContext | None, sockets: Sockets) -> None:
+    def __init__(self, context: ssl.SSLContext | None, sockets: InterruptibleSockets) -> None:
         super().__init__(context)
         self._sockets = sockets
 
@@ -154,15 +154,16 @@ class ReadOnlyNetwork(SocketNetwork):
         except UnicodeError as error:
             raise socket.gaierror from error
         except TimeoutError:
-            if 2 * timeout_ms > BUSY_NETWORK_WAIT_MS_MAX or not self._sockets.traffic.was_busy(
-                timeout_ms
+            if (
+                2 * timeout_ms > BUSY_NETWORK_WAIT_MS_MAX
+                or not self._sockets.traffic.received_recently(timeout_ms)
             ):
                 raise
         return self.connect(host, port, 2 * timeout_ms)
 
 
 class _ReadOnlyTransport(SocketTransport):
-    def __init__(self, connected: socket.socket, sockets: Sockets) -> None:
+    def __init__(self, connected: socket.socket, sockets: InterruptibleSockets) -> None:
         super().__init__(connected)
         self._sockets = sockets
         self._timeout_ms = 0
@@ -173,7 +174,9 @@ class _ReadOnlyTransport(SocketTransport):
         self._set_timeout(timeout_ms)
         view = memoryview(frame)
         while view:
-            count = self._retry_while_link_busy(partial(self.socket.send, view[:_SENT_BYTES_MAX]))
+            count = self._retry_while_link_busy(
+                partial(self.socket.send, view[:_SOCKET_WRITE_BYTES_MAX])
+            )
             view = view[count:]
 
     def receive(self, timeout_ms: int) -> bytearray:
@@ -217,15 +220,16 @@ class _ReadOnlyTransport(SocketTransport):
                 return operation()
             except TimeoutError:
                 waited_ms += self._timeout_ms
-                if waited_ms >= BUSY_NETWORK_WAIT_MS_MAX or not self._sockets.traffic.was_busy(
-                    self._timeout_ms
+                if (
+                    waited_ms >= BUSY_NETWORK_WAIT_MS_MAX
+                    or not self._sockets.traffic.received_recently(self._timeout_ms)
                 ):
                     raise
 
 
 def _is_read_only(frame: bytes | bytearray) -> bool:
     """Return whether the encoded request cannot change the source."""
-    key, version = _KEY_AND_VERSION.unpack_from(frame)
+    key, version = _API_KEY_AND_VERSION_STRUCT.unpack_from(frame)
     if key in _READ_ONLY_APIS:
         return True
     _, body = RequestHeader.decode_from(frame, 4, request_header_version(key, version))

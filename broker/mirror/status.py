@@ -39,15 +39,15 @@ from ottla.protocol.calls.mirror import (
 
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
-    from broker.mirror.copying.partition_copy import CopyReport
+    from broker.mirror.copying.partition_copy import PartitionCopyProgress
 
-CONTACT_AGE_MS_MAX: Final = 10_000
+SOURCE_CONTACT_AGE_MS_MAX: Final = 10_000
 LAG_MS_HIGH: Final = 60_000
 DELETED_REASON: Final = "the topic was deleted at the source"
 _CLOCK_SLACK_MS: Final = 100
 
 
-def partition_status(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
+def partition_status(report: PartitionCopyProgress, since_timestamp_ms: int) -> TopicStatus:
     """Return the status of one partition. Only committed records count as copied.
 
     `since_timestamp_ms` is when the mirroring of the topic began.
@@ -67,15 +67,15 @@ def partition_status(report: CopyReport, since_timestamp_ms: int) -> TopicStatus
     )
 
 
-def _lag_records(report: CopyReport) -> int | None:
+def _lag_records(report: PartitionCopyProgress) -> int | None:
     """Return how many offsets the copy lacks, or None if that is unknown."""
-    start, end, age_ms = report.source_start, report.source_end, report.contact_age_ms
+    start, end, age_ms = report.source_start, report.source_end, report.source_contact_age_ms
     if start is None or end is None or age_ms is None or report.problem:
         return None
     lag = end - max(start, report.high_watermark)
     # Only a lag of zero needs a recent response. Under a low rate limit, a partition that is behind
     # waits long for its next response, and its lag must still be reported.
-    if lag < 0 or (not lag and (age_ms > CONTACT_AGE_MS_MAX or not report.is_verified)):
+    if lag < 0 or (not lag and (age_ms > SOURCE_CONTACT_AGE_MS_MAX or not report.is_verified)):
         return None
     return lag
 
@@ -173,7 +173,7 @@ def concerns_topics(difference: Difference, topics: Collection[str]) -> bool:
     return len(difference.names) == NAMES_MAX or not {*topics}.isdisjoint(difference.names)
 
 
-def visible_status(call: AdminCall, status: LinkStatus) -> LinkStatus:
+def status_visible_to_caller(call: AdminCall, status: LinkStatus) -> LinkStatus:
     """Return the part of the status that the caller may see.
 
     The texts of differences and the list of clients can mention any topic or group. They are

@@ -49,24 +49,24 @@ def prepare_to_fork(*, rare_handlers: bool = True) -> None:
 
     With `rare_handlers`, the handlers of rarely used APIs are imported too.
     """
-    _load_server(rare_handlers=rare_handlers)
+    _preload_server_modules(rare_handlers=rare_handlers)
     threads = thread_count()
     check(threads == 1, "a process with threads cannot fork", threads=threads)
 
 
-def _load_server(*, rare_handlers: bool = True) -> None:
+def _preload_server_modules(*, rare_handlers: bool = True) -> None:
     """Import the server once, so that the forked nodes need not import it."""
     with cached_dataclasses("node"):
         for name in _PRELOADED_MODULES:
             import_module(name)
-        from broker.api.handlers import load_all
+        from broker.api.handlers import load_all_handlers
     for name in _LAZILY_IMPORTED_MODULES:
         with contextlib.suppress(ImportError):
             import_module(name)
     declared_settings(NodeSettings)
     if rare_handlers:
         with cached_dataclasses("handlers"):
-            load_all()
+            load_all_handlers()
 
 
 class _Launcher:
@@ -99,7 +99,7 @@ class _Launcher:
             key, _ = self._selector.select()[0]
             if key.fileobj is self._signals:
                 self._signals.recv(4096)
-                self._report_ended()
+                self._reap_and_report_exits()
             elif key.fileobj is not self._requests:
                 self._close_report_socket(key.data)  # nobody waits for the exit code of this node
             elif (arguments := self._serve_request()) is not None:
@@ -136,7 +136,7 @@ class _Launcher:
             if pid := os.fork():
                 self._report_started(pid, socket.socket(fileno=os.dup(reports)))
                 return None
-            _become_node(request["name"], request["folder"], standard_input, output)
+            _set_up_forked_node(request["name"], request["folder"], standard_input, output)
             return list(request["arguments"])
         finally:
             for descriptor in descriptors:
@@ -160,7 +160,7 @@ class _Launcher:
         except ConnectionError:  # the start was interrupted, so nobody would ever stop this node
             os.kill(pid, signal.SIGKILL)
 
-    def _report_ended(self) -> None:
+    def _reap_and_report_exits(self) -> None:
         """Reap the nodes that have exited, and send their exit codes."""
         with contextlib.suppress(ChildProcessError):
             while True:
@@ -177,7 +177,7 @@ class _Launcher:
             self._selector.unregister(reports)
 
 
-def _become_node(name: str, folder: str, standard_input: int, output: int) -> None:
+def _set_up_forked_node(name: str, folder: str, standard_input: int, output: int) -> None:
     """Give the forked process its standard streams, its own session, its folder and its name."""
     os.dup2(standard_input, 0)
     os.dup2(output, 1)

@@ -20,14 +20,14 @@ from typing import Final
 from broker.api.network.client_times import NAME_CHARACTERS_MAX, LoopTimeByClient
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad, ClientLoad
 from ottla.core.system.operating_system import PROCESS_FOLDER
-from storage.process.measures import LoopLag
+from storage.process.measures import LoopLagMonitor
 from storage.process.memory_use import Cgroup, cgroups_of
 
-PERIOD_SECONDS: Final = 10
+MEASUREMENT_PERIOD_SECONDS: Final = 10
 REPORTED_CLIENTS_MAX: Final = 10
 _CLIENTS_PER_PERIOD_MAX: Final = 50
 """The most clients that are kept for one period."""
-_REPORTED_SHARE_MIN: Final = 0.01
+_REPORTED_CLIENT_TIME_SHARE_MIN: Final = 0.01
 """The smallest share of the broker's time for which a client is reported by name.
 
 Without this limit, every short-lived client of a quiet broker would create a series in Prometheus.
@@ -51,8 +51,10 @@ class CpuSample:
     """The CPU time used by the cgroup with the lowest CPU quota."""
     quota_cores: float | None = None
     lag: float = 0.0
-    """The sum of the event loop's measured delays. `lag_count` is the number of measurements."""
-    lag_count: int = 0
+    """The sum of the event loop's measured delays. `loop_lag_sample_count` is the number of
+    measurements.
+    """
+    loop_lag_sample_count: int = 0
 
 
 class CpuReader:
@@ -61,7 +63,7 @@ class CpuReader:
     The files that it reads are in the kernel's memory, and never block.
     """
 
-    def __init__(self, lag: LoopLag, cgroups: Sequence[Cgroup] | None = None) -> None:
+    def __init__(self, lag: LoopLagMonitor, cgroups: Sequence[Cgroup] | None = None) -> None:
         self._lag = lag
         self._cgroups = [*cgroups_of(controller="cpu")] if cgroups is None else cgroups
 
@@ -76,25 +78,25 @@ class CpuReader:
             container=used,
             quota_cores=cores,
             lag=self._lag.durations.total_ns / 1e9,
-            lag_count=self._lag.durations.count,
+            loop_lag_sample_count=self._lag.durations.count,
         )
 
 
-class LoadWatch:
-    """Measures the broker's load in periods of `PERIOD_SECONDS`.
+class BrokerLoadMonitor:
+    """Measures the broker's load in periods of `MEASUREMENT_PERIOD_SECONDS`.
 
     A report covers the periods of the last minute and the current period.
     """
 
     def __init__(self, read: Callable[[], CpuSample], times: LoopTimeByClient) -> None:
         self._read, self._times = read, times
-        periods = WINDOW_SECONDS // PERIOD_SECONDS
+        periods = WINDOW_SECONDS // MEASUREMENT_PERIOD_SECONDS
         self._readings = deque([read()], periods + 1)
         self._clients: deque[dict[tuple[str, str], int]] = deque(maxlen=periods)
 
     async def run(self) -> None:
         while True:
-            await asyncio.sleep(PERIOD_SECONDS)
+            await asyncio.sleep(MEASUREMENT_PERIOD_SECONDS)
             self.end_period()
 
     def end_period(self) -> None:
@@ -124,8 +126,12 @@ class LoadWatch:
             running=rate(first.running, last.running),
             waiting=rate(first.waiting, last.waiting),
             quota_used=rate(first.container, last.container) / cores if cores else 0.0,
-            lag_ms=1000 * (last.lag - first.lag) / max(last.lag_count - first.lag_count, 1),
-            clients=tuple(client for client in clients if client.share >= _REPORTED_SHARE_MIN),
+            lag_ms=1000
+            * (last.lag - first.lag)
+            / max(last.loop_lag_sample_count - first.loop_lag_sample_count, 1),
+            clients=tuple(
+                client for client in clients if client.share >= _REPORTED_CLIENT_TIME_SHARE_MIN
+            ),
         )
 
 

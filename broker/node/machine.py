@@ -28,7 +28,7 @@ from broker.server.settings.check import validate
 from broker.settings.declared import values
 from broker.settings.loading import LoadedSettings, override_with_values
 from ottla.core.errors import ConfigError
-from storage.names import parse_folder
+from storage.names import parse_log_folder_name
 
 BROKERS_MAX: Final = 256
 NODE_ID_SPACING: Final = 1_000
@@ -58,7 +58,7 @@ def derive_broker_settings(
     brokers = [_settings_of_broker(node, number) for number in range(count)]
     for broker in brokers:
         validate(broker.settings)
-    _check_ports([broker.settings for broker in brokers])
+    _check_no_port_conflicts([broker.settings for broker in brokers])
     return brokers
 
 
@@ -111,7 +111,7 @@ def _add_to_port(address: str, number: int) -> str:
     return f"{before}:{int(port) + number}"
 
 
-def _check_ports(brokers: Sequence[NodeSettings]) -> None:
+def _check_no_port_conflicts(brokers: Sequence[NodeSettings]) -> None:
     """Raise ConfigError if two listeners would bind the same port."""
     bound = [
         (broker.node_id, *binding) for broker in brokers for binding in bound_addresses(broker)
@@ -154,5 +154,5 @@ def _folders_with_replicas(log_dirs: Sequence[str]) -> Iterator[tuple[int, str]]
                 None, map(_BROKER_FOLDER_PATTERN.fullmatch, os.listdir(directory))
             ):
                 folder = os.path.join(directory, matched[0])
-                if os.path.isdir(folder) and any(map(parse_folder, os.listdir(folder))):
+                if os.path.isdir(folder) and any(map(parse_log_folder_name, os.listdir(folder))):
                     yield int(matched[1]), folder

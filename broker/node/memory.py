@@ -1,6 +1,6 @@
 """Measures the memory of a node and its child processes, and keeps it below the limit.
 
-The *reserve* is a sixth of the limit, and at most `RESERVE_BYTES_MAX`.
+The *reserve* is a sixth of the limit, and at most `MEMORY_RESERVE_BYTES_MAX`.
 
     free memory              what the node does
     any amount               lets buffered requests, and responses, each use a quarter of it
@@ -31,7 +31,7 @@ from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP
 from ottla.core.health.steps import Action, manual_step
 from storage.process import memory_use
 from storage.process.buffers import return_freed_memory
-from storage.process.memory import MIB, SHORTAGE_REPORT_MS, UNLIMITED, MemoryBudget
+from storage.process.memory import MIB, SHORTAGE_REPORT_DURATION_MS, UNLIMITED, MemoryBudget
 
 logger = logging.getLogger(__name__)
 
@@ -42,10 +42,10 @@ LIMIT_REFRESH_MS: Final = 2_000
 """How often the memory limit is read and the child processes are listed. A container can be
 resized.
 """
-RESERVE_BYTES_MAX: Final = 256 * MIB
+MEMORY_RESERVE_BYTES_MAX: Final = 256 * MIB
 FREE_CACHES_INTERVAL_MS: Final = 2_000
-TRIM_INTERVAL_MS: Final = 10_000
-TRIM_AFTER_GROWTH_BYTES: Final = 4 * MIB
+MALLOC_TRIM_INTERVAL_MS: Final = 10_000
+MALLOC_TRIM_AFTER_GROWTH_BYTES: Final = 4 * MIB
 """The node *trims*, that is, returns freed memory to the operating system, if the process has grown
 by this much since the last trim.
 """
@@ -59,25 +59,25 @@ RUN_TIME_TO_FULL_GC_RATIO: Final = 500
 """Limits full collections to 1/500 of the node's running time, or 1/50 while memory is short."""
 
 
-class ClientServer(Protocol):
+class MemorySheddingServer(Protocol):
     """The methods of broker.api.network.listener.Server that the memory watch calls.
 
-    `fit_to_memory` adapts the buffer limits to the free memory. `shed` closes connections to free
-    about `wanted_bytes`, and returns how many bytes they held.
+    `fit_buffer_limits_to_memory` adapts the buffer limits to the free memory. `shed` closes
+    connections to free about `wanted_bytes`, and returns how many bytes they held.
     """
 
-    def fit_to_memory(self) -> None: ...
+    def fit_buffer_limits_to_memory(self) -> None: ...
     async def shed(self, wanted_bytes: int) -> int: ...
 
 
-class MemoryWatch:
+class MemoryMonitor:
     """Measures the node's memory use, updates `budget`, and frees memory when it is short."""
 
     def __init__(self, settings: MemorySettings, budget: MemoryBudget, clock: Clock) -> None:
         self._settings = settings
         self._budget = budget
         self._clock = clock
-        self.clients: ClientServer | None = None
+        self.clients: MemorySheddingServer | None = None
         # The cgroup that limits the node's memory, and its limit in bytes.
         self._container: tuple[memory_use.Cgroup, int] | None = None
         self._children: list[int] = []
@@ -118,29 +118,29 @@ class MemoryWatch:
         if now_ms >= self._next_refresh_ms:
             await self._refresh_limit_and_children()
         self._measure()
-        reserve_bytes = min(self._limit_bytes // 6, RESERVE_BYTES_MAX)
+        reserve_bytes = min(self._limit_bytes // 6, MEMORY_RESERVE_BYTES_MAX)
         # A shortage ends only at a quarter above the reserve.
         enough_bytes = reserve_bytes * 5 // 4 if budget.is_short else reserve_bytes
         if budget.free_bytes < enough_bytes and now_ms >= self._free_caches_ms:
             self._free_caches_ms = now_ms + FREE_CACHES_INTERVAL_MS
             budget.free_caches()
             self._collect_garbage(self._last_gc_duration_ms * RUN_TIME_TO_FULL_GC_RATIO // 10)
-            await self._trim()
+            await self._return_freed_memory_to_os()
         elif now_ms >= self._trim_ms:
-            self._trim_ms = now_ms + TRIM_INTERVAL_MS
+            self._trim_ms = now_ms + MALLOC_TRIM_INTERVAL_MS
             self._collect_garbage(
                 max(FULL_GC_INTERVAL_MS, self._last_gc_duration_ms * RUN_TIME_TO_FULL_GC_RATIO)
             )
             if (
                 memory_use.process_bytes(os.getpid())
-                > self._trimmed_bytes + TRIM_AFTER_GROWTH_BYTES
+                > self._trimmed_bytes + MALLOC_TRIM_AFTER_GROWTH_BYTES
             ):
-                await self._trim()
+                await self._return_freed_memory_to_os()
         budget.is_short = budget.free_bytes < enough_bytes
         if budget.is_short:
-            self._report_shortage_until_ms = now_ms + SHORTAGE_REPORT_MS
+            self._report_shortage_until_ms = now_ms + SHORTAGE_REPORT_DURATION_MS
         if budget.free_bytes < reserve_bytes // 2:
-            await self._reclaim(reserve_bytes - budget.free_bytes)
+            await self._shed_load_to_free_memory(reserve_bytes - budget.free_bytes)
 
     def problems(self) -> Iterator[Problem]:
         if self._clock.now_ms() >= self._report_shortage_until_ms or self._limit_bytes == UNLIMITED:
@@ -152,7 +152,7 @@ class MemoryWatch:
         effect = (
             "so the node slows clients, and refuses new groups and more connections"
             if self._budget.is_short
-            else f"and was near the limit within the last {SHORTAGE_REPORT_MS // 1000} s"
+            else f"and was near the limit within the last {SHORTAGE_REPORT_DURATION_MS // 1000} s"
         )
         yield Problem.with_steps(
             ProblemKind.MEMORY_SHORT,
@@ -166,7 +166,7 @@ class MemoryWatch:
         self._next_refresh_ms = self._clock.now_ms() + LIMIT_REFRESH_MS
         self._container = await self._in_thread(memory_use.limiting_cgroup)
         container_bytes = None if self._container is None else self._container[1]
-        limit_bytes = self._settings.node_bytes(container_bytes)
+        limit_bytes = self._settings.per_node_limit_bytes(container_bytes)
         if limit_bytes not in (self._budget.limit_bytes, UNLIMITED):
             logger.info("this node keeps within %d MiB of memory", limit_bytes // MIB)
         self._budget.limit_bytes = limit_bytes
@@ -191,7 +191,7 @@ class MemoryWatch:
             self._limit_bytes - used_bytes,
         )
         if self.clients is not None:
-            self.clients.fit_to_memory()
+            self.clients.fit_buffer_limits_to_memory()
 
     async def _in_thread(self, function: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function)
@@ -205,12 +205,12 @@ class MemoryWatch:
                 self._clock.now_ms() - now_ms,
             )
 
-    async def _trim(self) -> None:
+    async def _return_freed_memory_to_os(self) -> None:
         await self._in_thread(return_freed_memory)
         self._trimmed_bytes = memory_use.process_bytes(os.getpid())
         self._measure()
 
-    async def _reclaim(self, wanted_bytes: int) -> None:
+    async def _shed_load_to_free_memory(self, wanted_bytes: int) -> None:
         """Free memory by force: kill a large child process, or close client connections."""
         if self._kill_largest_child_above(self._budget.limit_bytes // 4):
             return
@@ -218,7 +218,7 @@ class MemoryWatch:
         if shed_bytes:
             # Let the closed connections free their buffers in the next loop iteration.
             await asyncio.sleep(0)
-            await self._trim()
+            await self._return_freed_memory_to_os()
         if shed_bytes < wanted_bytes // 2:
             self._kill_largest_child_above(wanted_bytes // 4)
 

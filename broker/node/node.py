@@ -15,21 +15,21 @@ from typing import TYPE_CHECKING, Any
 
 from broker.http.readiness import ProblemLog, health_routes
 from broker.http.server import HttpServer
-from broker.node.replaced_files import ReplacedFiles
-from broker.node.roles.parts import STOPPING_STAGE, NodeParts
+from broker.node.replaced_files import InstalledFilesMonitor
+from broker.node.roles.parts import STOPPING_STAGE, SharedNodeComponents
 from broker.node.systemd import ServiceManagerReporter
 from broker.rpc.server import GrpcServer
-from broker.rpc.tls import NodeTls, node_tls
+from broker.rpc.tls import NodeTls, load_node_tls
 from broker.server.settings import NodeSettings
 from controller.channels import MESSAGE_BYTES_MAX
 from ottla.core.errors import ConfigError
-from ottla.core.system.installed_files import active_files
+from ottla.core.system.installed_files import active_files_snapshot
 from storage.process.memory import budget
 
 if TYPE_CHECKING:
     from broker.node.roles.broker import BrokerRole
     from broker.node.roles.controller import ControllerRole
-    from controller.quorum.first_users import FirstUsers
+    from controller.quorum.first_users import FirstUsersLoader
 
 logger = logging.getLogger(__name__)
 
@@ -59,9 +59,9 @@ class Node:
         *,
         initialize: bool,
         join: bool = False,
-        first_users: FirstUsers | None = None,
+        first_users: FirstUsersLoader | None = None,
     ) -> None:
-        self._parts = NodeParts(settings)
+        self._parts = SharedNodeComponents(settings)
         self._broker: BrokerRole | None = None
         self._controller: ControllerRole | None = None
         if settings.identity.is_broker:
@@ -78,7 +78,7 @@ class Node:
             logger.info("--add-user has no effect, because this node is no controller")
 
     @property
-    def parts(self) -> NodeParts:
+    def parts(self) -> SharedNodeComponents:
         return self._parts
 
     async def run(
@@ -135,11 +135,11 @@ class Node:
             budget.log_directories = max(len(settings.identity.log_dirs), 1)
             await parts.memory.check()
             parts.start(group, parts.memory.run())
-            parts.readiness.add_problems(parts.memory.problems)
-            if files := active_files():
-                replaced = ReplacedFiles(files, settings.node_id)
+            parts.readiness.add_problem_source(parts.memory.problems)
+            if files := active_files_snapshot():
+                replaced = InstalledFilesMonitor(files, settings.node_id)
                 parts.start(group, replaced.run())
-                parts.readiness.add_problems(replaced.problems)
+                parts.readiness.add_problem_source(replaced.problems)
             parts.start(group, parts.lag.run())
             parts.start(
                 group,
@@ -147,7 +147,7 @@ class Node:
             )
             parts.metrics.add_node(settings.node_id, parts.readiness, parts.lag)
             parts.metrics.add_certificates(parts.certificates)
-            tls = node_tls(settings.node_tls, settings.own_node())
+            tls = load_node_tls(settings.node_tls, settings.local_node_for_tls())
             parts.certificates.append(tls)
             await self._serve_http(group)
             logs = broker = None

@@ -25,13 +25,13 @@ from broker.http.routes import HttpRequest, HttpResponse
 from controller.metadata.state import ClusterState
 from ottla.core.health.definitions import PartitionState
 from ottla.core.health.ok_to_stop import Obstacle, VoterState, obstacles_to_stop
-from ottla.core.machines import machine_of_node
+from ottla.core.machines import node_ids_that_stop_together
 
 PAUSE_SECONDS: Final = 0.5
 _PARTITIONS_PER_TURN: Final = 1_000
 
 
-class OkToStop:
+class OkToStopCheck:
     """Decides whether the node may stop now. The roles of the node set `metadata` and `voters`."""
 
     def __init__(self, node_id: int, readiness: Readiness) -> None:
@@ -60,10 +60,10 @@ class OkToStop:
             if self._last_decision is None or self._last_decision[0] <= arrived:
                 if self._last_decision is not None:
                     await asyncio.sleep(self._last_decision[0] + PAUSE_SECONDS - now())
-                self._last_decision = now(), await self._decide()
+                self._last_decision = now(), await self._compute_response()
             return self._last_decision[1]
 
-    async def _decide(self) -> HttpResponse:
+    async def _compute_response(self) -> HttpResponse:
         voters = () if self.voters is None else await self.voters()
         state = None if self.metadata is None else self.metadata()
         partitions = [] if state is None else await self._local_partition_states(state)
@@ -78,7 +78,7 @@ class OkToStop:
             partitions=partitions if serves_clients else (),
             live_brokers=() if state is None else {*filter(state.is_active, state.brokers)},
             voters=None if serves_clients and state is None else voters,
-            machine=machine_of_node(self._node_id, hosts),
+            machine=node_ids_that_stop_together(self._node_id, hosts),
             controller_count=self.controller_count,
         )
         facts = {

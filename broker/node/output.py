@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 _LINE_BYTES_MAX: Final = 16 * 1024
 
 
-def seems_to_want_json(path: str) -> bool:
+def guess_json_log_enabled(path: str) -> bool:
     """Guess whether the settings ask for a JSON log on standard error.
 
     The function searches the text of the file, so that it also works if the settings cannot be

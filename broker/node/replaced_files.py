@@ -15,14 +15,14 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.system.installed_files import InstalledFiles
 
-CHECK_SECONDS: Final = 5.0
+CHECK_INTERVAL_SECONDS: Final = 5.0
 CHECKS_PER_FULL_CHECK: Final = 60
 """Every sixtieth check covers all files, which takes about 6 ms of CPU. This full check also
 notices changes of single files, such as those of `git pull`.
 """
 
 
-class ReplacedFiles:
+class InstalledFilesMonitor:
     """Compares the installed files with their state when the node started.
 
     The problem is no longer reported once the original files are back.
@@ -35,7 +35,7 @@ class ReplacedFiles:
 
     async def run(self) -> None:
         for count in itertools.count(1):
-            await asyncio.sleep(CHECK_SECONDS)
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
             await asyncio.to_thread(self.check, is_thorough=count % CHECKS_PER_FULL_CHECK == 0)
 
     def check(self, *, is_thorough: bool) -> None:
@@ -44,7 +44,7 @@ class ReplacedFiles:
         This call blocks on disk I/O.
         """
         with contextlib.suppress(OSError):
-            self._replaced = self._files.first_replaced(
+            self._replaced = self._files.first_replaced_file(
                 is_thorough=is_thorough or self._replaced is not None
             )
 

@@ -36,8 +36,8 @@ STARTUP_WINDOW_SECONDS: Final = 60
 """If a broker fails within this time after its start, the supervisor assumes that it cannot start.
 """
 RESTART_DELAY_SECONDS: Final = 1
-_SEND_ATTEMPTS: Final = 10
-_SIGNALS: Final = (
+_NOTIFY_ATTEMPTS: Final = 10
+_HANDLED_SIGNALS: Final = (
     signal.SIGTERM,
     signal.SIGINT,
     signal.SIGCHLD,
@@ -93,16 +93,19 @@ class Supervisor:
         Returns `ForkedBroker` in each forked process, and `AllBrokersStopped` in the supervisor.
         """
         signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it without a handler
-        signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED_SIGNALS)
         # SIGALRM means that brokers are due to start, so the first pass pretends to have it.
         received_signal = signal.SIGALRM
         while True:
-            if received_signal == signal.SIGALRM and (forked := self._start_pending()) is not None:
+            if (
+                received_signal == signal.SIGALRM
+                and (forked := self._fork_pending_brokers()) is not None
+            ):
                 return forked
             if received_signal in (signal.SIGTERM, signal.SIGINT):
                 logger.info("stopping all brokers")
                 self._is_stopping = True
-                self._send(STOPPING)
+                self._notify_service_manager(STOPPING)
             self._reap()
             self._relay_reports()
             if received_signal == signal.SIGHUP and not self._is_stopping:
@@ -110,21 +113,21 @@ class Supervisor:
             if self._is_stopping:
                 if not self._running:
                     return AllBrokersStopped(self._failure)
-                self._stop_next()
-            received_signal = signal.Signals(signal.sigwait(_SIGNALS))
+                self._signal_next_brokers_to_stop()
+            received_signal = signal.Signals(signal.sigwait(_HANDLED_SIGNALS))
 
     def _reload(self) -> None:
         """Pass SIGHUP on to all brokers, and report the reload to systemd."""
         self._has_reloaded = True
         if self._has_started and self._running:
-            self._send(reloading_message())
+            self._notify_service_manager(reloading_message())
             self._unready = {node_id for node_id, _ in self._running.values()}
         for pid in self._running:
             os.kill(pid, signal.SIGHUP)
 
-    def _send(self, lines: str) -> None:
+    def _notify_service_manager(self, lines: str) -> None:
         """Send status lines to systemd, with a few attempts."""
-        for _ in range(_SEND_ATTEMPTS):
+        for _ in range(_NOTIFY_ATTEMPTS):
             if self._notify is None or self._notify(lines):
                 return
             time.sleep(0.05)
@@ -134,9 +137,9 @@ class Supervisor:
             while report := self._status_sockets[0].recv(4096, socket.MSG_DONTWAIT):
                 node_id, *lines = report.decode().split("\n")
                 for line in lines:
-                    self._relay(int(node_id), line)
+                    self._relay_status_line(int(node_id), line)
 
-    def _relay(self, node_id: int, line: str) -> None:
+    def _relay_status_line(self, node_id: int, line: str) -> None:
         """Handle one status line of a broker. systemd gets READY only when all brokers
         are ready.
         """
@@ -144,13 +147,13 @@ class Supervisor:
             self._unready.remove(node_id)
             if not self._unready and not self._is_stopping:
                 self._has_started = True
-                self._send(READY)
+                self._notify_service_manager(READY)
         elif line.startswith("EXTEND_") or (
             line.startswith("STATUS=") and node_id == self._first_id
         ):
-            self._send(line)
+            self._notify_service_manager(line)
 
-    def _report(self, node_id: int, lines: str) -> bool:
+    def _send_status_to_supervisor(self, node_id: int, lines: str) -> bool:
         """Send a broker's status lines to the supervisor. Runs in the broker's process."""
         try:
             self._status_sockets[1].send(
@@ -162,7 +165,7 @@ class Supervisor:
             return False
         return True
 
-    def _start_pending(self) -> ForkedBroker | None:
+    def _fork_pending_brokers(self) -> ForkedBroker | None:
         """Fork the brokers that wait to start.
 
         Returns a broker in its process, and None in the supervisor.
@@ -171,7 +174,7 @@ class Supervisor:
             broker = self._pending_starts.pop(0)
             if not (pid := os.fork()):
                 self._set_up_child(broker)
-                report = partial(self._report, broker.node_id)
+                report = partial(self._send_status_to_supervisor, broker.node_id)
                 return broker if self._notify is None else replace(broker, notify=report)
             self._running[pid] = (broker.node_id, time.monotonic())
             # A forked broker inherits the supervisor's original settings, so make it reload them.
@@ -193,7 +196,7 @@ class Supervisor:
             self._status_sockets[1].close()
         set_process_name(f"ottla-{broker.node_id}")
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_SIGNALS} - {signal.SIGHUP})
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_HANDLED_SIGNALS} - {signal.SIGHUP})
 
     def _reap(self) -> None:
         """Collect the exit codes of ended children, and ignore those that are not brokers.
@@ -225,7 +228,7 @@ class Supervisor:
             )
             self._is_stopping = True
 
-    def _stop_next(self) -> None:
+    def _signal_next_brokers_to_stop(self) -> None:
         """Send SIGTERM to the further brokers, or to the first broker once they have ended."""
         others = [pid for pid, (node_id, _) in self._running.items() if node_id != self._first_id]
         for pid in others or self._running:

@@ -27,7 +27,7 @@ START_SECONDS_MAX: Final = 6 * 3600.0
 """After this time, the node stops extending its start timeout, so that systemd ends a start that
 hangs.
 """
-_EXTEND_PAUSE_SECONDS: Final = 10.0
+_EXTENSION_INTERVAL_SECONDS: Final = 10.0
 _STATUS_CHARACTERS_MAX: Final = 600
 
 Notify: TypeAlias = Callable[[str], bool]
@@ -97,7 +97,7 @@ class ServiceManagerReporter:
             self.is_ready = self._notify(READY)
         elif self._extend_at <= now < self._began + START_SECONDS_MAX:
             self._notify(extend_timeout_message(TIMEOUT_EXTENSION_SECONDS))
-            self._extend_at = now + _EXTEND_PAUSE_SECONDS
+            self._extend_at = now + _EXTENSION_INTERVAL_SECONDS
 
     def begin_reload(self) -> None:
         if self._has_started and not self._is_stopping:

@@ -21,12 +21,12 @@ from ottla.core.errors import ConfigError
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _LISTENER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_]+")
 _PORT_PATTERN: Final = re.compile(r"[+-]?[0-9]+")
-_PLACEHOLDER: Final = re.compile(
+_PLACEHOLDER_PATTERN: Final = re.compile(
     # As left by shells, Kubernetes, Helm or people.
     r"\$\{|\$\(|\$[A-Za-z_]|\{\{|<[^>]*>|%[A-Za-z_]+%"
 )
 _HOST_LENGTH_MAX: Final = 253
-_LABEL_LENGTH_MAX: Final = 63
+_DNS_LABEL_LENGTH_MAX: Final = 63
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) ->
     protocols = dict(entry.upper().split(":", 1) for entry in protocol_map if ":" in entry)
     protocol = protocols.get(name, name)
     if protocol not in SECURITY_PROTOCOLS:
-        raise ConfigError(f"{setting_name}: {_protocol_fault(name, protocol)}")
+        raise ConfigError(f"{setting_name}: {_missing_protocol_message(name, protocol)}")
     return ListenerAddress(
         name, _parse(host_and_port, setting_name, text, "NAME://host:port"), protocol
     )
@@ -81,7 +81,7 @@ def _parse(host_and_port: str, setting_name: str, text: str, expected: str) -> A
         )
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
-    fault = host_fault(host)
+    fault = invalid_host_reason(host)
     if fault is not None:
         raise ConfigError(f"{setting_name}: {fault}; correct '{text}'")
     return Address(host, int(port))
@@ -96,7 +96,7 @@ def _quoting_hint(text: str) -> str:
     return ""
 
 
-def _protocol_fault(name: str, protocol: str) -> str:
+def _missing_protocol_message(name: str, protocol: str) -> str:
     """Explain why the listener `name` has no valid security protocol."""
     if name == "CONTROLLER":
         return (
@@ -117,10 +117,10 @@ def _protocol_fault(name: str, protocol: str) -> str:
 
 def has_placeholder(text: str) -> bool:
     """Return whether `text` contains a placeholder such as ``${NAME}``."""
-    return _PLACEHOLDER.search(text) is not None
+    return _PLACEHOLDER_PATTERN.search(text) is not None
 
 
-def host_fault(host: str) -> str | None:
+def invalid_host_reason(host: str) -> str | None:
     """Return why `host` is not a valid name or address, or None if it is valid.
 
     An empty host is valid, and means every interface.
@@ -144,7 +144,7 @@ def host_fault(host: str) -> str | None:
         return f"'{host}' is no host name: {invalid_character!r} cannot be part of one"
     if not all(labels) or len(host) > _HOST_LENGTH_MAX:
         return f"'{host[:80]}' is no host name: a part of it is empty, or it is too long"
-    if max(map(len, labels)) > _LABEL_LENGTH_MAX:
+    if max(map(len, labels)) > _DNS_LABEL_LENGTH_MAX:
         return f"'{host[:80]}' is no host name: a part of it has more than 63 characters"
     return None
 

@@ -21,7 +21,7 @@ items.
 """
 
 
-def owner_of(principal: str | None, host: str) -> str:
+def fair_share_owner(principal: str | None, host: str) -> str:
     """Return the owner whose share a client uses: its user, or its address if it has no login."""
     return host if principal in (None, "User:ANONYMOUS") else str(principal)
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 logger = logging.getLogger(__name__)
 
-ACCEPTS_PER_TURN_MAX: Final = 32
+ACCEPTS_PER_LOOP_ITERATION_MAX: Final = 32
 
 
 class BacklogAcceptor:
@@ -32,7 +32,7 @@ class BacklogAcceptor:
     async def accept(self) -> tuple[socket.socket, Any]:
         """Return the next connection as a non-blocking socket, and its address. Raises OSError."""
         self._accepted += 1
-        if self._accepted % ACCEPTS_PER_TURN_MAX == 0:
+        if self._accepted % ACCEPTS_PER_LOOP_ITERATION_MAX == 0:
             await asyncio.sleep(0)
         try:
             connection, address = self._listening.accept()
@@ -91,7 +91,7 @@ def _is_address_unavailable(family: int, address: tuple[Any, ...]) -> bool:
     return False
 
 
-def bind_fault(host: str, port: int, error: OSError, setting: str) -> str:
+def bind_failure_message(host: str, port: int, error: OSError, setting: str) -> str:
     """Describe a failed bind, with advice.
 
     An empty `host` means every interface. `setting` names the setting that contains the address.

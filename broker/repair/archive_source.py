@@ -23,19 +23,24 @@ from broker.repair.copies import (
     unavailable_copy,
 )
 from ottla.core.errors import DecodeError
-from storage.archive.manifests import read_location, read_message, read_page
+from storage.archive.manifests import read_bytes_at_location, read_message, read_page
 from storage.archive.seeding import with_derived_producer_ids
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Topic
 
 if TYPE_CHECKING:
-    from broker.archive.view import ArchiveView
-    from controller.metadata.state import Restore
+    from broker.archive.view import CommittedManifestCache
+    from controller.metadata.state import TopicRestore
     from storage.log.log import Log
 
 
 async def read_archived(
-    view: ArchiveView, restore: Restore | None, log: Log, read: Read, *, allows_gaps: bool
+    view: CommittedManifestCache,
+    restore: TopicRestore | None,
+    log: Log,
+    read: Read,
+    *,
+    allows_gaps: bool,
 ) -> Copy:
     """Return the batches of at most one extent, or why there are none.
 
@@ -55,7 +60,7 @@ async def read_archived(
 
 
 async def _read_restored(
-    store: Store, restore: Restore, log: Log, read: Read, allows_gaps: bool
+    store: Store, restore: TopicRestore, log: Log, read: Read, allows_gaps: bool
 ) -> Copy:
     try:
         manifest = await read_message(store, Manifest, restore.manifest_key)
@@ -100,7 +105,7 @@ async def _read_from_topic(
         if extent.base_offset > offset:
             return missing_copy(min(extent.base_offset, end_offset))
         end_offset = min(end_offset, extent.end_offset)
-        data = await read_location(store, extent.location) if extent.location.size else b""
+        data = await read_bytes_at_location(store, extent.location) if extent.location.size else b""
         copy = await asyncio.to_thread(extract_copy, data, offset, end_offset, compacts=allows_gaps)
     except (DamagedObject, DecodeError) as error:
         return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")

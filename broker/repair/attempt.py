@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
-from broker.repair.copies import extract_copy, has_given_up, is_compaction_gap
+from broker.repair.copies import extract_copy, has_given_up_offsets, is_compaction_gap
 from broker.repair.originals import OriginalBatchSearch
 from broker.repair.sources import (
     ARCHIVE_SOURCE_ID,
@@ -32,7 +32,12 @@ from broker.repair.sources import (
 from broker.repair.status import RangeState, RepairCounts
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.repair.by_checksum import read_damaged_blocks, restore
-from storage.repair.ranges import SegmentTooLarge, read_damaged_bytes, repair, with_needed_markers
+from storage.repair.ranges import (
+    SegmentTooLarge,
+    add_missing_txn_markers,
+    read_damaged_bytes,
+    repair,
+)
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
@@ -134,12 +139,16 @@ class RepairAttempt:
                 self._note_repaired(
                     damage.base_offset, damage.end_offset, len(resent), "their producer"
                 )
-            elif not await self._restore_blocks(brokers, responsive):
-                lacking = await self._collect_pieces(brokers, distrusted)
+            elif not await self._restore_checksummed_blocks(brokers, responsive):
+                lacking = await self._collect_replacement_batches(brokers, distrusted)
                 if not (self._pieces or lacking):  # the log start has passed the range
                     raise RangeChanged
                 if not self._pieces:
-                    return None if await self._write_gap(lacking) else RepairFailure(lacking)
+                    return (
+                        None
+                        if await self._repair_compaction_gap(lacking)
+                        else RepairFailure(lacking)
+                    )
                 await self._write_pieces()
         except ProtocolError as error:
             failure = RepairFailure(error=f"a copy could not be written: {error.message or error}")
@@ -149,7 +158,9 @@ class RepairAttempt:
             return failure
         return None
 
-    async def _restore_blocks(self, brokers: Collection[int], responsive: Collection[int]) -> bool:
+    async def _restore_checksummed_blocks(
+        self, brokers: Collection[int], responsive: Collection[int]
+    ) -> bool:
         """Write batches that match the damaged blocks' checksums.
 
         Returns False if no source has such batches.
@@ -175,7 +186,7 @@ class RepairAttempt:
         )
         return True
 
-    async def _collect_pieces(
+    async def _collect_replacement_batches(
         self, brokers: Collection[int], distrusted: Collection[int]
     ) -> list[SourceResponses]:
         """Fill `_pieces`, and return the parts before them that have no copy."""
@@ -206,7 +217,7 @@ class RepairAttempt:
             offset = responses.end_offset
         return lacking
 
-    async def _write_gap(self, lacking: list[SourceResponses]) -> bool:
+    async def _repair_compaction_gap(self, lacking: list[SourceResponses]) -> bool:
         """Repair the first part in which compaction left no batch. Returns False if there is no
         such part.
         """
@@ -242,7 +253,7 @@ class RepairAttempt:
         batches = await asyncio.to_thread(b"".join, (copy.batches for _, _, copy in pieces))
         # A source's compaction may have removed transaction markers that this log still needs.
         if any(copy.removed_offset > offset for _, offset, copy in pieces):
-            completed = await with_needed_markers(log, base_offset, end_offset, batches)
+            completed = await add_missing_txn_markers(log, base_offset, end_offset, batches)
             if completed is None:
                 raise RangeChanged
             batches = completed
@@ -275,7 +286,7 @@ class RepairAttempt:
         """
         damage = self._damage
         empty = [copy for _, _, copy in self._pieces if copy.outcome == EMPTY]
-        if any(map(has_given_up, empty)):
+        if any(map(has_given_up_offsets, empty)):
             return True
         is_whole = (base_offset, end_offset) == (damage.base_offset, damage.end_offset)
         return bool(empty) and not (is_whole and 0 < len(batches) == damage.size)

@@ -24,7 +24,7 @@ from ottla.record.batch import (
     iter_headers,
     read_header,
 )
-from storage.segments.placeholders import build_placeholder, given_up, is_given_up
+from storage.segments.placeholders import build_damage_placeholder, given_up, is_given_up
 
 NO_EPOCH: Final = -1
 _CRC_SLICE: Final = slice(CRC_POSITION, ATTRIBUTES_POSITION)
@@ -103,14 +103,14 @@ def extract_copy(data: bytes, base_offset: int, end_offset: int, *, compacts: bo
     return Copy(outcome=outcome, end_offset=end_offset, batches=b"".join(parts), reason=reason)
 
 
-def has_given_up(copy: Copy) -> bool:
+def has_given_up_offsets(copy: Copy) -> bool:
     """Whether an operator has given up offsets of the copy. Other EMPTY copies are only gaps."""
     return copy.outcome == EMPTY and any(
         is_given_up(header) for _, header in iter_headers(copy.batches)
     )
 
 
-def check_received(copy: Copy, read: Read) -> None:
+def check_received_copy(copy: Copy, read: Read) -> None:
     """Raise DecodeError unless `copy` is a valid response to `read`."""
     if not read.base_offset < copy.end_offset <= read.end_offset:
         raise DecodeError(f"it ends at offset {copy.end_offset}")
@@ -122,7 +122,7 @@ def check_received(copy: Copy, read: Read) -> None:
         offset = header.next_offset
 
 
-def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
+def find_batches_of_damaged_range(batches: bytes, damaged: bytes) -> bytes | None:
     """Return the batches in `batches` that `damaged` consisted of, or None unless all are found.
 
     Compaction may have removed the other batches. A batch is recognised by its CRC, or by all bytes
@@ -173,7 +173,7 @@ def is_compaction_gap(
             return False
         # A placeholder is a batch that marks its offsets as damaged.
         if body_bytes and damaged.startswith(
-            build_placeholder(first, end, header.leader_epoch, body_bytes), position
+            build_damage_placeholder(first, end, header.leader_epoch, body_bytes), position
         ):
             position += HEADER_SIZE  # the bytes from before a partial repair follow
             possible_offsets = in_segment

@@ -26,7 +26,7 @@ FORWARD_TIMEOUT_MS: Final = 60_000
 NOTIFY_TIMEOUT_MS: Final = 15_000
 
 
-class GiveUpHandler:
+class LostOffsetsReplacer:
     """Replaces lost offsets by empty batches on all replicas, on an operator's request.
 
     One replica writes the empty batches and transaction markers, and the others copy them.
@@ -39,7 +39,9 @@ class GiveUpHandler:
         self._sources = sources
         self._repairer = repairer
 
-    async def find_lost(self, replica: Partition, request: GiveUp) -> list[SourceResponses]:
+    async def repair_and_list_lost_ranges(
+        self, replica: Partition, request: GiveUp
+    ) -> list[SourceResponses]:
         """Repair the parts of the range that have a copy, and return the other parts.
 
         Raises ProtocolError if a copy exists but cannot be written, or if a source is unavailable
@@ -71,7 +73,7 @@ class GiveUpHandler:
         """Give up the parts that have no copy, and return them. Raises ProtocolError."""
         log = replica.usable_log
         truncations = log.truncations
-        lost = await self.find_lost(replica, request)
+        lost = await self.repair_and_list_lost_ranges(replica, request)
         for part in lost:
             base_offset, end_offset = part.base_offset, part.end_offset
             informed_sources = [

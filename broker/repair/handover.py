@@ -10,7 +10,8 @@ There are two cases:
 - A follower is *outdated*: it may have missed a tombstone that compaction has removed, and must
   discard its log and copy it again.
 
-`check_piece` reads the next part of a log, which makes the log record any damage in that part.
+`check_segment_range` reads the next part of a log, which makes the log record any damage in that
+part.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from broker.generated.repair_pb2 import HandOver, HandOverProgress, Offsets, Req
 from broker.repair.repairer import Repairer
 from broker.repair.sources import RepairSources
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.damage.examining import check_piece
+from storage.damage.examining import check_segment_range
 from storage.process.tasks import start_in_group
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from broker.replication.compaction import CompactionContext
-    from broker.replication.logs.leaving_logs import LeavingLogs
+    from broker.replication.logs.leaving_logs import LogsKeptForRepair
     from broker.replication.partition import Partition
     from ottla.core.clock import Clock
     from storage.log.log import Log
@@ -52,7 +53,11 @@ class LogHandovers:
     """Runs the handovers on the broker that leaves a partition."""
 
     def __init__(
-        self, leaving: LeavingLogs, metadata: MetadataCache, sources: RepairSources, clock: Clock
+        self,
+        leaving: LogsKeptForRepair,
+        metadata: MetadataCache,
+        sources: RepairSources,
+        clock: Clock,
     ) -> None:
         self._leaving = leaving
         self._metadata = metadata
@@ -120,7 +125,9 @@ async def serve_handover(
     log = replica.usable_log
     if request.HasField("unchecked"):
         end_offset = log.written_end_offset
-        offset, _ = await check_piece(log, request.unchecked.base_offset, BYTES_PER_LOG_CHECK)
+        offset, _ = await check_segment_range(
+            log, request.unchecked.base_offset, BYTES_PER_LOG_CHECK
+        )
         is_done = offset >= end_offset
         return HandOverProgress(checked_offset=request.unchecked.end_offset if is_done else offset)
     offsets = range(log.log_end_offset)
@@ -140,7 +147,7 @@ class LeaderLogChecks:
         self._is_checked: dict[Log, bool] = {}
         self._reading = asyncio.Lock()
         self._group: asyncio.TaskGroup | None = None
-        compaction.request_check = self._request_check
+        compaction.request_damage_check = self._request_check
 
     async def run(self) -> None:
         """Run the requested checks until cancelled."""
@@ -159,7 +166,7 @@ class LeaderLogChecks:
             async with self._reading:
                 offset = log.log_start_offset
                 while offset < min(log.deletions.removed.end_offset, log.written_end_offset):
-                    offset, size = await check_piece(log, offset, BYTES_PER_LOG_CHECK)
+                    offset, size = await check_segment_range(log, offset, BYTES_PER_LOG_CHECK)
                     if not size:
                         await asyncio.sleep(RETRY_MS / 1000)
             self._is_checked[log] = True

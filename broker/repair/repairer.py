@@ -41,7 +41,7 @@ COMPACTION_WAIT_MS_MAX: Final = 10_000
 
 
 @dataclass(slots=True)
-class _RangeRetry:
+class _RangeRetryState:
     found_ms: int
     due_ms: int = 0
     backoff: Backoff = field(default_factory=lambda: Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX))
@@ -49,10 +49,10 @@ class _RangeRetry:
 
 
 @dataclass(slots=True)
-class _ReplicaRepair:
+class _ReplicaRepairState:
     """The repair state of one damaged replica."""
 
-    ranges: dict[tuple[int, int], _RangeRetry] = field(default_factory=dict)
+    ranges: dict[tuple[int, int], _RangeRetryState] = field(default_factory=dict)
     """The damaged ranges, by base offset and end offset."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -78,7 +78,7 @@ class Repairer:
         self._metadata = metadata
         self._sources = sources
         self._clock = clock
-        self._repairs: dict[Partition, _ReplicaRepair] = {}
+        self._repairs: dict[Partition, _ReplicaRepairState] = {}
         self._first_attempt_lock, self._retry_lock, self._internal_topic_lock = (
             asyncio.Lock() for _ in range(3)
         )
@@ -167,22 +167,24 @@ class Repairer:
                 _retry_at_once(replica_repair)
             replica_repair.changed.set()
         elif replica.log is not None and replica.log.damage.ranges:
-            replica_repair = self._repairs[replica] = _ReplicaRepair()
+            replica_repair = self._repairs[replica] = _ReplicaRepairState()
             start_in_group(self._group, self._repair_all(replica, replica_repair))
 
     def _refresh_ranges(
-        self, replica: Partition, replica_repair: _ReplicaRepair
-    ) -> list[tuple[Damage, _RangeRetry]]:
+        self, replica: Partition, replica_repair: _ReplicaRepairState
+    ) -> list[tuple[Damage, _RangeRetryState]]:
         """Return the log's damaged ranges with their retry states, and forget former ranges."""
         log = replica.log
         if log is None or not log.health.usable or replica.machine.role is Role.OFFLINE:
             return []
         previous, now_ms = replica_repair.ranges, self._clock.now_ms()
         damaged = {(damage.base_offset, damage.end_offset): damage for damage in log.damage.ranges}
-        replica_repair.ranges = {key: previous.get(key) or _RangeRetry(now_ms) for key in damaged}
+        replica_repair.ranges = {
+            key: previous.get(key) or _RangeRetryState(now_ms) for key in damaged
+        }
         return [*zip(damaged.values(), replica_repair.ranges.values(), strict=True)]
 
-    async def _repair_all(self, replica: Partition, replica_repair: _ReplicaRepair) -> None:
+    async def _repair_all(self, replica: Partition, replica_repair: _ReplicaRepairState) -> None:
         try:
             while current := self._refresh_ranges(replica, replica_repair):
                 replica_repair.changed.clear()
@@ -198,7 +200,7 @@ class Repairer:
             replica.resent_batch = None
 
     async def _attempt_and_reschedule(
-        self, replica: Partition, damage: Damage, retry: _RangeRetry
+        self, replica: Partition, damage: Damage, retry: _RangeRetryState
     ) -> None:
         log, previous_failure = replica.usable_log, retry.failure
         name = describe_offsets(log, damage.base_offset, damage.end_offset)
@@ -210,22 +212,23 @@ class Repairer:
         except Exception as error:  # the broker still serves all other records
             logger.exception("%s: the repair has failed", name)
             failure = RepairFailure(error=f"the repair has failed: {error!r}")
-        retry.due_ms = self._clock.now_ms() + retry.backoff.next_ms()
+        retry.due_ms = self._clock.now_ms() + retry.backoff.next_delay_ms()
         if failure is None:
             return
         retry.failure = failure
         if previous_failure is None or previous_failure.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # The log is not replaced at once: other replicas may first need it for their own repairs.
-        # `maybe_replace_log` renames its folder, and copies the whole log from another replica.
+        # `maybe_recopy_damaged_log` renames its folder, and copies the whole log from another
+        # replica.
         needs_new_log = retry.backoff.is_at_max and (
             failure.is_too_large
-            or any(part.are_permanently_unacceptable(log) for part in failure.lacking)
+            or any(part.are_copies_never_usable(log) for part in failure.lacking)
         )
         if needs_new_log or (
             finalized_level(self._metadata.state) < Level.REPAIRS and failure.lacking
         ):
-            self._replicas.maybe_replace_log(replica)
+            self._replicas.maybe_recopy_damaged_log(replica)
 
     async def _attempt(
         self,
@@ -257,7 +260,7 @@ class Repairer:
             )
 
 
-def _retry_at_once(replica_repair: _ReplicaRepair) -> None:
+def _retry_at_once(replica_repair: _ReplicaRepairState) -> None:
     for retry in replica_repair.ranges.values():
         retry.due_ms = min(retry.due_ms, 1)  # new ranges are due at 0, and run first
         retry.backoff.reset()

@@ -12,21 +12,21 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import Copy, GiveUp, Offsets, Request
-from broker.repair.giving_up import GiveUpHandler
+from broker.repair.giving_up import LostOffsetsReplacer
 from broker.repair.handover import LeaderLogChecks, LogHandovers, serve_handover
 from broker.repair.log_source import read_copy
 from broker.repair.repairer import Repairer
 from broker.repair.set_aside_source import SetAsideSource
 from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
 from broker.repair.status import RangeStatus
-from broker.repair.verifier import MoveVerifier, ReleaseReplicas
+from broker.repair.verifier import ReplicaRemovalVerifier, SendRemovalProofs
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
-    from broker.archive.view import ArchiveView
+    from broker.archive.view import CommittedManifestCache
     from broker.control.metadata_cache import MetadataCache
     from broker.replication.manager import ReplicaManager
-    from broker.rpc.links import Transport
+    from broker.rpc.links import InterBrokerTransport
     from ottla.core.clock import Clock
 
 CONCURRENT_READS_MAX: Final = 4
@@ -45,20 +45,22 @@ class RepairService:
         node_id: int,
         replicas: ReplicaManager,
         metadata: MetadataCache,
-        transport: Transport,
+        transport: InterBrokerTransport,
         clock: Clock,
-        release: ReleaseReplicas,
-        archive: ArchiveView | None = None,
+        release: SendRemovalProofs,
+        archive: CommittedManifestCache | None = None,
     ) -> None:
         self._set_aside = SetAsideSource(replicas.log_manager)
         sources = RepairSources(node_id, metadata, transport, self._set_aside, archive)
         self._replicas = replicas
         self._repairer = Repairer(replicas, metadata, sources, clock)
-        self._giving_up = GiveUpHandler(sources, self._repairer)
+        self._giving_up = LostOffsetsReplacer(sources, self._repairer)
         self._handovers = LogHandovers(replicas.leaving_logs, metadata, sources, clock)
         self._checks = LeaderLogChecks(replicas.compaction)
         self._reads = asyncio.Semaphore(CONCURRENT_READS_MAX)
-        self._verifier = MoveVerifier(replicas, metadata, sources, self._repairer, clock, release)
+        self._verifier = ReplicaRemovalVerifier(
+            replicas, metadata, sources, self._repairer, clock, release
+        )
         self.counts = self._repairer.counts
         self.needed = self._verifier.needed
 
@@ -105,7 +107,7 @@ class RepairService:
             commits=marker == "commit",
         )
         if is_trial:
-            lost = await self._giving_up.find_lost(replica, request)
+            lost = await self._giving_up.repair_and_list_lost_ranges(replica, request)
         else:
             lost = await self._giving_up.run(replica, request, may_forward=True)
         return [range(part.base_offset, part.end_offset) for part in lost]

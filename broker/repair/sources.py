@@ -19,15 +19,15 @@ from google.protobuf.message import DecodeError as MessageError
 from broker.generated.repair_pb2 import EMPTY, INTACT, MISSING, UNAVAILABLE, Copy, Read, Request
 from broker.repair.copies import (
     best_copy,
-    check_received,
+    check_received_copy,
     epoch_ends,
-    find_originals,
-    has_given_up,
+    find_batches_of_damaged_range,
+    has_given_up_offsets,
     missing_copy,
     unavailable_copy,
 )
 from broker.replication.feed import next_offset_of
-from broker.rpc.links import Transport, call_with_idle_timeout
+from broker.rpc.links import InterBrokerTransport, call_with_idle_timeout
 from controller.metadata.rules import finalized_level
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -35,7 +35,7 @@ from storage.manifest.deletions import CompactionProgress
 from storage.repair.ranges import may_be_compacted, read_damaged_bytes
 
 if TYPE_CHECKING:
-    from broker.archive.view import ArchiveView
+    from broker.archive.view import CommittedManifestCache
     from broker.control.metadata_cache import MetadataCache
     from broker.repair.set_aside_source import SetAsideSource
     from storage.damage.log_damage import Damage
@@ -86,7 +86,7 @@ class SourceResponses:
             return None
         return max(self.sources_with_outcome(EMPTY), default=None)
 
-    def are_permanently_unacceptable(self, log: Log) -> bool:
+    def are_copies_never_usable(self, log: Log) -> bool:
         """Whether no compaction will make the copy of a replica acceptable to `log`.
 
         This happens in two cases. The copies are compacted differently, and the topic is not
@@ -121,9 +121,9 @@ class RepairSources:
         self,
         node_id: int,
         metadata: MetadataCache,
-        transport: Transport,
+        transport: InterBrokerTransport,
         set_aside: SetAsideSource,
-        archive: ArchiveView | None,
+        archive: CommittedManifestCache | None,
     ) -> None:
         self.node_id = node_id
         self._metadata = metadata
@@ -168,7 +168,7 @@ class RepairSources:
         before.
         """
         read, allows_gaps = (
-            _build_read(log, base_offset, end_offset),
+            _build_read_request(log, base_offset, end_offset),
             may_be_compacted(log, base_offset),
         )
         responses = SourceResponses(base_offset, end_offset)
@@ -181,7 +181,7 @@ class RepairSources:
                 copy = unavailable_copy(read, "has sent batches that do not fit this log")
             else:
                 copy = await self._read(source, log, read, allows_gaps=allows_gaps)
-                copy = await _vet_copy(copy, read, log, damage)
+                copy = await _reject_if_less_compacted(copy, read, log, damage)
             responses.copies[source] = copy
             if copy.outcome == INTACT:
                 for task in tasks:
@@ -206,7 +206,7 @@ class RepairSources:
         """Return the first batches of a source in these offsets. The caller must verify them
         against the log's checksums.
         """
-        read = _build_read(log, base_offset, end_offset)
+        read = _build_read_request(log, base_offset, end_offset)
         return await self._read(source, log, read, allows_gaps=True)
 
     async def _read_set_aside(self, log: Log, read: Read, damage: Damage) -> Copy:
@@ -224,9 +224,9 @@ class RepairSources:
                     copy = Copy.FromString(
                         await self.call(broker_id, log, request, REPLICA_TIMEOUT_MS)
                     )
-                await asyncio.to_thread(check_received, copy, read)
+                await asyncio.to_thread(check_received_copy, copy, read)
                 place = f"({copy.reason} on broker {broker_id})"
-                copy = await _vet_copy(copy, read, log, damage)
+                copy = await _reject_if_less_compacted(copy, read, log, damage)
                 if copy.outcome == UNAVAILABLE:
                     copy.reason = f"{place} may have them, which 'ottla log replay' can save"
                 copies.append(copy)
@@ -255,7 +255,7 @@ class RepairSources:
             else:
                 response = await self.call(source, log, Request(read=read), REPLICA_TIMEOUT_MS)
                 copy = Copy.FromString(response)
-            await asyncio.to_thread(check_received, copy, read)
+            await asyncio.to_thread(check_received_copy, copy, read)
         except TimeoutError:
             return unavailable_copy(read, NO_RESPONSE_REASON)
         except ProtocolError as error:
@@ -267,12 +267,12 @@ class RepairSources:
         return copy
 
 
-def _build_read(log: Log, base_offset: int, end_offset: int) -> Read:
+def _build_read_request(log: Log, base_offset: int, end_offset: int) -> Read:
     ends = epoch_ends(log.epochs.entries, log.log_end_offset)
     return Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
 
 
-async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
+async def _reject_if_less_compacted(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     """Return `copy`, or an UNAVAILABLE copy if it could restore records that compaction has
     removed.
 
@@ -282,7 +282,7 @@ async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     """
     # Such batches are used only if they prove to be the original ones.
     is_unproven = copy.outcome == UNAVAILABLE and bool(copy.batches)
-    is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up, copy)
+    is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up_offsets, copy)
     if not (copy.outcome == INTACT or is_unproven or is_gap):
         return copy
     if (originals := await find_original_batches(copy.batches, log, damage)) is not None:
@@ -317,7 +317,7 @@ async def find_original_batches(batches: bytes, log: Log, damage: Damage) -> byt
         damaged = await read_damaged_bytes(log, damage, damage.size)
     except ProtocolError:
         return None
-    originals = await asyncio.to_thread(find_originals, batches, damaged)
+    originals = await asyncio.to_thread(find_batches_of_damaged_range, batches, damaged)
     if originals is None or len(originals) != damage.size:
         return None
     # The end of the file may be lost too.

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from broker.generated.repair_pb2 import Offsets, Request
 from broker.repair.repairer import Repairer
 from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
-from controller.decisions.removal_commands import releasable_replicas, verifier_of
+from controller.decisions.removal_commands import releasable_replicas, removal_verifier_of
 from controller.generated.control_pb2 import NeededReplicas
 from controller.generated.metadata_pb2 import ReplicaRemoval
 from controller.metadata.rules import finalized_level
@@ -32,7 +32,7 @@ from storage.process.slicing import Steps, steps_for_each
 from storage.process.tasks import start_in_group
 from storage.repair.removed_files import has_all_files
 from storage.scrubbing.limits import PIECE_BYTES_MIN
-from storage.scrubbing.pieces import scrub_folder, scrub_piece
+from storage.scrubbing.pieces import repair_log_folder_files, scrub_piece
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache, MetadataDelta
@@ -44,12 +44,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-ReleaseReplicas: TypeAlias = Callable[[Sequence[ReplicaRemoval]], Awaitable[None]]
+SendRemovalProofs: TypeAlias = Callable[[Sequence[ReplicaRemoval]], Awaitable[None]]
 """Sends proofs to the controller. Raises ProtocolError."""
 
 CONCURRENT_VERIFICATIONS_MAX: Final = 8
 """How many partitions are examined at a time."""
-PIECE_BYTES: Final = 4 << 20
+VERIFY_READ_BYTES: Final = 4 << 20
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 2_000
 REPLICA_REMOVALS_PER_COMMAND_MAX: Final = 250
@@ -59,7 +59,7 @@ FAILURES_BEFORE_REPORT: Final = 5
 FAILURE_TEXT_LENGTH_MAX: Final = 200
 
 
-class MoveVerifier:
+class ReplicaRemovalVerifier:
     """Examines each partition whose verifier this broker is, until the replicas have left.
 
     1. It asks the other replicas which offsets they have.
@@ -81,7 +81,7 @@ class MoveVerifier:
         sources: RepairSources,
         repairer: Repairer,
         clock: Clock,
-        release: ReleaseReplicas,
+        release: SendRemovalProofs,
     ) -> None:
         self.needed: dict[PartitionKey, NeededReplicas] = {}
         """For each partition, the leaving replicas that are still needed, and how far the log is
@@ -153,7 +153,7 @@ class MoveVerifier:
 
     def _must_verify(self, info: PartitionMetadata) -> bool:
         state = self._metadata.state
-        is_verifier = verifier_of(state, info) == self._sources.node_id
+        is_verifier = removal_verifier_of(state, info) == self._sources.node_id
         return is_verifier and bool(releasable_replicas(state, info))
 
     async def _verify_until_released(self, key: PartitionKey) -> None:
@@ -169,7 +169,7 @@ class MoveVerifier:
                 except (ProtocolError, OSError) as error:  # the log is opening, busy or offline
                     failure_count += 1
                     self._note_failure(info, error, failure_count)
-            await asyncio.sleep(backoff.next_seconds())
+            await asyncio.sleep(backoff.next_delay_seconds())
         self._watched.remove(key)
         self._checked.pop(key, None)
         self.needed.pop(key, None)
@@ -211,7 +211,7 @@ class MoveVerifier:
             self._checked.pop(key, None)  # the move was blocked, so the read may be days old
             return
         if end_offset:
-            await self._make_durable(key, log)
+            await self._fsync_and_check_files(key, log)
         self.needed.pop(key, None)
         if replica.usable_log is log:  # it has not moved to another log directory
             self._proofs[key] = ReplicaRemoval(
@@ -255,7 +255,7 @@ class MoveVerifier:
             async with self._read_lock:
                 began_ms = self._clock.now_ms()
                 # Read the next batches from the disk, and verify their checksums.
-                piece = await scrub_piece(log, offset, PIECE_BYTES, compute_in_thread)
+                piece = await scrub_piece(log, offset, VERIFY_READ_BYTES, compute_in_thread)
                 if piece.checked_bytes >= PIECE_BYTES_MIN:
                     await asyncio.sleep((self._clock.now_ms() - began_ms) / 1000)
             if key not in self._checked or piece.next_offset <= offset:
@@ -266,7 +266,7 @@ class MoveVerifier:
                 self.needed.setdefault(key, NeededReplicas()).checked_offset = offset
         await log.damage.settled()
 
-    async def _make_durable(self, key: PartitionKey, log: Log) -> None:
+    async def _fsync_and_check_files(self, key: PartitionKey, log: Log) -> None:
         """Sync the log, and check that its files are in its folder. Raises ProtocolError if not.
 
         A read through an open file does not notice that the file was removed or replaced.
@@ -275,7 +275,7 @@ class MoveVerifier:
         def is_still_open() -> bool:
             return self._replicas.log_manager.get_log(*key) is log
 
-        for path in await scrub_folder(log, is_still_open, asyncio.to_thread):
+        for path in await repair_log_folder_files(log, is_still_open, asyncio.to_thread):
             logger.error("%s was damaged or removed, and is written anew", path)
         await asyncio.to_thread(log.flush)
         if not await asyncio.to_thread(has_all_files, log.vfs, log):

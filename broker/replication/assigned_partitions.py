@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower.follower_stream import FollowerStreams
-from broker.replication.health.missing_logs import MissingLogs
+from broker.replication.health.missing_logs import MissingUndeletedLogs
 from broker.replication.interfaces import IsrController, partition_view_of
 from broker.replication.leader.lost_offsets import skip_lost_offsets
 from broker.replication.logs.log_removal import LogRemoval
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
-from broker.replication.opening_progress import OpeningProgress
+from broker.replication.opening_progress import LogOpeningProgress
 from broker.replication.partition import Partition, PartitionHost
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.partition_machine import PartitionMachine, Role
@@ -36,7 +36,7 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.process.long_lived import GcFreezer
-from storage.process.slicing import Steps, run_all_steps, steps_for_each
+from storage.process.slicing import Steps, run_steps_without_pausing, steps_for_each
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-COORDINATOR_ROLL_BYTES: Final = 2 << 20
+INTERNAL_TOPIC_SEGMENT_BYTES: Final = 2 << 20
 """The segment size of compacted internal topics, such as `__consumer_offsets`. Small segments
 shorten a failover, because a new coordinator reads the whole log and the active segment is never
 compacted."""
@@ -124,10 +124,10 @@ class AssignedPartitions:
         """True while `on_delta` is in progress."""
         self._log_configs: dict[Uuid, LogConfig] = {}
         self._long_lived = GcFreezer(REPLICAS_PER_GC_FREEZE)
-        self.missing_logs = MissingLogs(
+        self.missing_logs = MissingUndeletedLogs(
             settings.node_id, log_manager.unused, self.replica_logs.failed, replicas_changed
         )
-        self.opening = OpeningProgress(
+        self.opening = LogOpeningProgress(
             settings.node_id, metadata, self.partitions, self.replica_logs, self.missing_logs
         )
         # The resources whose settings are the defaults of all topics on this broker.
@@ -141,7 +141,7 @@ class AssignedPartitions:
         if finalized_level(state) >= Level.MANIFESTS:
             self._logs.enable_manifests(with_blocks=finalized_level(state) >= Level.BLOCK_CHECKSUMS)
         if finalized_level(state) >= Level.USED_LOGS:
-            self._logs.track_used_logs()
+            self._logs.start_recording_used_logs()
         self._is_applying_delta = True
         self.opening.note_work_pending()
         if delta.configs or delta.snapshot:
@@ -149,10 +149,10 @@ class AssignedPartitions:
         if delta.brokers or delta.snapshot:
             self._apply_brokers()
         # Do not yield here, or the deleted topic could get records meant for the new one.
-        if delta.is_name_reused:
-            run_all_steps(self._queue_deleted())
+        if delta.is_topic_name_reused:
+            run_steps_without_pausing(self._queue_deleted_replicas())
         elif delta.deleted or delta.purged or delta.snapshot:
-            yield from self._queue_deleted()
+            yield from self._queue_deleted_replicas()
         yield from steps_for_each(delta.partitions, self._queue_changed, WORK_UNITS_PER_STEP)
         self._apply_queued_updates()
         if delta.snapshot or not delta.configs.isdisjoint(self._default_resources):
@@ -166,7 +166,9 @@ class AssignedPartitions:
     def apply_all(self) -> None:
         topics = self._metadata.state.topics.values()
         partitions = [info for topic in topics for info in topic.partitions]
-        run_all_steps(self.on_delta(MetadataDelta(partitions=partitions, snapshot=True)))
+        run_steps_without_pausing(
+            self.on_delta(MetadataDelta(partitions=partitions, snapshot=True))
+        )
 
     async def run(self) -> None:
         """Update the partitions that `on_delta` has left queued, until cancelled."""
@@ -203,11 +205,11 @@ class AssignedPartitions:
             self._changed[key] = None
 
     def _apply_queued_updates(self) -> None:
-        """Apply changed metadata to at most `updates_per_turn_max` partitions.
+        """Apply changed metadata to at most `partition_updates_per_turn_max` partitions.
 
         The others are left for the next call, so that a large change does not block the event loop.
         """
-        budget = self._settings.updates_per_turn_max
+        budget = self._settings.partition_updates_per_turn_max
         for queued_keys in (self._changed, self._with_stale_broker_views):
             for key in [*islice(queued_keys, max(budget, 0))]:
                 was_here = key in self.partitions
@@ -282,7 +284,7 @@ class AssignedPartitions:
             self._apply_partition(partition, partition.metadata)
 
     def _apply_configs(self, topics: Iterable[TopicMetadata]) -> Steps[None]:
-        work_units_per_update = WORK_UNITS_PER_STEP // self._settings.updates_per_turn_max
+        work_units_per_update = WORK_UNITS_PER_STEP // self._settings.partition_updates_per_turn_max
         cost = 0
         for topic in topics:
             for info in topic.partitions:
@@ -323,7 +325,7 @@ class AssignedPartitions:
         is_active_follower = (
             partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended
         )
-        if is_active_follower and not _has_cancelled_copy(self._settings.node_id, info):
+        if is_active_follower and not _was_reassignment_cancelled(self._settings.node_id, info):
             self._streams.follow(partition)
         else:
             self._streams.unfollow((partition.topic_id, partition.index))
@@ -344,7 +346,7 @@ class AssignedPartitions:
             {**self._settings.topic_defaults, **dynamic, **topic_configs}
         )
         if topic.internal and config.compacts:
-            config = replace(config, roll_bytes=COORDINATOR_ROLL_BYTES)
+            config = replace(config, roll_bytes=INTERNAL_TOPIC_SEGMENT_BYTES)
         if state.is_mirrored(topic.topic_id):  # the source topic's retention applies instead
             config = replace(config, is_mirrored=True, retention_ms=None, retention_bytes=None)
         self._log_configs[topic.topic_id] = config
@@ -380,7 +382,7 @@ class AssignedPartitions:
     def drop_replica(self, key: PartitionKey) -> None:
         partition = self.partitions.pop(key, None)
         if partition is not None:
-            self._forget_name(partition)
+            self._remove_from_name_index(partition)
             self._streams.unfollow(key)
             partition.go_offline()
 
@@ -418,12 +420,12 @@ class AssignedPartitions:
         broker = self._brokers.get(self._settings.node_id)
         is_registered = broker is not None and broker.broker_epoch == self._controller.broker_epoch
         has_unapplied_metadata = self._is_applying_delta or self._has_queued_updates.is_set()
-        if has_unapplied_metadata or self.replica_logs.has_queued:
+        if has_unapplied_metadata or self.replica_logs.has_logs_queued_to_open:
             self.opening.note_work_pending()
         else:
             self.opening.note_all_work_done(is_registered=is_registered)
 
-    def _queue_deleted(self) -> Steps[None]:
+    def _queue_deleted_replicas(self) -> Steps[None]:
         """Queue the replicas of deleted topics for removal.
 
         They must release their folders before a new topic of the same name opens its logs.
@@ -433,7 +435,7 @@ class AssignedPartitions:
         def note(partition: Partition) -> None:
             topic = topics.get(partition.topic_id)
             if topic is None or topic.name != partition.topic:
-                self._forget_name(partition)
+                self._remove_from_name_index(partition)
                 self._changed[partition.topic_id, partition.index] = None
 
         def forget_traffic(topic_id: Uuid) -> None:
@@ -452,7 +454,7 @@ class AssignedPartitions:
         self._changed.update(self.replica_logs.unseeded)
         self.removal.cleanup.is_due.set()
 
-    def _forget_name(self, partition: Partition) -> None:
+    def _remove_from_name_index(self, partition: Partition) -> None:
         if self.by_name.get((partition.topic, partition.index)) is partition:
             del self.by_name[partition.topic, partition.index]
 
@@ -460,7 +462,7 @@ class AssignedPartitions:
         """Remove a replica that was reassigned away, or whose topic was deleted. This includes a
         topic that has since been undeleted under another name."""
         partition = self.partitions.pop(key)
-        self._forget_name(partition)
+        self._remove_from_name_index(partition)
         self._streams.unfollow(key)
         self.replica_logs.forget(key)
         partition.retire(is_moved=key[0] in self._metadata.state.topics)
@@ -468,13 +470,13 @@ class AssignedPartitions:
         self.removal.keep_or_drop(key, partition.log, is_copied=is_copied)
 
 
-def _has_cancelled_copy(node_id: int, info: PartitionMetadata) -> bool:
+def _was_reassignment_cancelled(node_id: int, info: PartitionMetadata) -> bool:
     """Whether this broker's replica was being added by a cancelled reassignment, and should stop
     copying.
 
     It keeps copying if it is in the ISR, since the high watermark waits for it. It also keeps
     copying if its log has to be compared with the leader's before it may leave.
     """
-    if not info.removing_replicas or node_id not in info.abandoned_replicas:
+    if not info.removing_replicas or node_id not in info.cancelled_move_replicas:
         return False
     return node_id not in info.isr and node_id not in info.unmatched_replicas

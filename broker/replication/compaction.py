@@ -41,14 +41,18 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
 from controller.metadata.rules import finalized_level
-from controller.partitions.remedies import emptying_steps, start_or_remove_steps
+from controller.partitions.remedies import broker_emptying_steps, start_or_remove_steps
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.health.remedies import brokers_text
+from ottla.core.health.remedies import broker_list_text
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.config import NEVER
-from storage.manifest.deletions import KEEP_ALL, DeletionLimits, RemovedDeletions
+from storage.manifest.deletions import (
+    KEEP_ALL_TOMBSTONES,
+    RemovedTombstones,
+    TombstoneRemovalLimits,
+)
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -58,7 +62,7 @@ DISCONNECTED_FOLLOWER_WAIT_MS: Final = 600_000
 long, so that the follower can resume its copy."""
 
 
-class CompactionReport(NamedTuple):
+class CompactionProgressReport(NamedTuple):
     """How far a replica has compacted, and how far it asks the other replicas to compact."""
 
     clean_offset: int = 0
@@ -70,7 +74,7 @@ class LeaderCompactionState(NamedTuple):
 
     removed_offset: int = 0
     removed_version: int = 0
-    must_keep_copy: bool = False
+    follower_must_keep_log: bool = False
     """True if the follower could be elected leader, or has records that the leader has lost. It
     must then not discard its log."""
     may_have_damage: bool = False
@@ -78,11 +82,11 @@ class LeaderCompactionState(NamedTuple):
     keep its own log, which a repair may need."""
 
     @property
-    def removed(self) -> RemovedDeletions:
-        return RemovedDeletions(self.removed_offset, self.removed_version)
+    def removed(self) -> RemovedTombstones:
+        return RemovedTombstones(self.removed_offset, self.removed_version)
 
 
-def is_outdated(log_end_offset: int, own: RemovedDeletions, source: RemovedDeletions) -> bool:
+def is_outdated(log_end_offset: int, own: RemovedTombstones, source: RemovedTombstones) -> bool:
     """Whether a follower may have missed a tombstone or marker that the leader has removed.
 
     `log_end_offset` is the end of the follower's log, which must not be empty. `own` describes what
@@ -91,7 +95,7 @@ def is_outdated(log_end_offset: int, own: RemovedDeletions, source: RemovedDelet
     return log_end_offset < source.end_offset and own != source
 
 
-def can_continue_log(log: Log, source: RemovedDeletions) -> bool:
+def can_continue_log(log: Log, source: RemovedTombstones) -> bool:
     """Return whether a follower can keep `log` and continue to replicate from its end.
 
     `source` describes which tombstones and markers the leader has removed. If the follower may have
@@ -116,15 +120,15 @@ def can_continue_log(log: Log, source: RemovedDeletions) -> bool:
 class CompactionContext:
     """What all replicas of a broker share to coordinate compaction.
 
-    `outdated_count` counts the logs that were copied again because they may have missed tombstones
-    or markers.
+    `recopied_log_count` counts the logs that were copied again because they may have missed
+    tombstones or markers.
     """
 
     metadata: MetadataCache
     clock: Clock
     wait_ms_max: int
-    outdated_count: int = 0
-    request_check: Callable[[Log], bool] = lambda _: True
+    recopied_log_count: int = 0
+    request_damage_check: Callable[[Log], bool] = lambda _: True
     """Returns whether the log was recently checked for damage. If not, starts a check."""
 
     @property
@@ -139,7 +143,9 @@ class CompactionContext:
         topics, brokers = set[str](), set[int]()
         before_ms = self.clock.timestamp_ms() - self.wait_ms_max // 2
         for topic, replica in replicas:
-            if replica.waits_since_ms <= before_ms and (awaited := replica.awaited_replicas()):
+            if replica.waits_since_ms <= before_ms and (
+                awaited := replica.followers_blocking_removal()
+            ):
                 topics.add(topic)
                 brokers.update(awaited)
         if not topics:
@@ -155,11 +161,11 @@ class CompactionContext:
             steps = start_or_remove_steps(state, down)
         else:
             # A replica that has just returned or was just added has not been compacted yet.
-            text = f"look for failed compactions in the log of {brokers_text(brokers)}"
+            text = f"look for failed compactions in the log of {broker_list_text(brokers)}"
             steps = [
                 manual_step(Action.WAIT, "wait for the next compaction", node_ids=brokers),
                 manual_step(Action.INVESTIGATE, text, node_ids=brokers).only_if("if this stays"),
-                *emptying_steps(state, brokers, "drain", "if they cannot be mended"),
+                *broker_emptying_steps(state, brokers, "drain", "if they cannot be mended"),
             ]
         yield Problem.with_steps(
             ProblemKind.COMPACTION_WAITS,
@@ -173,8 +179,8 @@ class CompactionContext:
 class ReplicaCompaction:
     """Exchanges one replica's compaction progress with the other replicas.
 
-    `DeletionLimits` state below which offset a replica may remove deletions. With KEEP_ALL it
-    removes none. `feed` has the leader's subscribed followers.
+    `TombstoneRemovalLimits` state below which offset a replica may remove deletions. With
+    KEEP_ALL_TOMBSTONES it removes none. `feed` has the leader's subscribed followers.
     """
 
     __slots__ = (
@@ -203,16 +209,16 @@ class ReplicaCompaction:
     def on_new_epoch(self) -> None:
         self.waits_since_ms = NEVER
         self._awaited: tuple[int, ...] = ()
-        self._reports: dict[int, CompactionReport] = {}
-        self._limits = KEEP_ALL
-        self._reported: CompactionReport | None = None
-        self._send: Callable[[CompactionReport], None] | None = None
+        self._reports: dict[int, CompactionProgressReport] = {}
+        self._limits = KEEP_ALL_TOMBSTONES
+        self._reported: CompactionProgressReport | None = None
+        self._send: Callable[[CompactionProgressReport], None] | None = None
 
-    def on_report(self, follower_id: int, report: CompactionReport) -> None:
+    def on_report(self, follower_id: int, report: CompactionProgressReport) -> None:
         self._reports[follower_id] = report
 
     def on_deletion_limits(
-        self, limits: DeletionLimits, send: Callable[[CompactionReport], None]
+        self, limits: TombstoneRemovalLimits, send: Callable[[CompactionProgressReport], None]
     ) -> None:
         """On a follower, store the leader's `limits` on removing tombstones and markers.
 
@@ -220,7 +226,7 @@ class ReplicaCompaction:
         """
         self._limits, self._send, self._reported = limits, send, None
 
-    def awaited_replicas(self) -> tuple[int, ...]:
+    def followers_blocking_removal(self) -> tuple[int, ...]:
         """Return the followers that must compact before this leader can remove
         expired tombstones."""
         return self._awaited if self._machine.is_leader else ()
@@ -250,11 +256,11 @@ class ReplicaCompaction:
         must_keep_copy = is_complete or follower_id in last_known or has_lost_records
         may_be_outdated = log.log_start_offset < position < removed.end_offset
         may_have_damage = bool(log.damage.ranges) or (
-            may_be_outdated and not self._context.request_check(log)
+            may_be_outdated and not self._context.request_damage_check(log)
         )
         return LeaderCompactionState(*removed, must_keep_copy, may_have_damage)
 
-    def exchange(self, log: Log | None) -> DeletionLimits:
+    def exchange(self, log: Log | None) -> TombstoneRemovalLimits:
         """Share compaction progress with the other replicas, and return the limits for `log`.
 
         A follower reports its progress to the leader. The leader computes the limits from all
@@ -263,7 +269,7 @@ class ReplicaCompaction:
         """
         self._awaited = ()
         if log is None or not (log.config.compacts and log.health.usable):
-            return KEEP_ALL
+            return KEEP_ALL_TOMBSTONES
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         pending = log.deletions.pending
         # The offset up to which this replica has expired deletions to remove.
@@ -275,7 +281,7 @@ class ReplicaCompaction:
                 broker_id for broker_id in machine.replicas if broker_id not in machine.isr
             )
             self._awaited = absent if due_offset else ()
-            return KEEP_ALL if absent else DeletionLimits(machine.high_watermark)
+            return KEEP_ALL_TOMBSTONES if absent else TombstoneRemovalLimits(machine.high_watermark)
         own_report = _build_report(log, due_offset)
         if machine.is_leader:
             return self._exchange_as_leader(log, own_report, due_offset)
@@ -296,16 +302,16 @@ class ReplicaCompaction:
         return 0 if pending.expired_offset else pending.first_horizon_ms
 
     def _exchange_as_leader(
-        self, log: Log, own_report: CompactionReport, due_offset: int
-    ) -> DeletionLimits:
+        self, log: Log, own_report: CompactionProgressReport, due_offset: int
+    ) -> TombstoneRemovalLimits:
         reports = self._reports = {
-            follower_id: self._reports.get(follower_id, CompactionReport())
+            follower_id: self._reports.get(follower_id, CompactionProgressReport())
             for follower_id in self._machine.followers
         }
         self._awaited = tuple(
             follower_id for follower_id in reports if reports[follower_id].clean_offset < due_offset
         )
-        limits = DeletionLimits(
+        limits = TombstoneRemovalLimits(
             removable_below_offset=min(
                 report.clean_offset for report in (own_report, *reports.values())
             ),
@@ -345,11 +351,13 @@ class ReplicaCompaction:
         return lowest if lowest >= log.deletions.removed.end_offset else 0
 
 
-def _build_report(log: Log, due_offset: int) -> CompactionReport:
+def _build_report(log: Log, due_offset: int) -> CompactionProgressReport:
     if log.damage.ranges:
         # To repair this log, another replica must compact equally far but keep its deletions.
-        return CompactionReport(0, max(log.rewrites.compacted))
+        return CompactionProgressReport(0, max(log.rewrites.compacted))
     if log.log_end_offset < log.deletions.removed.end_offset:
         # Still copying: if the leader removed a deletion, the copy would have to restart.
-        return CompactionReport()
-    return CompactionReport(max(log.rewrites.clean_offset, log.log_start_offset), due_offset)
+        return CompactionProgressReport()
+    return CompactionProgressReport(
+        max(log.rewrites.clean_offset, log.log_start_offset), due_offset
+    )

@@ -1,8 +1,8 @@
 """The newest batches of a partition, for followers and consumers that keep up.
 
-These readers are served from memory, without an index look-up or file read. `TailCache` keeps
-batches until they are sent to the followers. `RecentBatches` keeps small batches for consumers, for
-one second. Both share one memory limit.
+These readers are served from memory, without an index look-up or file read. `FollowerBatchCache`
+keeps batches until they are sent to the followers. `ConsumerBatchCache` keeps small batches for
+consumers, for one second. Both share one memory limit.
 
 Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
 to it over a *stream*: a connection that many partitions share.
@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 from broker.replication.stream.frames import Buffer
 from ottla.core.errors import ErrorCode
 from ottla.record.batch import CONTROL_BIT
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
-    from storage.manifest.deletions import DeletionLimits
+    from storage.manifest.deletions import TombstoneRemovalLimits
 
 PARTITION_CACHE_BYTES_MAX = 4 * 1024 * 1024
 RECENT_BATCH_BYTES_MAX = 32 * 1024
@@ -33,7 +33,7 @@ CACHED_BATCHES_PER_READ_MAX = 64
 _CACHED_BATCH_OVERHEAD_BYTES = 350
 """The memory that Python's objects add to each cached batch."""
 
-_BATCH_HEADER_PREFIX = struct.Struct(
+_BATCH_HEADER_PREFIX_STRUCT = struct.Struct(
     ">qi9xhi"
 )  # base offset, length, attributes, last offset delta
 _OFFSET_AND_LENGTH_BYTES = 12
@@ -70,13 +70,13 @@ class BatchCacheBudget:
             self.recent_free_bytes += size
 
 
-class RecentBatches:
+class ConsumerBatchCache:
     """A replica's newest small batches, cached for all its consumers.
 
     An abort marker clears the cache, so it never contains aborted records. It is also cleared on
     truncation, compaction, a new log start offset and a new leader epoch.
 
-    A batch expires after UNCHECKED_AFTER_APPEND_MS, the time for which a new batch may be sent
+    A batch expires after SKIP_CRC_AFTER_APPEND_MS, the time for which a new batch may be sent
     without verifying its checksum.
     """
 
@@ -91,16 +91,18 @@ class RecentBatches:
             return
         budget = self._budget
         size = len(batch) + _CACHED_BATCH_OVERHEAD_BYTES
-        self._batches[base_offset] = next_offset, bytes(batch), now_ms + UNCHECKED_AFTER_APPEND_MS
-        budget.recent.append((now_ms + UNCHECKED_AFTER_APPEND_MS, size, self._batches, base_offset))
+        self._batches[base_offset] = next_offset, bytes(batch), now_ms + SKIP_CRC_AFTER_APPEND_MS
+        budget.recent.append((now_ms + SKIP_CRC_AFTER_APPEND_MS, size, self._batches, base_offset))
         budget.recent_free_bytes -= size
-        if budget.recent_free_bytes < 0 or budget.recent[0][0] < now_ms - UNCHECKED_AFTER_APPEND_MS:
+        if budget.recent_free_bytes < 0 or budget.recent[0][0] < now_ms - SKIP_CRC_AFTER_APPEND_MS:
             budget.evict(now_ms)
 
     def append_replicated(self, batches: memoryview, now_ms: int) -> None:
         """Cache the checked batches that a follower has appended. Any marker clears the cache."""
         while batches:
-            base_offset, length, attributes, delta = _BATCH_HEADER_PREFIX.unpack_from(batches)
+            base_offset, length, attributes, delta = _BATCH_HEADER_PREFIX_STRUCT.unpack_from(
+                batches
+            )
             size = length + _OFFSET_AND_LENGTH_BYTES
             if attributes & CONTROL_BIT:
                 self.clear()
@@ -131,7 +133,7 @@ class RecentBatches:
         self._batches.clear()
 
 
-class TailCache:
+class FollowerBatchCache:
     """A contiguous run of a leader's newest batches, cached for its followers."""
 
     __slots__ = ("_batches", "_budget", "_offsets", "_size")
@@ -187,7 +189,7 @@ class TailCache:
         self.release(self._offsets[-1])
 
 
-class Stream(Protocol):
+class LeaderSessionLike(Protocol):
     """The part of LeaderSession that a partition uses. Each call receives the subscription that it
     concerns.
     """
@@ -200,7 +202,7 @@ class Stream(Protocol):
         ...
 
     def mark_state_changed(self, subscription: Any) -> None: ...
-    def send_deletion_limits(self, subscription: Any, limits: DeletionLimits) -> None: ...
+    def send_deletion_limits(self, subscription: Any, limits: TombstoneRemovalLimits) -> None: ...
     def cancel(self, subscription: Any, code: ErrorCode) -> None: ...
     def drop(self, subscription: Any) -> None: ...
 
@@ -208,7 +210,7 @@ class Stream(Protocol):
 class Subscriber(Protocol):
     """A follower's subscription to one partition (leader/subscription.py)."""
 
-    session: Stream
+    session: LeaderSessionLike
     follower_id: int
     position: int
     """The next offset to send to the follower."""
@@ -229,8 +231,8 @@ class ReplicaFeed:
     )
 
     def __init__(self, budget: BatchCacheBudget) -> None:
-        self.tail = TailCache(budget)
-        self.recent = RecentBatches(budget)
+        self.tail = FollowerBatchCache(budget)
+        self.recent = ConsumerBatchCache(budget)
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
         self._tail_subscriptions: list[Subscriber] = []
@@ -321,7 +323,7 @@ def next_offset_of(batches: Buffer) -> int:
     """Return the offset after the last of one or more whole batches."""
     position = 0
     while True:
-        base_offset, length, _, delta = _BATCH_HEADER_PREFIX.unpack_from(batches, position)
+        base_offset, length, _, delta = _BATCH_HEADER_PREFIX_STRUCT.unpack_from(batches, position)
         position += length + _OFFSET_AND_LENGTH_BYTES
         if position >= len(batches):
             return int(base_offset + delta + 1)

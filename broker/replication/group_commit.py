@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 RETRY_MS = 1_000
 
 
-class GroupCommit:
+class FsyncBatcher:
     """Runs the requested fsyncs, one at a time per log directory. Calls `flushed` after each."""
 
     def __init__(
@@ -82,7 +82,7 @@ class GroupCommit:
             self._on_flushed(partition)
 
 
-class LogStartCommit:
+class LogStartOffsetSaver:
     """Saves the log start offsets of many partitions together, then calls `saved` for each.
 
     DeleteRecords responds only once the new offset is on disk, so that a crash cannot bring the

@@ -13,12 +13,12 @@ from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
-    from storage.log.retention import ArchiveHold
+    from storage.log.retention import ArchiveRetentionConstraint
     from storage.segments.epochs import LeaderEpochCache
     from storage.segments.search import TimestampAndOffset
     from storage.segments.transaction_index import AbortedTransaction
 
-Offsets = tuple[int, int, int]
+ConsumerVisibleOffsets = tuple[int, int, int]
 """The high watermark, the last stable offset and the log start offset."""
 
 
@@ -52,7 +52,7 @@ class LeadershipChange:
 
 
 @dataclass(slots=True)  # not frozen, which would cost a microsecond per batch
-class Appended:
+class LeaderAppendResult:
     """The result of a leader's append.
 
     `duplicate` means that a producer resent a batch that the log already contains. Nothing is then
@@ -116,10 +116,10 @@ class TieredLog(ReadableLog, Protocol):
 class RemoteTier(Protocol):
     """Replication's access to tiered storage (broker/archive/remote.py)."""
 
-    def hold(self, log: Log) -> ArchiveHold: ...
+    def hold(self, log: Log) -> ArchiveRetentionConstraint: ...
     def open(self, log: Log, *, is_leader: bool = False) -> TieredLog: ...
     def is_tiered(self, log: Log) -> bool: ...
-    def call_after_change(self, waiter: Callable[[], object]) -> None: ...
+    def call_after_next_manifest(self, waiter: Callable[[], object]) -> None: ...
 
 
 class IsrController(Protocol):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from broker.replication.interfaces import IsrController, IsrProposal, partition_view_of
 from broker.replication.partition import Partition
 from broker.replication.state.isr import IsrChange
-from broker.replication.state.partition_machine import REFUSAL_PAUSE_MS
+from broker.replication.state.partition_machine import ISR_REFUSAL_BACKOFF_MS
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -26,7 +26,7 @@ DEFINITE_REJECTION_CODES = frozenset(
 stays pending, until a retry or newer metadata settles it."""
 
 
-class IsrProposals:
+class IsrProposalSender:
     """Runs one task for each pending ISR change. `spawn` starts such a task."""
 
     def __init__(
@@ -63,7 +63,7 @@ class IsrProposals:
         if partition.machine.partition_epoch == change.partition_epoch:
             # The change was refused. Check the ISR again after the state machine's back-off, since
             # the periodic check can be far off. The wait is doubled because timers can fire early.
-            await asyncio.sleep(2 * REFUSAL_PAUSE_MS / 1000)
+            await asyncio.sleep(2 * ISR_REFUSAL_BACKOFF_MS / 1000)
             partition.tick()
 
 
@@ -83,7 +83,7 @@ async def send_until_resolved(
         change.isr,
     )
     backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, jitter=rng)
-    while partition.machine.pending_change is change:
+    while partition.machine.pending_isr_change is change:
         try:
             info = await controller.alter_partition(proposal)
         except ProtocolError as error:
@@ -94,4 +94,4 @@ async def send_until_resolved(
         else:
             partition.on_isr_accepted(change, partition_view_of(info))
             return
-        await asyncio.sleep(backoff.next_seconds())
+        await asyncio.sleep(backoff.next_delay_seconds())

@@ -3,7 +3,8 @@
 A move builds a *copy* of the log in the target directory while the replica keeps serving. Its last
 step, the *swap*, replaces the log with the copy.
 
-`notify_placement` reports a change in the logs' directories, so that the controller learns of it.
+`notify_placement_changed` reports a change in the logs' directories, so that the controller learns
+of it.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from broker.replication.logs.replica_logs import PartitionKey
-from broker.replication.throttle import Throttle, pause_problems
+from broker.replication.throttle import Throttle, zero_rate_problems
 from ottla.core.clock import Clock
 from ottla.core.configs.broker_configs import ALTER_LOG_DIRS_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -22,9 +23,9 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.text.units import bytes_text
 from storage.damage.log_damage import NotRepaired
-from storage.errors import DISK_FULL, DamagedBatch, is_resource_shortage
+from storage.errors import DISK_FULL_ERRNOS, DamagedBatch, is_resource_shortage
 from storage.lookups import run_lookup
-from storage.manager.moving import promote_copy
+from storage.manager.moving import prepare_copy_to_replace_log
 from storage.manager.pending_moves import PendingMove
 from storage.manifest.trust import LogTrust
 from storage.names import LOG_SUFFIX
@@ -58,13 +59,13 @@ def _has_all_files(copy: Log) -> bool:
     return all(map(copy.vfs.exists, paths))
 
 
-def _lacking_bytes(size_bytes: int, directory: LogDirectory) -> int:
+def _missing_free_bytes(size_bytes: int, directory: LogDirectory) -> int:
     """Return how many more bytes `directory` needs to receive logs of this size, or 0."""
     space = directory.free_space
     return max(size_bytes + space.reserve - space.free, space.lacking_bytes * space.full, 0)
 
 
-class LogMoves:
+class LogDirectoryMover:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
     Replicas move one at a time and keep serving while their log is copied. When the copy is nearly
@@ -159,7 +160,7 @@ class LogMoves:
         `target` is what `request` returned. If `save` failed to store a new move, the move is
         withdrawn. An unsaved cancellation stays in force, and is stored later.
         """
-        if self._pending.stored_target(key) is target:
+        if self._pending.stored_target_directory(key) is target:
             return True
         if target is not None and self._target_of(key) is target:
             self._pending.remove(key)
@@ -176,7 +177,7 @@ class LogMoves:
         moves = self._pending.all()
         if self._throttle.is_paused:
             names = (move.name for move in moves)
-            yield from pause_problems(ALTER_LOG_DIRS_RATE.name, broker_id, names)
+            yield from zero_rate_problems(ALTER_LOG_DIRS_RATE.name, broker_id, names)
         for directory in self._logs.directories:
             waiting = [
                 move.name for move in moves if move.target is directory and self._lacks_space(move)
@@ -184,7 +185,9 @@ class LogMoves:
             if not waiting:
                 continue
             path = directory.path
-            lacking = bytes_text(_lacking_bytes(self._logs.incoming_bytes(directory), directory))
+            lacking = bytes_text(
+                _missing_free_bytes(self._logs.incoming_bytes(directory), directory)
+            )
             enlarge = f"free {lacking} on the disk of {path}"
             cancel = "cancel those moves with 'kafka-reassign-partitions --cancel'"
             yield Problem.with_steps(
@@ -234,7 +237,7 @@ class LogMoves:
         log = self._logs.get_log(*move.key)
         if log is None or log.directory is move.target or move.key in self._logs.moving.copies:
             return False
-        return _lacking_bytes(log.size_bytes, move.target) > 0
+        return _missing_free_bytes(log.size_bytes, move.target) > 0
 
     async def _maybe_move(self, move: PendingMove) -> None:
         """Try to move one replica. Keep the request if a retry may succeed."""
@@ -246,7 +249,7 @@ class LogMoves:
         partition = self._find(key)
         # The replica is not open yet, or it was reassigned while the broker was down.
         if partition is None:
-            if not await asyncio.to_thread(self._pending.has_source, move):
+            if not await asyncio.to_thread(self._pending.is_still_in_source_directory, move):
                 self._end(move)
             return
         log = partition.log
@@ -264,15 +267,15 @@ class LogMoves:
         except (DamagedBatch, NotRepaired) as error:
             logger.warning("%s moves to %s after a repair: %s", name, directory.path, error)
         except OSError as error:
-            if error.errno not in DISK_FULL and not is_resource_shortage(error):
+            if error.errno not in DISK_FULL_ERRNOS and not is_resource_shortage(error):
                 directory.fail(error)
             logger.warning("%s is not moved to %s: %s", name, directory.path, error)
         except ProtocolError as error:
             logger.warning("%s is not moved to %s: %s", name, directory.path, error)
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                 self._end(move)  # the source log is invalid, so a retry cannot help
-        self._logs.drop_copy(*key)
-        self._logs.notify_placement()
+        self._logs.discard_unfinished_move_copy(*key)
+        self._logs.notify_placement_changed()
 
     def _end(self, move: PendingMove) -> None:
         """Forget a move, unless a later request has replaced it."""
@@ -303,7 +306,7 @@ class LogMoves:
 
         copy = await asyncio.to_thread(self._logs.moving.begin, log, directory)
         self._logs.moving.add(copy)
-        self._logs.notify_placement()
+        self._logs.notify_placement_changed()
         if log.log_start_offset:
             copy.reset_to(log.log_start_offset)
         # The copy lacks the same tombstones and markers that compaction has removed from the log.
@@ -317,7 +320,7 @@ class LogMoves:
             await asyncio.to_thread(copy.flush)
             is_start_saved = await self._logs.housekeeping.save_log_starts([copy])
             if is_start_saved and not is_marked_complete:
-                await asyncio.to_thread(self._logs.moving.note_complete, copy)
+                await asyncio.to_thread(self._logs.moving.mark_copy_complete, copy)
                 is_marked_complete = True
             has_all_files = await asyncio.to_thread(_has_all_files, copy)
             check()
@@ -325,11 +328,13 @@ class LogMoves:
                 logger.warning("somebody has removed a file of the copy in %s", copy.folder)
                 raise _CopyAbandoned
             stalled_ms = max(replica_log.directory.writer.stalled_ms for replica_log in (log, copy))
-            is_announced = self._logs.placement is None or self._logs.placement.may_swap(*key)
+            is_announced = (
+                self._logs.placement is None or self._logs.placement.may_swap_in_moved_log(*key)
+            )
             if not (is_start_saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
                 await asyncio.sleep(SWAP_RETRY_MS / 1_000)
                 check()
-            elif (old_folder := self._maybe_swap(partition, log, copy)) is not None:
+            elif (old_folder := self._try_replace_log_with_copy(partition, log, copy)) is not None:
                 break
         await asyncio.to_thread(self._logs.moving.finish, copy, log.directory)
         if not log.directory.offline:
@@ -371,7 +376,7 @@ class LogMoves:
                 await asyncio.sleep(min(wait_ms, THROTTLE_CHECK_MS) / 1_000)
                 check()
 
-    def _maybe_swap(self, partition: Partition, log: Log, copy: Log) -> str | None:
+    def _try_replace_log_with_copy(self, partition: Partition, log: Log, copy: Log) -> str | None:
         """Replace the log with its copy, and rename the old log's folder for deletion. Return the
         renamed folder's path, or None if the copy is not ready and the caller must retry.
 
@@ -398,7 +403,7 @@ class LogMoves:
             log.directory.fail(error)
             raise _CopyAbandoned from None
         self._pending.remove((log.topic_id, log.partition))
-        promote_copy(copy, log)
+        prepare_copy_to_replace_log(copy, log)
         partition.use_log(copy)
         if partition.flush_due:
             partition.request_flush()

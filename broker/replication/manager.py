@@ -15,14 +15,14 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from broker.control.metadata_cache import MetadataCache
-from broker.control.requests import LogPosition, ReplicaState
+from broker.control.requests import LogEndPosition, ReplicaState
 from broker.replication.assigned_partitions import AssignedPartitions
 from broker.replication.compaction import CompactionContext
 from broker.replication.feed import BatchCacheBudget
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
-from broker.replication.group_commit import GroupCommit, LogStartCommit
-from broker.replication.health.disk_watch import DiskWatch
-from broker.replication.health.peer_watch import PeerWatch
+from broker.replication.group_commit import FsyncBatcher, LogStartOffsetSaver
+from broker.replication.health.disk_watch import DiskLatencyMonitor
+from broker.replication.health.peer_watch import PeerLivenessMonitor
 from broker.replication.health.periodic_checks import PeriodicChecks
 from broker.replication.health.replica_health import ReplicaHealth, disk_problems
 from broker.replication.interfaces import (
@@ -30,19 +30,19 @@ from broker.replication.interfaces import (
     LeadershipChange,
     RemoteTier,
 )
-from broker.replication.isr_proposals import IsrProposals
-from broker.replication.leader.disputes import dispute_problems
+from broker.replication.isr_proposals import IsrProposalSender
+from broker.replication.leader.disputes import last_batch_mismatch_problems
 from broker.replication.leader.service import ReplicationService
-from broker.replication.leader.uncommitted_damage import Action, decide_at_damage
-from broker.replication.log_moves import LogMoves
-from broker.replication.logs.log_state import LogState
+from broker.replication.leader.uncommitted_damage import Action, decide_damaged_range_action
+from broker.replication.log_moves import LogDirectoryMover
+from broker.replication.logs.log_state import UnusableLogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.state.isr import IsrChange
-from broker.replication.stream.transport import Dial, make_dial
-from broker.replication.throttle import Throttle, pause_problems
+from broker.replication.stream.transport import StreamConnector, make_stream_connector
+from broker.replication.throttle import Throttle, zero_rate_problems
 from broker.replication.traffic import TopicTraffic
 from broker.replication.without_archive import NoRemoteTier
 from broker.rpc.server import GrpcServer
@@ -56,7 +56,7 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.damage.log_damage import Damage
-from storage.manifest.deletions import KEEP_ALL, DeletionLimits
+from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, TombstoneRemovalLimits
 from storage.process.tasks import start_in_group
 
 if TYPE_CHECKING:
@@ -89,25 +89,25 @@ class ReplicaManager:
         clock: Clock,
         *,
         tls: Callable[[], ssl.SSLContext | None] = lambda: None,
-        dial: Dial | None = None,
+        dial: StreamConnector | None = None,
         rng: random.Random | None = None,
         replicas_changed: asyncio.Event | None = None,
     ) -> None:
         self.clock = clock
-        self.tail_budget = BatchCacheBudget(settings.tail_bytes)
+        self.batch_cache_budget = BatchCacheBudget(settings.batch_cache_bytes)
         self.compaction = CompactionContext(metadata, clock, settings.compaction_wait_ms_max)
         self._logs = log_manager
         # Stands in for tiered storage until `use_archive` is called.
         self._no_tier: NoRemoteTier | None = NoRemoteTier(metadata)
         self.remote_tier: RemoteTier = self._no_tier
         # A hold keeps retention from deleting records that are not uploaded yet.
-        log_manager.set_hold_provider(self.remote_tier.hold)
+        log_manager.set_archive_constraint_provider(self.remote_tier.hold)
         self._metadata = metadata
         self._controller = controller
         self._settings = settings
-        self._dial = dial or make_dial(tls, settings)
+        self._dial = dial or make_stream_connector(tls, settings)
         self._rng = rng or random.Random()
-        self._proposals = IsrProposals(settings.node_id, controller, self._rng, self._spawn)
+        self._proposals = IsrProposalSender(settings.node_id, controller, self._rng, self._spawn)
         self._streams = FollowerStreams(self._stream_to)
         # The numbers for the SUBSCRIBE requests of all streams.
         self._requests = count(1)
@@ -126,23 +126,23 @@ class ReplicaManager:
             self._partitions,
             self._streams,
             replicas_changed,
-            self._note_all_failed,
+            self._on_all_log_dirs_failed,
         )
         self.leaving_logs = self._assigned.removal.leaving_logs
         self.on_damage: Callable[[Partition], object] = lambda _: None
         """Notifies broker/repair when damage is found or repaired in a replica's log."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
-        self._group_commit = GroupCommit(
+        self._group_commit = FsyncBatcher(
             log_manager.directories, Partition.on_written, log_manager.housekeeping.counts, clock
         )
-        self.log_moves = LogMoves(
-            log_manager, self._partitions.get, Throttle(settings.log_dirs_rate), clock
+        self.log_moves = LogDirectoryMover(
+            log_manager, self._partitions.get, Throttle(settings.log_dir_move_rate), clock
         )
-        self._log_starts = LogStartCommit(log_manager, self._log_start_saved)
+        self._log_starts = LogStartOffsetSaver(log_manager, self._log_start_saved)
         self._service = ReplicationService(
             self.partition_by_id, settings, clock, lambda: self.level
         )
-        self._peers = PeerWatch(
+        self._peers = PeerLivenessMonitor(
             metadata,
             self._partitions,
             self._service,
@@ -150,7 +150,9 @@ class ReplicaManager:
             settings,
             is_opening=lambda: self._replica_logs.waiting,
         )
-        self._disks = DiskWatch(log_manager.directories, metadata, self._partitions, self._streams)
+        self._disks = DiskLatencyMonitor(
+            log_manager.directories, metadata, self._partitions, self._streams
+        )
         self._checks = PeriodicChecks(
             self._partitions.values(), self._on_tick, clock, settings.replica_lag_ms_max
         )
@@ -224,7 +226,7 @@ class ReplicaManager:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
         raise self._missing_replica_error(topic_metadata, index)
 
-    def compaction_limits(self, log: Log) -> DeletionLimits:
+    def compaction_limits(self, log: Log) -> TombstoneRemovalLimits:
         """Return which tombstones `log` may drop, and up to which offset it should be compacted.
 
         A replica normally drops a tombstone only after all replicas have compacted past it. A
@@ -235,7 +237,7 @@ class ReplicaManager:
         key = (log.topic_id, log.partition)
         partition = self._partitions.get(key)
         if partition is None or partition.log is not log:
-            return KEEP_ALL
+            return KEEP_ALL_TOMBSTONES
         limits = partition.compaction.exchange(log)
         self._checks.schedule_compaction_exchange(partition)
         # Removing a tombstone would restart the log's move to another disk.
@@ -247,13 +249,13 @@ class ReplicaManager:
         """Return the replicas of this broker that cannot serve, and why."""
         return self._health.states()
 
-    def log_positions(self, keys: Sequence[PartitionKey]) -> list[LogPosition]:
+    def log_positions(self, keys: Sequence[PartitionKey]) -> list[LogEndPosition]:
         """Return the last epoch and end offset of each log that is open or too damaged to open."""
         positions = []
         for key in keys:
             if self._replica_logs.is_unreadable(key):
                 positions.append(
-                    LogPosition(*key, last_epoch=-1, log_end_offset=0, is_unreadable=True)
+                    LogEndPosition(*key, last_epoch=-1, log_end_offset=0, is_unreadable=True)
                 )
                 continue
             try:
@@ -261,7 +263,7 @@ class ReplicaManager:
             except ProtocolError:
                 continue
             epoch = -1 if log.last_epoch is None else log.last_epoch
-            positions.append(LogPosition(*key, epoch, log.log_end_offset, log.directory_id))
+            positions.append(LogEndPosition(*key, epoch, log.log_end_offset, log.directory_id))
         return positions
 
     def unreachable_brokers(self) -> frozenset[int]:
@@ -277,7 +279,7 @@ class ReplicaManager:
         )
         yield from self._disks.problems()
         yield from self._peers.problems()
-        yield from dispute_problems(self._partitions.values(), self._metadata.state)
+        yield from last_batch_mismatch_problems(self._partitions.values(), self._metadata.state)
         waiting = ((partition.topic, partition.compaction) for partition in self._checks.deadlines)
         yield from self.compaction.problems(waiting)
         yield from self._no_tier.problems() if self._no_tier else ()
@@ -297,14 +299,14 @@ class ReplicaManager:
                 and partition.throttled.throttles_leader(node_id)
                 and partition.machine.followers.keys() - {*partition.isr}
             )
-            yield from pause_problems(LEADER_THROTTLED_RATE.name, node_id, unsent)
+            yield from zero_rate_problems(LEADER_THROTTLED_RATE.name, node_id, unsent)
         if self.throttle_in.is_paused:
             unreceived = (
                 f"{partition.topic}-{partition.index}"
                 for partition in partitions
                 if partition.throttled.throttles_follower(node_id) and node_id not in partition.isr
             )
-            yield from pause_problems(FOLLOWER_THROTTLED_RATE.name, node_id, unreceived)
+            yield from zero_rate_problems(FOLLOWER_THROTTLED_RATE.name, node_id, unreceived)
 
     def add_leadership_listener(self, listener: Callable[[LeadershipChange], None]) -> None:
         """Call `listener` now for each partition led here, and on every leadership change."""
@@ -320,9 +322,9 @@ class ReplicaManager:
         records until they are uploaded.
         """
         self.remote_tier, self._no_tier = tier, None
-        self._logs.set_hold_provider(tier.hold)
+        self._logs.set_archive_constraint_provider(tier.hold)
 
-    def set_leader_wait_check(
+    def set_leader_suspension_check(
         self, must_wait: Callable[[Partition, PartitionMetadata], bool]
     ) -> None:
         """Set a check that can keep an elected leader from serving. Call this before `run`.
@@ -336,12 +338,12 @@ class ReplicaManager:
         self._assigned.must_wait = must_wait
 
     def resume(self, replica: Partition) -> None:
-        """Let a suspended replica serve, unless the check set by `set_leader_wait_check` still
-        objects.
+        """Let a suspended replica serve, unless the check set by `set_leader_suspension_check`
+        still objects.
         """
         self._assigned.resume(replica)
 
-    def maybe_replace_log(self, partition: Partition) -> None:
+    def maybe_recopy_damaged_log(self, partition: Partition) -> None:
         """Replicate a damaged log again from the start, if another in-sync replica can lead.
 
         broker/repair calls this when it cannot repair the log in place. The damaged log's folder is
@@ -362,14 +364,14 @@ class ReplicaManager:
         if any(
             broker and not (broker.fenced or broker.in_controlled_shutdown) for broker in others
         ):
-            self._health.log_diverged(partition, LogState.DAMAGED)
+            self._health.log_diverged(partition, UnusableLogState.DAMAGED)
 
     def set_throttled_rates(self, *, rate_out: int, rate_in: int) -> None:
         """Set the leader and follower throttle rates, in bytes per second (KIP-73)."""
         self._service.throttle.set_rate(rate_out)
         self.throttle_in.set_rate(rate_in)
 
-    def set_log_dirs_rate(self, rate: int) -> None:
+    def set_log_dir_move_rate(self, rate: int) -> None:
         """Limit moves between log directories to `rate` bytes per second."""
         self.log_moves.set_rate(rate)
 
@@ -452,8 +454,8 @@ class ReplicaManager:
     def request_flush(self, partition: Partition) -> None:
         self._group_commit.request(partition)
 
-    def disk_delay(self, partition: Partition) -> DiskDelay:
-        return self._disks.delay_of(partition)
+    def disk_delay(self, partition: Partition) -> DiskWriteLatency:
+        return self._disks.write_latency_of(partition)
 
     def watch_disks(self, partition: Partition) -> None:
         self._disks.watch(partition)
@@ -475,7 +477,7 @@ class ReplicaManager:
         state = self._metadata.state
         if finalized_level(state) < Level.REPAIRS:
             return False
-        action = decide_at_damage(partition, damage, state)
+        action = decide_damaged_range_action(partition, damage, state)
         if action is Action.RESIGN:
             logger.warning(
                 "%s-%d: the damaged records below offset %d were never committed, so this leader "
@@ -484,33 +486,33 @@ class ReplicaManager:
                 partition.index,
                 damage.end_offset,
             )
-            self._health.log_diverged(partition, LogState.SUSPECT)
+            self._health.log_diverged(partition, UnusableLogState.SUSPECT)
         return action is Action.SEND_PLACEHOLDER
 
     def log_diverged(self, partition: Partition) -> None:
         """Take a follower offline to copy its log again, because it differs from the leader's."""
-        self._health.log_diverged(partition, LogState.DIVERGED)
+        self._health.log_diverged(partition, UnusableLogState.DIVERGED)
 
     def log_unproven(self, partition: Partition) -> None:
         """Take a follower offline to copy its log again, because its files cannot be trusted."""
-        self._health.log_diverged(partition, LogState.DAMAGED)
+        self._health.log_diverged(partition, UnusableLogState.DAMAGED)
 
     # ---- internals
 
-    def _note_all_failed(self) -> None:
+    def _on_all_log_dirs_failed(self) -> None:
         failed = self._all_failed
         if failed is not None and not failed.done():
             failed.set_exception(OSError("every log directory is offline"))
 
     def _log_start_saved(self, partition: Partition, log_start: int) -> None:
         partition.log_start_saved(log_start)
-        self._streams.note_log_start(partition)
+        self._streams.report_saved_log_start(partition)
 
     def _on_tick(self, due: list[Partition]) -> None:
         self._health.check_replicas(due)
         if self.clock.now_ms() >= self._reopen_at_ms:
             self._reopen_at_ms = self.clock.now_ms() + LOG_OPEN_RETRY_MS
-            self._replica_logs.retry_full_logs()
+            self._replica_logs.retry_resource_starved_opens()
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         start_in_group(self._group, work)

@@ -7,13 +7,13 @@ import contextlib
 from collections.abc import Container
 
 from broker.control.metadata_cache import MetadataCache
-from broker.replication.health.missing_logs import MissingLogs
+from broker.replication.health.missing_logs import MissingUndeletedLogs
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 
 OPEN_WAIT_MS_MAX = 1_000
 
 
-class OpeningProgress:
+class LogOpeningProgress:
     """Owns the events that report how far this broker is with opening its assigned logs.
 
     AssignedPartitions calls the `note_…` methods. `partitions` are the replicas that exist.
@@ -25,7 +25,7 @@ class OpeningProgress:
         metadata: MetadataCache,
         partitions: Container[PartitionKey],
         replica_logs: ReplicaLogs,
-        missing_logs: MissingLogs,
+        missing_logs: MissingUndeletedLogs,
     ) -> None:
         self.opened = asyncio.Event()
         """Set once this broker is registered and has opened its logs, so that it can lead."""

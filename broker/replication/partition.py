@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NoReturn, Protocol
 from broker.replication.compaction import CompactionContext, ReplicaCompaction
 from broker.replication.feed import BatchCacheBudget, ReplicaFeed
 from broker.replication.interfaces import (
-    Appended,
+    LeaderAppendResult,
     LeadershipChange,
     TransactionMarker,
     TransactionVerification,
@@ -30,10 +30,10 @@ from broker.replication.replica.damaged_retries import (
     check_not_retry_of_damaged,
     with_stored_offset_and_epoch,
 )
-from broker.replication.replica.missed_markers import MissedMarkers
+from broker.replication.replica.missed_markers import MarkersMissedWhileDeleted
 from broker.replication.replica.serving import ServingState, offline_error
 from broker.replication.replica.waiting_requests import ACKS_ALL, WaitingRequests
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.state.isr import (
     BecameFollower,
     BecameLeader,
@@ -55,7 +55,7 @@ from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.control import end_transaction_batch
-from storage.lookups import NotDownloaded
+from storage.lookups import DataNotAvailableYet
 from storage.manifest.trust import LogTrust
 from storage.process.slicing import no_pauses
 
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
 
     from controller.metadata.state import PartitionMetadata
     from storage.damage.log_damage import Damage
-    from storage.log.log import Append, Log, LogSlice
+    from storage.log.log import AppendResult, Log, LogSlice
     from storage.log.message_rules import PreparedBatch
 
 
@@ -72,7 +72,7 @@ class PartitionHost(ViewHost, Protocol):
     """The part of ReplicaManager that a replica uses."""
 
     @property
-    def tail_budget(self) -> BatchCacheBudget: ...
+    def batch_cache_budget(self) -> BatchCacheBudget: ...
     @property
     def compaction(self) -> CompactionContext: ...
     @property
@@ -88,7 +88,7 @@ class PartitionHost(ViewHost, Protocol):
     def propose(self, partition: Partition, change: IsrChange) -> None: ...
     def leadership_changed(self, change: LeadershipChange) -> None: ...
     def request_flush(self, partition: Partition) -> None: ...
-    def disk_delay(self, partition: Partition) -> DiskDelay: ...
+    def disk_delay(self, partition: Partition) -> DiskWriteLatency: ...
     def watch_disks(self, partition: Partition) -> None:
         """Check the partition's ISR within half a second, because a replica has a slow disk."""
         ...
@@ -204,7 +204,7 @@ class Partition:
         self.resent_batch: bytes | None = None
         """A producer's retry of a batch that is damaged on disk, kept for the repair."""
         self.throttled = NOT_THROTTLED
-        self.feed = ReplicaFeed(host.tail_budget)
+        self.feed = ReplicaFeed(host.batch_cache_budget)
         self.compaction = ReplicaCompaction(machine, self.feed, host.compaction)
         self.host = host
         self.acknowledge: Callable[[Partition, bool], None] | None = None
@@ -213,7 +213,7 @@ class Partition:
         self.consumer_view = ConsumerView(machine, log, self.serving, self.feed.recent, host)
         self.requests = WaitingRequests(machine, log)
         self.admissions = PendingTransactionChecks(machine)
-        self.missed_markers = MissedMarkers(host.clock)
+        self.missed_markers = MarkersMissedWhileDeleted(host.clock)
         if log is None:
             machine.on_offline()
         else:
@@ -353,7 +353,7 @@ class Partition:
         internal: bool = False,
         expected_leader_epoch: int | None = None,
         prepared: PreparedBatch | None = None,
-    ) -> Appended:
+    ) -> LeaderAppendResult:
         """Append one batch as leader. `requests.notify` waits for its write or its commit.
 
         The base offset and the leader epoch are written into `batch` itself. The caller may reuse
@@ -382,11 +382,11 @@ class Partition:
             self.note_failure(error)
             raise
         if result.duplicate:
-            self._check_duplicate(batch, result.base_offset)
+            self._check_duplicate_not_damaged(batch, result.base_offset)
         else:
             self.traffic.bytes_in += len(batch)
             self._offer_batch_to_readers(log, result, acks)
-        return Appended(
+        return LeaderAppendResult(
             result.base_offset,
             result.last_offset,
             result.log_append_time_ms,
@@ -418,7 +418,7 @@ class Partition:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic} is mirrored")
         return log
 
-    def _check_duplicate(self, batch: memoryview, base_offset: int) -> None:
+    def _check_duplicate_not_damaged(self, batch: memoryview, base_offset: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if a producer retries a batch whose stored copy is damaged.
 
         `base_offset` locates the stored copy. The retry must not be acknowledged as a duplicate,
@@ -430,7 +430,7 @@ class Partition:
             self._damage_changed()
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
 
-    def _offer_batch_to_readers(self, log: Log, result: Append, acks: int) -> None:
+    def _offer_batch_to_readers(self, log: Log, result: AppendResult, acks: int) -> None:
         """Prepare a new batch for the followers and the consumers."""
         end_offset = result.last_offset + 1
         self.traffic.records_in += end_offset - result.base_offset
@@ -462,7 +462,7 @@ class Partition:
         return future
 
     @no_pauses
-    def append_marker(self, marker: TransactionMarker) -> Appended:
+    def append_marker(self, marker: TransactionMarker) -> LeaderAppendResult:
         """Append a transaction's commit or abort marker.
 
         Raises TRANSACTION_COORDINATOR_FENCED, INVALID_PRODUCER_EPOCH, or the errors of `append`
@@ -484,7 +484,7 @@ class Partition:
             timestamp_ms=client_timestamp_ms(self.host.clock),
         )
         appended = self.append(memoryview(batch), acks=ACKS_ALL, internal=True)
-        self.admissions.note_marker(marker)
+        self.admissions.invalidate_checks_ended_by(marker)
         return appended
 
     def begin_admission(
@@ -525,8 +525,8 @@ class Partition:
         coordinator that loads its state. `may_follow` allows reading from a follower (KIP-392).
 
         Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. Raises
-        NotDownloaded if the data must first be downloaded from tiered storage or repaired. Fetches
-        that wait in `consumer_view` are then woken when they can retry.
+        DataNotAvailableYet if the data must first be downloaded from tiered storage or repaired.
+        Fetches that wait in `consumer_view` are then woken when they can retry.
         """
         self.serving.check_role(may_follow)
         log = self.usable_log
@@ -539,7 +539,7 @@ class Partition:
         source = self.consumer_view.readable_log if log.config.is_tiered else log
         try:
             return source.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
-        except NotDownloaded as missing:
+        except DataNotAvailableYet as missing:
             missing.waiters[self.consumer_view.wake_fetchers] = None
             raise
         except ProtocolError as error:
@@ -557,7 +557,7 @@ class Partition:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
         try:
             log.reader.fail_reading(error)
-        except NotDownloaded as missing:
+        except DataNotAvailableYet as missing:
             missing.waiters[self.consumer_view.wake_fetchers] = None
             raise
         except ProtocolError as failure:
@@ -585,7 +585,7 @@ class Partition:
                 queued_end=end if log is None else log.log_end_offset,
             )
         )
-        self._note_isr(previous_isr, proposed)
+        self._wake_fetchers_if_isr_changed(previous_isr, proposed)
 
     def suspend(self) -> None:
         """Do not act as leader until `resume`, even if elected.
@@ -628,11 +628,11 @@ class Partition:
 
     def on_isr_accepted(self, change: IsrChange, view: PartitionView) -> None:
         self.apply(view)  # a change that completes a reassignment starts a new leader epoch
-        self.run(self.machine.on_accepted(change, view, self.host.clock.now_ms()))
+        self.run(self.machine.on_isr_change_accepted(change, view, self.host.clock.now_ms()))
 
-    def _note_isr(self, before: tuple[int, ...], proposed: IsrState) -> None:
+    def _wake_fetchers_if_isr_changed(self, before: tuple[int, ...], proposed: IsrState) -> None:
         if before and self.is_leader:
-            self.traffic.note_isr(before, self.isr)
+            self.traffic.count_isr_change(before, self.isr)
             if isinstance(proposed, PendingShrink) and proposed.removed.isdisjoint(self.isr):
                 self.traffic.isr_proposed_shrinks += 1
         if before != self.isr:
@@ -688,7 +688,7 @@ class Partition:
     def _on_dropped_as_leader(self, log: Log) -> Sequence[Effect]:
         """Update a leader whose log has discarded unwritten batches because the disk is full."""
         self.requests.note_dropped()
-        effects = self.machine.on_unwritten_dropped()
+        effects = self.machine.on_unwritten_batches_dropped()
         self.feed.cancel_all(ErrorCode.KAFKA_STORAGE_ERROR)
         if log.epochs.latest() != self.leader_epoch:
             log.begin_epoch(self.leader_epoch, self.machine.epoch_start_offset)
@@ -764,7 +764,7 @@ class Partition:
                 case WaitersFailed():
                     # Failing a request can make its connection run the next fetch at once, before
                     # `wake_fetchers` is called. That fetch must not see stale cached offsets.
-                    self.consumer_view.invalidate_offsets()
+                    self.consumer_view.invalidate_cached_offsets()
                     self.requests.fail(effect.waiters, effect.code)
                 case ProposeIsr():
                     self.host.propose(self, effect.change)
@@ -803,7 +803,7 @@ class Partition:
         self.feed.cancel_all(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self.log is not None:
             self.log.forget_empty_epoch()
-            self.log.reject_epochs_above(self.leader_epoch)
+            self.log.mark_higher_epochs_damaged(self.leader_epoch)
         self._report_leadership(False)
         self.consumer_view.wake_fetchers()
 

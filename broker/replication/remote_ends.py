@@ -17,7 +17,7 @@ from broker.generated.high_watermarks_pb2_grpc import (
     HighWatermarksStub,
     add_HighWatermarksServicer_to_server,
 )
-from broker.rpc.channels import InternalChannels, StateSource
+from broker.rpc.channels import ClusterStateSource, InternalChannels
 
 if TYPE_CHECKING:
     from broker.generated.high_watermarks_pb2_grpc import HighWatermarksAsyncStub
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-PARTITIONS_MAX: Final = 20_000
+QUERIED_PARTITIONS_MAX: Final = 20_000
 """The most partitions whose offsets are queried at a time. Further partitions report no lag."""
 PARTITIONS_PER_CALL: Final = 1_000
 CALL_TIMEOUT_SECONDS: Final = 2.0
-_PARTITIONS_PER_PAUSE: Final = 500
+_PARTITIONS_PER_LOOP_YIELD: Final = 500
 
 TopicPartition: TypeAlias = tuple[str, int]
-OffsetBounds: TypeAlias = tuple[int, int]
+LogStartAndHighWatermark: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
 OffsetReport: TypeAlias = tuple[int, int, int]
 """(log start offset, high watermark, bit mask).
@@ -53,7 +53,11 @@ class RemoteOffsetCache:
     """
 
     def __init__(
-        self, node_id: int, cluster_id: str, metadata: StateSource, channels: InternalChannels
+        self,
+        node_id: int,
+        cluster_id: str,
+        metadata: ClusterStateSource,
+        channels: InternalChannels,
     ) -> None:
         self._node_id = node_id
         self._cluster_id = cluster_id
@@ -63,7 +67,7 @@ class RemoteOffsetCache:
         self._looked_up: dict[TopicPartition, None] = {}
         self._wake = asyncio.Event()
 
-    def bounds(self, topic: str, index: int) -> OffsetBounds | None:
+    def bounds(self, topic: str, index: int) -> LogStartAndHighWatermark | None:
         report = self.report(topic, index)
         return None if report is None else report[:2]
 
@@ -72,7 +76,7 @@ class RemoteOffsetCache:
 
         The partition's leader is queried for new values after the current metrics scrape.
         """
-        if len(self._looked_up) < PARTITIONS_MAX:
+        if len(self._looked_up) < QUERIED_PARTITIONS_MAX:
             self._looked_up[topic, index] = None
         return self._cache.get((topic, index))
 
@@ -88,10 +92,12 @@ class RemoteOffsetCache:
             looked_up, self._looked_up = self._looked_up, {}
             await self._refresh(list(looked_up))
 
-    async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, OffsetBounds]:
+    async def ask(
+        self, partitions: Sequence[TopicPartition]
+    ) -> dict[TopicPartition, LogStartAndHighWatermark]:
         """Query the leaders, bypassing the cache. Partitions without a response are omitted."""
         by_leader: dict[int, list[TopicPartition]] = {}
-        for partition in partitions[:PARTITIONS_MAX]:
+        for partition in partitions[:QUERIED_PARTITIONS_MAX]:
             leader_id = self._remote_leader_id(*partition)
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
@@ -113,7 +119,7 @@ class RemoteOffsetCache:
                 by_leader.setdefault(leader_id, []).append(partition)
             if partition in self._cache:
                 new_cache[partition] = self._cache[partition]
-            if number % _PARTITIONS_PER_PAUSE == 0:
+            if number % _PARTITIONS_PER_LOOP_YIELD == 0:
                 await asyncio.sleep(0)
         self._cache = new_cache
         await asyncio.gather(

@@ -69,9 +69,9 @@ class ReplicationSettings:
     """The limit on what this broker sends to throttled replicas, in bytes per second."""
     throttled_rate_in: int = run_time_setting(FOLLOWER_THROTTLED_RATE)
     """The limit on what this broker's throttled replicas receive, in bytes per second."""
-    log_dirs_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
+    log_dir_move_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
     """The limit on copying between this broker's log directories, in bytes per second."""
-    tail_bytes: int = 32 * MEBIBYTE
+    batch_cache_bytes: int = 32 * MEBIBYTE
     """The memory for caching the newest batches of all partitions (feed.py)."""
     idle_ms_max: int = 10_000
     """A follower closes a stream once it has had no partitions on it for this long."""
@@ -82,11 +82,11 @@ class ReplicationSettings:
     """The most partitions on one stream."""
     retry_ms: int = 20
     """A follower's delay before it retries a refused subscription. It doubles up to a second."""
-    updates_per_turn_max: int = 250
+    partition_updates_per_turn_max: int = 250
     """The most partitions that apply new metadata in one turn of the event loop."""
 
     @property
-    def silence_ms_max(self) -> int:
+    def follower_silence_ms_max(self) -> int:
         """How long a follower may be unresponsive before it leaves the ISR (health/peer_watch.py).
 
         Unresponsive followers can also mean that the leader itself is isolated. The leader assumes

@@ -15,9 +15,9 @@ from ottla.core.configs.topic_configs import (
     LEADER_THROTTLED_REPLICAS,
 )
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.reassignment.throttles import resume_step
+from ottla.core.reassignment.throttles import resume_copying_step
 
-UNLIMITED = 2**63 - 1
+UNLIMITED_RATE = 2**63 - 1
 """Kafka's default throttle rate, which means no limit."""
 BURST_MS = 1_000
 ALL_REPLICAS: Final = "*"
@@ -71,13 +71,13 @@ class Throttle:
         self._next_allowed_ms = start_ms + size * 1_000 / self._bytes_per_second
 
 
-def pause_problems(setting: str, broker_id: int, names: Iterable[str]) -> Iterator[Problem]:
+def zero_rate_problems(setting: str, broker_id: int, names: Iterable[str]) -> Iterator[Problem]:
     """Yield a problem if a throttle rate of 0 keeps any of the named partitions waiting."""
     if waiting := sorted(names):
         yield Problem.with_steps(
             ProblemKind.MOVE_PAUSED,
             f"the copying of {named('partition', waiting)} is paused, because {setting} is 0",
-            resume_step(setting, broker_id),
+            resume_copying_step(setting, broker_id),
         )
 
 

@@ -41,7 +41,7 @@ class TopicTraffic:
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
-    def note_isr(self, before: tuple[int, ...], after: tuple[int, ...]) -> None:
+    def count_isr_change(self, before: tuple[int, ...], after: tuple[int, ...]) -> None:
         """Count a change of the committed ISR as a shrink, an expansion or both."""
         if before != after:
             left, joined = {*before} - {*after}, {*after} - {*before}

@@ -14,8 +14,8 @@ from controller.metadata.state import TOPIC
 from ottla.core.configs.topic_configs import is_tiered
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, manual_step
-from storage.log.retention import ArchiveHold
-from storage.lookups import NotDownloaded
+from storage.log.retention import ArchiveRetentionConstraint
+from storage.lookups import DataNotAvailableYet
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -29,12 +29,14 @@ class NoRemoteTier:
     def __init__(self, metadata: MetadataCache) -> None:
         self._metadata = metadata
 
-    def hold(self, log: Log) -> ArchiveHold:
+    def hold(self, log: Log) -> ArchiveRetentionConstraint:
         """Return which records retention and compaction must keep.
 
         Retention and compaction are suspended for a topic that is restored from a backup.
         """
-        return ArchiveHold(is_suspended=log.topic_id in self._metadata.state.restores)
+        return ArchiveRetentionConstraint(
+            is_suspended=log.topic_id in self._metadata.state.restores
+        )
 
     def open(self, log: Log, *, is_leader: bool = False) -> LocalTier:
         return LocalTier(log)
@@ -42,7 +44,7 @@ class NoRemoteTier:
     def is_tiered(self, log: Log) -> bool:
         return False
 
-    def call_after_change(self, waiter: Callable[[], object]) -> None:
+    def call_after_next_manifest(self, waiter: Callable[[], object]) -> None:
         """Do nothing: there is no archive that could change."""
 
     def problems(self) -> Iterator[Problem]:
@@ -63,7 +65,7 @@ class NoRemoteTier:
 
 
 class LocalTier:
-    """A TieredLog that reads only the local log. Archived offsets raise NotDownloaded."""
+    """A TieredLog that reads only the local log. Archived offsets raise DataNotAvailableYet."""
 
     log_start_offset = 0
 
@@ -73,9 +75,11 @@ class LocalTier:
         self.aborted_transactions = log.aborted_transactions
 
     def check_start_offset_known(self) -> None:
-        """Raise NotDownloaded if the archive may have records below the start of the local log."""
+        """Raise DataNotAvailableYet if the archive may have records below the start of the local
+        log.
+        """
         if self._log.log_start_offset:
-            raise NotDownloaded("the topic is tiered, and this broker has no archive", {}, 0)
+            raise DataNotAvailableYet("the topic is tiered, and this broker has no archive", {}, 0)
 
     def archived_end_offset(self) -> int | None:
         self.check_start_offset_known()

@@ -27,13 +27,13 @@ logger = logging.getLogger(__name__)
 HANDSHAKES_MAX: Final = 128
 """The most handshakes that may be unfinished at once. Each takes up to 100 KB of memory."""
 HANDSHAKE_SECONDS_MAX: Final = HANDSHAKE_MS_MAX / 1000
-TLS_HANDSHAKE: Final = b"\x16"
+TLS_HANDSHAKE_FIRST_BYTE: Final = b"\x16"
 """The first byte of a TLS connection (RFC 8446, 5.1)."""
 _BACKLOG: Final = 128
 _OUT_OF_RESOURCES_ERRNOS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 )
-_PAUSE_SECONDS: Final = 1.0
+_ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after an accept that failed because the system lacks descriptors or memory."""
 
 _TLS_ERROR_TEXTS: Final = {
@@ -109,7 +109,7 @@ class Acceptor:
                     is_exhausted = error.errno in _OUT_OF_RESOURCES_ERRNOS
                     if is_exhausted:
                         logger.error("the internal listener cannot accept connections: %s", error)
-                    await asyncio.sleep(_PAUSE_SECONDS if is_exhausted else 0)
+                    await asyncio.sleep(_ACCEPT_RETRY_SECONDS if is_exhausted else 0)
                     continue
                 if self.tls is not None and len(self._pending_handshakes) >= HANDSHAKES_MAX:
                     self._cancel_oldest_handshake()
@@ -175,7 +175,7 @@ async def _begins_with_tls(caller: socket.socket) -> bool:
     try:
         async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
             await readable
-        return caller.recv(1, socket.MSG_PEEK) == TLS_HANDSHAKE
+        return caller.recv(1, socket.MSG_PEEK) == TLS_HANDSHAKE_FIRST_BYTE
     except BaseException:
         caller.close()
         raise

@@ -18,7 +18,7 @@ CHANNEL_AGE_SECONDS_MIN: Final = 1.0
 """A channel that cannot connect is not replaced before this age. It retries by itself meanwhile."""
 
 
-class StateSource(Protocol):
+class ClusterStateSource(Protocol):
     """The part of the broker's `MetadataCache` that the channels use."""
 
     @property
@@ -46,7 +46,9 @@ class InternalChannels:
     """
 
     def __init__(
-        self, metadata: StateSource, credentials: Callable[[], grpc.ChannelCredentials | None]
+        self,
+        metadata: ClusterStateSource,
+        credentials: Callable[[], grpc.ChannelCredentials | None],
     ) -> None:
         self._metadata = metadata
         self._credentials = credentials

@@ -34,20 +34,20 @@ import h2.settings
 from broker.rpc.frames import (
     DATA,
     END_STREAM,
-    FRAME_HEADER,
+    FRAME_HEADER_STRUCT,
     GOAWAY,
-    MESSAGE_FRAME,
+    MESSAGE_FRAME_HEAD_STRUCT,
     STREAM_ID_MASK,
     WINDOW_UPDATE,
     FrameError,
     FrameReader,
 )
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError, MessageError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT, FlowControlError, MessageError
 from broker.rpc.proof import PeerCertificate
-from broker.rpc.silence import TICK_MS, RoundTripWatch, SilenceWatch, set_socket_options
+from broker.rpc.silence import TICK_MS, KeepaliveMonitor, RoundTripTimeMonitor, set_socket_options
 from broker.rpc.status import Headers, failure_reason
 from broker.rpc.stream import Http2Stream, StreamClosed
-from broker.tls.peers import end_when_revoked
+from broker.tls.peers import close_when_peer_revoked
 from ottla.core.system.operating_system import read_tcp_state
 from storage.vfs import Buffer
 
@@ -57,8 +57,8 @@ _JOIN_PARTS_BELOW_BYTES: Final = 4 * 1024
 """A message's parts are joined if their average size is below this. With TLS, each part takes at
 least one TLS record, so many small parts would be expensive.
 """
-_WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
-_GOAWAY_FIELDS: Final = Struct(">II")
+_WINDOW_UPDATE_STRUCT: Final = Struct(">HBBBII")
+_GOAWAY_STRUCT: Final = Struct(">II")
 """The fields of GOAWAY: the last stream that the peer processes, and an error code. Text for
 debugging may follow.
 """
@@ -136,10 +136,10 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._drained: asyncio.Future[None] | None = None
         self._deadline: asyncio.TimerHandle | None = None
-        self._silence = SilenceWatch(
+        self._silence = KeepaliveMonitor(
             self._ping, self._abort_on_peer_silence, self._has_bytes_in_transit
         )
-        self._round_trip_watch = RoundTripWatch()
+        self._round_trip_watch = RoundTripTimeMonitor()
         self._tcp_arrival_count = 0
         self._next_transit_at = 0.0
         self._is_draining = False
@@ -224,8 +224,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.send_window -= size
-        head = MESSAGE_FRAME.pack(
-            size << 8 | DATA, 0, stream_id, 0, size - GRPC_MESSAGE_PREFIX.size
+        head = MESSAGE_FRAME_HEAD_STRUCT.pack(
+            size << 8 | DATA, 0, stream_id, 0, size - GRPC_MESSAGE_PREFIX_STRUCT.size
         )
         if self._transport is not None and not self._transport.is_closing():
             if size < len(parts) * _JOIN_PARTS_BELOW_BYTES:
@@ -238,7 +238,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         size = len(data)
         self.send_window -= size
         if self._transport is not None and not self._transport.is_closing():
-            head = FRAME_HEADER.pack(size >> 8, size & 0xFF, DATA, 0, stream_id)
+            head = FRAME_HEADER_STRUCT.pack(size >> 8, size & 0xFF, DATA, 0, stream_id)
             self._transport.writelines((head, data))
 
     def grant(self, stream_id: int, count: int) -> None:
@@ -247,7 +247,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         Stream 0 is the connection.
         """
         if stream_id == 0 or stream_id in self.streams:
-            self._write(_WINDOW_UPDATE_FRAME.pack(0, 4, WINDOW_UPDATE, 0, stream_id, count))
+            self._write(_WINDOW_UPDATE_STRUCT.pack(0, 4, WINDOW_UPDATE, 0, stream_id, count))
         self.maybe_extend_window()
 
     def reset(self, stream_id: int, code: int = h2.errors.ErrorCodes.CANCEL) -> None:
@@ -266,7 +266,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
-        end_when_revoked(transport, self._abort_on_revoked_certificate)
+        close_when_peer_revoked(transport, self._abort_on_revoked_certificate)
         set_socket_options(self._transport.get_extra_info("socket"))
         self._h2.local_settings = h2.settings.Settings(
             client=self._is_client,
@@ -297,7 +297,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._deadline.cancel()
         self._silence.stop()
         self._round_trip_watch.stop()
-        self._resume()
+        self._wake_drain_waiters()
         reason = f"the connection was lost: {error}" if error else "the connection was closed"
         streams, self.streams = self.streams, {}
         for stream in streams.values():
@@ -310,7 +310,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._drained = asyncio.get_running_loop().create_future()
 
     def resume_writing(self) -> None:
-        self._resume()
+        self._wake_drain_waiters()
 
     def get_buffer(self, _hint: int) -> memoryview:
         frames = self._frames
@@ -319,9 +319,11 @@ class Http2Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, count: int) -> None:
         self._silence.heard = True
         frames = self._frames
-        position = frames.receive_messages(self, count) if frames.is_between_frames else 0
+        position = (
+            frames.receive_whole_message_frames(self, count) if frames.is_between_frames else 0
+        )
         if position < count and frames.receive_rest(self, position, count):
-            self._report_transit()
+            self._report_transfer_progress()
 
     # ---- FrameHandler
 
@@ -330,15 +332,15 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     def on_control_frame(self, kind: int, stream_id: int, frame: memoryview) -> None:
         if kind == WINDOW_UPDATE:
-            self._on_window_update(stream_id, frame[FRAME_HEADER.size :])
+            self._on_window_update(stream_id, frame[FRAME_HEADER_STRUCT.size :])
         elif kind == GOAWAY:
-            self._on_goaway(stream_id, frame[FRAME_HEADER.size :])
+            self._on_goaway(stream_id, frame[FRAME_HEADER_STRUCT.size :])
         else:
             self._handle_events(self._h2.receive_frame(bytes(frame)))
 
-    def on_last_data(self, stream_id: int) -> None:
+    def on_end_stream_data(self, stream_id: int) -> None:
         # h2 has not seen the frame. It only needs to know that the stream has ended.
-        frame = FRAME_HEADER.pack(0, 0, DATA, END_STREAM, stream_id)
+        frame = FRAME_HEADER_STRUCT.pack(0, 0, DATA, END_STREAM, stream_id)
         self._handle_events(self._h2.receive_data(frame))
 
     def maybe_extend_window(self) -> None:
@@ -385,14 +387,14 @@ class Http2Connection(asyncio.BufferedProtocol):
             return False
         previous_count, self._tcp_arrival_count = (
             self._tcp_arrival_count,
-            read_tcp_state(tcp_socket).arrivals,
+            read_tcp_state(tcp_socket).arrival_counter,
         )
         if self._tcp_arrival_count == previous_count or self._silence.heard:
             return False
-        self._report_transit()
+        self._report_transfer_progress()
         return True
 
-    def _report_transit(self) -> None:
+    def _report_transfer_progress(self) -> None:
         """Report progress to the streams, at most once per tick.
 
         The listening end also sends a receipt.
@@ -416,7 +418,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             if not count or self.send_window > _WINDOW_BYTES_MAX:
                 raise FrameError("a window update is 0 or too large")
             for stream in self.streams.values():
-                stream.window_opened()
+                stream.on_send_window_opened()
             return
         target = self.streams.get(stream_id)
         if target is None:
@@ -425,16 +427,16 @@ class Http2Connection(asyncio.BufferedProtocol):
         if not count or target.send_window > _WINDOW_BYTES_MAX:
             self.refuse_stream(target, FlowControlError("a window update is 0 or too large"))
         else:
-            target.window_opened()
+            target.on_send_window_opened()
 
     def _on_goaway(self, stream_id: int, payload: memoryview) -> None:
         """Process a GOAWAY frame.
 
         If it has no error code, the calls that the peer has accepted continue (RFC 9113, 6.8).
         """
-        if stream_id or len(payload) < _GOAWAY_FIELDS.size:
+        if stream_id or len(payload) < _GOAWAY_STRUCT.size:
             raise FrameError("a GOAWAY frame is too short, or names a stream")
-        last_stream_id, code = _GOAWAY_FIELDS.unpack_from(payload)
+        last_stream_id, code = _GOAWAY_STRUCT.unpack_from(payload)
         if code:
             raise FrameError(f"the peer closed the connection ({_error_code_name(code)})")
         self._is_draining = True
@@ -457,16 +459,16 @@ class Http2Connection(asyncio.BufferedProtocol):
                 case h2.events.StreamEnded(stream_id=int(stream_id)):
                     self._on_peer_end_stream(stream_id)
                 case h2.events.StreamReset(stream_id=int(stream_id), error_code=code):
-                    self._end_by_id(
+                    self._end_stream_by_id(
                         stream_id, f"the peer reset the call ({_error_code_name(code)})"
                     )
                 case h2.events.RemoteSettingsChanged():
                     self._settings_changed()
                 case h2.events.PingReceived(ping_data=payload) if payload == _RECEIPT_PING_PAYLOAD:
-                    self._report_transit()
+                    self._report_transfer_progress()
                 case h2.events.PingAckReceived():
                     for stream in [*self.streams.values()]:
-                        stream.received_pong()
+                        stream.on_pong_received()
         self._flush()
 
     def _on_response(self, event: h2.events.ResponseReceived | h2.events.TrailersReceived) -> None:
@@ -485,7 +487,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         if self._is_client:
             self._end_stream(stream, "the peer ended the call")
         else:
-            stream.end_incoming("the peer has no more to send")
+            stream.on_peer_half_close("the peer has no more to send")
 
     def _settings_changed(self) -> None:
         """Apply the peer's frame size and initial window, also to the running calls."""
@@ -496,7 +498,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._initial_send_window += change
         for stream in self.streams.values():
             stream.send_window += change
-            stream.window_opened()
+            stream.on_send_window_opened()
 
     # ---- the beginning and end of streams and of the connection
 
@@ -524,7 +526,7 @@ class Http2Connection(asyncio.BufferedProtocol):
                 _IDLE_SECONDS_MAX, self.fail, f"no call for {_IDLE_SECONDS_MAX:.0f} s"
             )
 
-    def _end_by_id(self, stream_id: int, reason: str) -> None:
+    def _end_stream_by_id(self, stream_id: int, reason: str) -> None:
         stream = self.streams.get(stream_id)
         if stream is not None:
             self._end_stream(stream, reason)
@@ -560,7 +562,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _resume(self) -> None:
+    def _wake_drain_waiters(self) -> None:
         """Mark the connection as writable, and wake the callers of `drained`."""
         self.is_writable = True
         drained, self._drained = self._drained, None

@@ -19,11 +19,11 @@ from typing import Final, Protocol
 
 import h2.exceptions
 
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX, MessageError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT, MessageError
 from broker.rpc.stream import Http2Stream
 
-FRAME_HEADER: Final = Struct(">HBBBI")
-MESSAGE_FRAME: Final = Struct(">IBIBI")
+FRAME_HEADER_STRUCT: Final = Struct(">HBBBI")
+MESSAGE_FRAME_HEAD_STRUCT: Final = Struct(">IBIBI")
 """The start of a DATA frame with one message: the length and the type in one integer, the flags,
 the stream id, and the message's prefix.
 """
@@ -53,7 +53,7 @@ class FrameHandler(Protocol):
         """Process a frame of a known type other than DATA. `frame` is borrowed, with its header."""
         ...
 
-    def on_last_data(self, stream_id: int) -> None:
+    def on_end_stream_data(self, stream_id: int) -> None:
         """Process the end of a DATA frame that has the flag END_STREAM."""
         ...
 
@@ -67,7 +67,7 @@ class FrameReader:
 
     It passes the payload of DATA frames to their streams, and other frames to the handler. The
     handler is an argument, because storing it would form a reference cycle that keeps the buffer
-    alive (see `SilenceWatch.stop`).
+    alive (see `KeepaliveMonitor.stop`).
     """
 
     __slots__ = (
@@ -92,7 +92,7 @@ class FrameReader:
         self.view = memoryview(self._buffer)
         self.is_between_frames = not expects_preface
         """Whether the last read ended between frames. If so, the next read goes into `view`, and
-        `receive_messages` processes it first.
+        `receive_whole_message_frames` processes it first.
         """
         self.consumed_window_bytes = 0
         """The bytes of DATA frames since the connection last extended its window."""
@@ -110,17 +110,17 @@ class FrameReader:
         """Whether the current read contains bytes of a message."""
         self._reads_into_body = False
 
-    def receive_messages(self, handler: FrameHandler, end: int) -> int:
+    def receive_whole_message_frames(self, handler: FrameHandler, end: int) -> int:
         """The fast path: process DATA frames for as long as each contains exactly one whole
         message. Returns the position in the buffer at which `receive_rest` must continue.
         """
         position = 0
-        while (start := position + MESSAGE_FRAME.size) <= end:
-            length_and_type, flags, stream_id, is_compressed, size = MESSAGE_FRAME.unpack_from(
-                self.view, position
+        while (start := position + MESSAGE_FRAME_HEAD_STRUCT.size) <= end:
+            length_and_type, flags, stream_id, is_compressed, size = (
+                MESSAGE_FRAME_HEAD_STRUCT.unpack_from(self.view, position)
             )
             if (
-                length_and_type != (GRPC_MESSAGE_PREFIX.size + size) << 8 | DATA
+                length_and_type != (GRPC_MESSAGE_PREFIX_STRUCT.size + size) << 8 | DATA
                 or flags
                 or is_compressed
                 or start + size > end
@@ -130,9 +130,9 @@ class FrameReader:
             if stream is None or not stream.is_between_messages or size > self._message_bytes_max:
                 break
             position = start + size
-            self.consumed_window_bytes += GRPC_MESSAGE_PREFIX.size + size
+            self.consumed_window_bytes += GRPC_MESSAGE_PREFIX_STRUCT.size + size
             try:
-                stream.received_message(self.view[start:position].tobytes())
+                stream.on_message_received(self.view[start:position].tobytes())
             except MessageError as error:
                 handler.refuse_stream(stream, error)
         return position
@@ -208,15 +208,15 @@ class FrameReader:
         For DATA frames and unknown frames, only the header is consumed, and `_receive` handles the
         payload as it arrives. Returns 0 if more bytes must arrive first.
         """
-        if len(view) < FRAME_HEADER.size:
+        if len(view) < FRAME_HEADER_STRUCT.size:
             return 0
-        high, low, kind, flags, stream_id = FRAME_HEADER.unpack_from(view)
+        high, low, kind, flags, stream_id = FRAME_HEADER_STRUCT.unpack_from(view)
         length: int = high << 8 | low
         stream_id &= STREAM_ID_MASK
         if kind == DATA and not flags & _PADDED:
             self._begin_data(handler, stream_id, length, flags)
-            return FRAME_HEADER.size
-        payload = view[FRAME_HEADER.size : FRAME_HEADER.size + length]
+            return FRAME_HEADER_STRUCT.size
+        payload = view[FRAME_HEADER_STRUCT.size : FRAME_HEADER_STRUCT.size + length]
         if kind == DATA:  # its first byte is the length of the padding at its end
             if length and not payload:
                 return 0
@@ -224,10 +224,10 @@ class FrameReader:
                 raise FrameError("a DATA frame is shorter than its padding")
             self._skip_left = payload[0]
             self._begin_data(handler, stream_id, length, flags, padding_bytes=1 + payload[0])
-            return FRAME_HEADER.size + 1
+            return FRAME_HEADER_STRUCT.size + 1
         if kind > _LAST_KNOWN_TYPE:
             self._skip_left = length
-            return FRAME_HEADER.size
+            return FRAME_HEADER_STRUCT.size
         if length > _CONTROL_FRAME_BYTES_MAX:
             raise FrameError(
                 f"a frame of type {kind} has {length} bytes; the limit is "
@@ -235,8 +235,8 @@ class FrameReader:
             )
         if len(payload) < length:
             return 0
-        handler.on_control_frame(kind, stream_id, view[: FRAME_HEADER.size + length])
-        return FRAME_HEADER.size + length
+        handler.on_control_frame(kind, stream_id, view[: FRAME_HEADER_STRUCT.size + length])
+        return FRAME_HEADER_STRUCT.size + length
 
     def _begin_data(
         self, handler: FrameHandler, stream_id: int, length: int, flags: int, padding_bytes: int = 0
@@ -248,7 +248,7 @@ class FrameReader:
         self._ending_stream_id = stream_id if flags & END_STREAM else None
         if stream is not None and padding_bytes:
             try:
-                stream.received_padding(padding_bytes)
+                stream.on_padding_received(padding_bytes)
             except MessageError as error:
                 handler.refuse_stream(stream, error)
         if not self._data_left:
@@ -272,7 +272,7 @@ class FrameReader:
         assert stream is not None
         self._data_left -= count
         try:
-            stream.received_into_body(count)
+            stream.on_read_into_body_buffer(count)
         except MessageError as error:
             handler.refuse_stream(stream, error)
         if not self._data_left:
@@ -282,4 +282,4 @@ class FrameReader:
         self.data_stream = None
         ended_stream_id, self._ending_stream_id = self._ending_stream_id, None
         if ended_stream_id is not None:
-            handler.on_last_data(ended_stream_id)
+            handler.on_end_stream_data(ended_stream_id)

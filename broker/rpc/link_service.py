@@ -19,17 +19,17 @@ import grpc.aio
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
 from broker.generated.links_pb2 import Call, Reply
-from broker.rpc.links import SERVICE
+from broker.rpc.links import GRPC_SERVICE_NAME
 from broker.rpc.server import CallContext, GrpcServer
 from broker.rpc.stream import Http2Stream
 from ottla.core.errors import ErrorCode, ProtocolError
 
 HELLO_SECONDS_MAX: Final = 10.0
-CALLS_MAX: Final = 128
+CONCURRENT_CALLS_PER_LINK_MAX: Final = 128
 """The default limit on the calls of one link that are served at once. Later calls stay unread."""
 
 
-class LinkService:
+class InterBrokerCallService:
     """Serves the links of one gRPC method.
 
     `serve` returns a response or raises ProtocolError, within a limited time.
@@ -43,7 +43,7 @@ class LinkService:
         serve: Callable[[bytes], Awaitable[bytes]],
         calls_max: int | None = None,
     ) -> None:
-        self._calls_max = calls_max or CALLS_MAX
+        self._calls_max = calls_max or CONCURRENT_CALLS_PER_LINK_MAX
         self._method = method
         self._node_id = node_id
         self._cluster_id = cluster_id
@@ -56,11 +56,11 @@ class LinkService:
             self._serve_link, Call.FromString, Reply.SerializeToString
         )
         server.add_generic_rpc_handlers(
-            (grpc.method_handlers_generic_handler(SERVICE, {self._method: handler}),)
+            (grpc.method_handlers_generic_handler(GRPC_SERVICE_NAME, {self._method: handler}),)
         )
 
     async def _serve_link(self, _requests: object, context: CallContext) -> None:
-        sender_id = await self._identify(context)
+        sender_id = await self._read_hello_and_authenticate(context)
         if (former := self._streams.get(sender_id)) is not None:
             former.cancel()
         stream = self._streams[sender_id] = context.open_stream()
@@ -88,7 +88,7 @@ class LinkService:
                 await slots.acquire()
                 tasks.create_task(respond(call))
 
-    async def _identify(self, context: CallContext) -> int:
+    async def _read_hello_and_authenticate(self, context: CallContext) -> int:
         """Read the hello and return the caller's node id, or refuse the link."""
         try:
             async with asyncio.timeout(HELLO_SECONDS_MAX):

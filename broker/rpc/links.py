@@ -21,20 +21,22 @@ from controller.channels import MESSAGE_BYTES_MAX
 from controller.metadata.state import BrokerRegistration, ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 
-SERVICE: Final = "ottla.links.v1.Links"
+GRPC_SERVICE_NAME: Final = "ottla.links.v1.Links"
 CONNECT_SECONDS_MAX: Final = 3.0
-WINDOW_BYTES: Final = 1024 * 1024
+FLOW_CONTROL_WINDOW_BYTES: Final = 1024 * 1024
 
-OnTransit: TypeAlias = Callable[[], None] | None
+TransferProgressCallback: TypeAlias = Callable[[], None] | None
 """A callback that runs repeatedly while parts of a large message are being transferred (see
 `Http2Stream.on_transit`).
 """
 
 
-class Transport(Protocol):
+class InterBrokerTransport(Protocol):
     """Calls one service of other brokers."""
 
-    async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
+    async def call(
+        self, broker_id: int, request: bytes, on_transit: TransferProgressCallback = None
+    ) -> bytes:
         """Call a broker, and return its response or raise the service's ProtocolError.
 
         The caller limits the wait. Raises NETWORK_EXCEPTION if the broker cannot be reached. The
@@ -44,7 +46,7 @@ class Transport(Protocol):
 
 
 async def call_with_idle_timeout(
-    transport: Transport, broker_id: int, request: bytes, silent_seconds_max: float
+    transport: InterBrokerTransport, broker_id: int, request: bytes, silent_seconds_max: float
 ) -> bytes:
     """Make a call whose timeout starts again whenever the transfer makes progress.
 
@@ -60,7 +62,7 @@ async def call_with_idle_timeout(
         return await transport.call(broker_id, request, restart)
 
 
-class Metadata(Protocol):
+class MetadataCacheView(Protocol):
     """The part of the broker's `MetadataCache` that the links use."""
 
     @property
@@ -70,7 +72,8 @@ class Metadata(Protocol):
 
 
 class BrokerLinks:
-    """The `Transport` for one method. `tls` returns the TLS context for a new connection, or None.
+    """The `InterBrokerTransport` for one method. `tls` returns the TLS context for a new
+    connection, or None.
 
     Calls to a fenced broker fail at once, unless `reaches_fenced`.
     """
@@ -80,22 +83,24 @@ class BrokerLinks:
         method: str,
         node_id: int,
         cluster_id: str,
-        metadata: Metadata,
+        metadata: MetadataCacheView,
         tls: Callable[[], ssl.SSLContext | None],
         *,
         reaches_fenced: bool = False,
     ) -> None:
         self._reaches_fenced = reaches_fenced
-        self._path = f"/{SERVICE}/{method}"
+        self._path = f"/{GRPC_SERVICE_NAME}/{method}"
         self._node_id = node_id
         self._cluster_id = cluster_id
         self._metadata = metadata
         self._tls = tls
         self._links: dict[int, _Link] = {}
-        metadata.subscribe(self._close_outdated)
+        metadata.subscribe(self._close_outdated_links)
 
-    async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
-        """Call a broker over its link, as `Transport.call` describes."""
+    async def call(
+        self, broker_id: int, request: bytes, on_transit: TransferProgressCallback = None
+    ) -> bytes:
+        """Call a broker over its link, as `InterBrokerTransport.call` describes."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None or (broker.fenced and not self._reaches_fenced):
             raise _unreachable_error(broker_id, "it is not alive")
@@ -107,7 +112,7 @@ class BrokerLinks:
             link = self._links[broker_id] = _Link(broker, self._path, hello, self._tls())
         return await link.call(request, on_transit)
 
-    def _close_outdated(self, _delta: object) -> None:
+    def _close_outdated_links(self, _delta: object) -> None:
         """Close the links to brokers that are fenced, unregistered or registered anew.
 
         Their calls fail at once, so that the callers can retry at the broker that takes over.
@@ -137,12 +142,12 @@ class _Link:
         self._unsent: dict[int, bytes] = {}
         self._has_unsent = asyncio.Event()
         self._waiting: dict[int, asyncio.Future[Reply | None]] = {}
-        self._on_transit: dict[int, OnTransit] = {}
+        self._on_transit: dict[int, TransferProgressCallback] = {}
         self._end_reason = "this broker closed the connection"
         self.task = asyncio.create_task(self._run(path, hello, tls))
         self.task.add_done_callback(self._on_end)
 
-    async def call(self, request: bytes, on_transit: OnTransit) -> bytes:
+    async def call(self, request: bytes, on_transit: TransferProgressCallback) -> bytes:
         number = self._last_number = self._last_number + 1
         future = self._waiting[number] = asyncio.get_running_loop().create_future()
         self._unsent[number] = request
@@ -156,7 +161,7 @@ class _Link:
         if reply is None:
             raise _unreachable_error(self.broker.broker_id, self._end_reason)
         if reply.error_code:
-            raise error_of(reply.error_code, reply.error_message)
+            raise protocol_error_from_reply(reply.error_code, reply.error_message)
         return reply.payload
 
     async def _run(self, path: str, hello: Hello, tls: ssl.SSLContext | None) -> None:
@@ -169,14 +174,14 @@ class _Link:
                     path,
                     tls=tls,
                     connect_seconds_max=CONNECT_SECONDS_MAX,
-                    window_bytes=WINDOW_BYTES,
+                    window_bytes=FLOW_CONTROL_WINDOW_BYTES,
                     message_bytes_max=MESSAGE_BYTES_MAX,
                 ) as stream,
                 asyncio.TaskGroup() as tasks,
             ):
                 await stream.write(Call(hello=hello).SerializeToString())
                 await stream.read()  # the receiver accepts, or ends the stream with its reason
-                stream.on_transit = self._report_transit
+                stream.on_transit = self._report_transfer_progress
                 tasks.create_task(self._send(stream))
                 while True:
                     reply = Reply.FromString(bytes(await stream.read()))
@@ -195,7 +200,7 @@ class _Link:
                 await stream.write(call.SerializeToString())
             self._has_unsent.clear()
 
-    def _report_transit(self) -> None:
+    def _report_transfer_progress(self) -> None:
         """Report progress to every call, because each may be waiting behind the message
         in transit.
         """
@@ -209,7 +214,7 @@ class _Link:
                 future.set_result(None)
 
 
-def error_of(code: int, message: str) -> ProtocolError:
+def protocol_error_from_reply(code: int, message: str) -> ProtocolError:
     """Return the error that another broker reported, which may run a newer release."""
     try:
         return ProtocolError(ErrorCode(code), message or None)

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias
 
 from storage.process.buffers import single_use_buffer
 
-GRPC_MESSAGE_PREFIX: Final = Struct(">BI")
+GRPC_MESSAGE_PREFIX_STRUCT: Final = Struct(">BI")
 Message: TypeAlias = bytes | memoryview
 
 
@@ -62,17 +62,17 @@ class MessageReader:
                 if message is not None:
                     messages.append(message)
                 continue
-            if self._prefix or end - position < GRPC_MESSAGE_PREFIX.size:
-                taken = min(GRPC_MESSAGE_PREFIX.size - len(self._prefix), end - position)
+            if self._prefix or end - position < GRPC_MESSAGE_PREFIX_STRUCT.size:
+                taken = min(GRPC_MESSAGE_PREFIX_STRUCT.size - len(self._prefix), end - position)
                 self._prefix += data[position : position + taken]
                 position += taken
-                if len(self._prefix) < GRPC_MESSAGE_PREFIX.size:
+                if len(self._prefix) < GRPC_MESSAGE_PREFIX_STRUCT.size:
                     break
-                compressed, length = GRPC_MESSAGE_PREFIX.unpack(self._prefix)
+                compressed, length = GRPC_MESSAGE_PREFIX_STRUCT.unpack(self._prefix)
                 self._prefix.clear()
             else:
-                compressed, length = GRPC_MESSAGE_PREFIX.unpack_from(data, position)
-                position += GRPC_MESSAGE_PREFIX.size
+                compressed, length = GRPC_MESSAGE_PREFIX_STRUCT.unpack_from(data, position)
+                position += GRPC_MESSAGE_PREFIX_STRUCT.size
             if compressed:
                 raise MessageError("compressed messages are not supported")
             if length > self._bytes_max:

@@ -32,7 +32,7 @@ class CertificateRequirements:
     """The requirements that the certificate of a node must meet."""
 
     node_id: int
-    calls_others: bool
+    calls_other_nodes: bool
     """Whether the node calls other nodes.
 
     Only a cluster's single controller calls none, if it is not also a broker.
@@ -57,7 +57,7 @@ def why_unusable(path: list[x509.Certificate], needs: CertificateRequirements | 
     if getattr(leaf, "public_key_algorithm_oid", None) == SignatureAlgorithmOID.RSASSA_PSS:
         return f"gRPC does not support RSA-PSS keys; {_KEY_ADVICE}"
     required_usages = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
-    if needs is None or needs.calls_others:
+    if needs is None or needs.calls_other_nodes:
         required_usages["clientAuth"] = ExtendedKeyUsageOID.CLIENT_AUTH
     for certificate in path:
         for value in (extension.value for extension in certificate.extensions):
@@ -74,13 +74,15 @@ def why_unusable(path: list[x509.Certificate], needs: CertificateRequirements | 
                         f"lacks {name}; "
                         "nodes call each other, so they need serverAuth and clientAuth"
                     )
-    if needs is None or not needs.calls_others:
+    if needs is None or not needs.calls_other_nodes:
         return None
-    return certificate_fault(names_in(leaf), needs.node_id, name_required=needs.name_required)
+    return certificate_fault(
+        certificate_dns_names(leaf), needs.node_id, name_required=needs.name_required
+    )
 
 
 @functools.lru_cache(maxsize=1)
-def grpc_refusal(pem: PemContents, host: str) -> str | None:
+def grpc_chain_rejection_reason(pem: PemContents, host: str) -> str | None:
     """Return why gRPC refuses a chain that OpenSSL accepts, for example for IP address constraints.
 
     gRPC has no handshake in memory, so this calls a server without services on loopback. Returns
@@ -117,7 +119,7 @@ def grpc_refusal(pem: PemContents, host: str) -> str | None:
     return None
 
 
-def names_in(certificate: x509.Certificate) -> list[str]:
+def certificate_dns_names(certificate: x509.Certificate) -> list[str]:
     """Return the DNS names in a certificate, or its common name if it has no alternative names."""
     try:
         extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)

@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 PeerCertificate: TypeAlias = "Mapping[str, Any]"
 """A certificate in the form of `ssl.SSLSocket.getpeercert`."""
-_UNNAMED_NODES_MAX: Final = 1_000
+_NODES_WITHOUT_CERT_NAME_MAX: Final = 1_000
 """The most nodes that are remembered as having a certificate that does not name them."""
 
 
@@ -57,7 +57,7 @@ class CallerAuthenticator:
         self._refusals = RefusalLog(logger)
         self._warned_node_ids: set[int] = set()
 
-    def _requires_names(self) -> bool | None:
+    def _requires_node_name_in_cert(self) -> bool | None:
         """Return whether certificates must name their nodes.
 
         Returns None if the metadata decides that, and the node does not have the metadata yet.
@@ -78,9 +78,9 @@ class CallerAuthenticator:
         checked. Examples are the calls that change settings or ACLs.
         """
         certificate = caller.peer_certificate
-        if certificate is None or has_node_name(names_in(certificate)):
+        if certificate is None or has_node_name(certificate_dns_names(certificate)):
             return None
-        required = self._requires_names()
+        required = self._requires_node_name_in_cert()
         if required is None:
             return grpc.StatusCode.UNAVAILABLE, "the node does not have the metadata yet"
         if not required:
@@ -93,8 +93,10 @@ class CallerAuthenticator:
         certificate = caller.peer_certificate
         if certificate is None:
             return None
-        names = names_in(certificate)
-        fault = certificate_fault(names, node_id, name_required=bool(self._requires_names()))
+        names = certificate_dns_names(certificate)
+        fault = certificate_fault(
+            names, node_id, name_required=bool(self._requires_node_name_in_cert())
+        )
         if fault is not None:
             self._refusals.warn(caller.peer, fault)
         elif identity(node_id) not in names:
@@ -102,7 +104,10 @@ class CallerAuthenticator:
         return fault
 
     def _warn_certificate_lacks_name(self, node_id: int) -> None:
-        if node_id in self._warned_node_ids or len(self._warned_node_ids) >= _UNNAMED_NODES_MAX:
+        if (
+            node_id in self._warned_node_ids
+            or len(self._warned_node_ids) >= _NODES_WITHOUT_CERT_NAME_MAX
+        ):
             return
         self._warned_node_ids.add(node_id)
         logger.warning(
@@ -114,7 +119,7 @@ class CallerAuthenticator:
         )
 
 
-def names_in(certificate: PeerCertificate) -> frozenset[str]:
+def certificate_dns_names(certificate: PeerCertificate) -> frozenset[str]:
     """Return the DNS names in a certificate, or its common name if it has no alternative names."""
     alternatives = certificate.get("subjectAltName", ())
     if alternatives:

@@ -25,7 +25,7 @@ from broker.rpc.stream import Http2Stream, StreamClosed
 logger = logging.getLogger(__name__)
 
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
-CallFilter: TypeAlias = Callable[[Http2Connection, str], bool]
+UserAgentFilter: TypeAlias = Callable[[Http2Connection, str], bool]
 """Returns whether a call with this user agent is served. A refused call receives no response."""
 
 CONNECTIONS_MAX: Final = 1_000
@@ -34,7 +34,7 @@ CONNECTIONS_MAX: Final = 1_000
 At the limit, a new connection closes the oldest connection of the address that has the most. If the
 new connection's address has about as many, it is refused instead.
 """
-WINDOW_BYTES: Final = 1024 * 1024
+FLOW_CONTROL_WINDOW_BYTES: Final = 1024 * 1024
 
 
 class GrpcServer:
@@ -57,7 +57,7 @@ class GrpcServer:
         *,
         message_bytes_max: int,
         node_name_required: bool | None = False,
-        admits: CallFilter | None = None,
+        admits: UserAgentFilter | None = None,
     ) -> None:
         self._admits = admits
         self._message_bytes_max = message_bytes_max
@@ -126,7 +126,7 @@ class GrpcServer:
     def _connection(self, host: str) -> Http2Connection:
         """Create the connection for a caller from `host`, and enforce CONNECTIONS_MAX."""
         connection = Http2Connection(
-            window_bytes=WINDOW_BYTES,
+            window_bytes=FLOW_CONTROL_WINDOW_BYTES,
             message_bytes_max=self._message_bytes_max,
             on_call=self._begin_call,
             on_lost=self._remove_connection,

@@ -67,5 +67,5 @@ class LocalNode:
     """
 
     @property
-    def calls_others(self) -> bool:
+    def calls_other_nodes(self) -> bool:
         return self.is_broker or self.has_other_voters

@@ -33,12 +33,12 @@ from controller.timeouts import PeerDelayEstimator
 from ottla.core.system.operating_system import detect_dead_peer
 
 TICK_MS: Final = 250
-_UNACKNOWLEDGED_SECONDS_MAX: Final = 20
+_TCP_UNACKED_SECONDS_MAX: Final = 20
 """If the peer's machine does not acknowledge bytes for this long, the connection ends."""
 _SLOW_PING_MS_MAX: Final = 4 * PING_TIMEOUT_MS
 
 
-class SilenceWatch:
+class KeepaliveMonitor:
     """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` at least PING_TIMEOUT_MS later.
 
     The connection sets `heard` whenever it receives data. At each tick,
@@ -101,10 +101,10 @@ class SilenceWatch:
 
     def _is_ping_overdue(self) -> bool:
         ping_ms = self._delay.timeout_ms(self._now_ms, PING_TIMEOUT_MS, _SLOW_PING_MS_MAX)
-        return self._silent_ms >= KEEPALIVE_MS + max(ping_ms, distance.silence_ms_min())
+        return self._silent_ms >= KEEPALIVE_MS + max(ping_ms, distance.peer_timeout_ms_min())
 
 
-class RoundTripWatch:
+class RoundTripTimeMonitor:
     """Measures a connection's round-trip time while it has calls. controller/distance.py uses it to
     lengthen timeouts if peers are far away.
     """
@@ -131,7 +131,7 @@ class RoundTripWatch:
 
     def _tick(self, transport: asyncio.Transport) -> None:
         if not transport.is_closing() and (tcp_socket := transport.get_extra_info("socket")):
-            distance.measure(self, tcp_socket)
+            distance.record_round_trip(self, tcp_socket)
             self._schedule_tick(transport)
 
 
@@ -141,4 +141,4 @@ def set_socket_options(tcp_socket: socket.socket | None) -> None:
         return
     with contextlib.suppress(OSError):  # macOS refuses options once the peer has reset the socket
         tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        detect_dead_peer(tcp_socket, _UNACKNOWLEDGED_SECONDS_MAX)
+        detect_dead_peer(tcp_socket, _TCP_UNACKED_SECONDS_MAX)

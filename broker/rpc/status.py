@@ -11,7 +11,7 @@ import grpc
 Headers: TypeAlias = Sequence[tuple[str, str]]
 
 CONTENT_TYPE: Final = "application/grpc"
-_MESSAGE_CHARACTERS_MAX: Final = 1_024
+_STATUS_DETAILS_CHARACTERS_MAX: Final = 1_024
 _UNESCAPED_CHARACTERS: Final = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
 _STATUS_CODES_BY_NUMBER: Final = {code.value[0]: code for code in grpc.StatusCode}
 
@@ -36,7 +36,7 @@ def trailers(code: grpc.StatusCode, details: str = "") -> Headers:
     number: int = code.value[0]
     if not details:
         return (("grpc-status", str(number)),)
-    message = quote(details[:_MESSAGE_CHARACTERS_MAX], safe=_UNESCAPED_CHARACTERS)
+    message = quote(details[:_STATUS_DETAILS_CHARACTERS_MAX], safe=_UNESCAPED_CHARACTERS)
     return (("grpc-status", str(number)), ("grpc-message", message))
 
 

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NoReturn, Protocol
 
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError, Message, MessageReader
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT, FlowControlError, Message, MessageReader
 from storage.vfs import Buffer
 
 
@@ -130,7 +130,7 @@ class Http2Stream:
             self._maybe_extend_window()
         return message
 
-    async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
+    async def read_with_callback(self, receive: Callable[[Message], object]) -> NoReturn:
         """Pass each message to `receive`, until `receive` or `read` raises.
 
         The connection calls `receive` itself when a message arrives, which saves one iteration of
@@ -151,7 +151,7 @@ class Http2Stream:
         if self._end_reason is None and not self._connection.is_writable:
             await self._connection.drained()
         if not self.try_write(parts):
-            prefix = GRPC_MESSAGE_PREFIX.pack(0, sum(map(len, parts)))
+            prefix = GRPC_MESSAGE_PREFIX_STRUCT.pack(0, sum(map(len, parts)))
             await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
         elif not self._connection.is_writable:
             await self._connection.drained()
@@ -162,7 +162,7 @@ class Http2Stream:
 
         Returns whether the message was sent.
         """
-        size = GRPC_MESSAGE_PREFIX.size + sum(map(len, parts))
+        size = GRPC_MESSAGE_PREFIX_STRUCT.size + sum(map(len, parts))
         if self._end_reason is not None or size > self.send_window:
             return False
         if is_sent := self._connection.try_write_message(self.stream_id, size, parts):
@@ -199,7 +199,7 @@ class Http2Stream:
         """Return the buffer for the next bytes of an incomplete message; None between messages."""
         return self._reader.body_buffer()
 
-    def received_into_body(self, count: int) -> None:
+    def on_read_into_body_buffer(self, count: int) -> None:
         """Process `count` bytes that were read into `body_buffer()`.
 
         Raises MessageError if the peer exceeds its window.
@@ -222,12 +222,12 @@ class Http2Stream:
         self.is_between_messages = self._reader.is_between_messages
         self._maybe_extend_window()
 
-    def received_message(self, message: bytes) -> None:
+    def on_message_received(self, message: bytes) -> None:
         """Process a whole message without its prefix. The stream must be between messages.
 
         Raises FlowControlError if the peer exceeds its window.
         """
-        self._consumed_window_bytes += GRPC_MESSAGE_PREFIX.size + len(message)
+        self._consumed_window_bytes += GRPC_MESSAGE_PREFIX_STRUCT.size + len(message)
         if self._consumed_window_bytes < self._window_update_bytes_min:
             self._deliver(message)
         else:
@@ -235,7 +235,7 @@ class Http2Stream:
             self._deliver(message)
             self._maybe_extend_window()
 
-    def received_padding(self, count: int) -> None:
+    def on_padding_received(self, count: int) -> None:
         """Count padding against the window.
 
         Raises FlowControlError if the peer exceeds the window.
@@ -243,17 +243,17 @@ class Http2Stream:
         self._consume_window(count)
         self._maybe_extend_window()
 
-    def received_pong(self) -> None:
+    def on_pong_received(self) -> None:
         on_pong, self.on_pong = self.on_pong, None
         if on_pong is not None:
             on_pong()
 
-    def window_opened(self) -> None:
+    def on_send_window_opened(self) -> None:
         """Resume writing, because the peer accepts more on this stream or on the connection."""
         if self._waiting_writer is not None and not self._waiting_writer.done():
             self._waiting_writer.set_result(None)
 
-    def end_incoming(self, reason: str) -> None:
+    def on_peer_half_close(self, reason: str) -> None:
         """Note that the peer sends no more. This end may still send."""
         if self._incoming_end_reason is None:
             self._incoming_end_reason = reason
@@ -263,8 +263,8 @@ class Http2Stream:
         """End the call. Messages that have arrived can still be read."""
         if self._end_reason is None:
             self._end_reason = reason
-            self.end_incoming(reason)
-            self.window_opened()
+            self.on_peer_half_close(reason)
+            self.on_send_window_opened()
             if self.on_end is not None:
                 self.on_end()
 
@@ -277,7 +277,7 @@ class Http2Stream:
             raise FlowControlError("the peer sent more bytes than its window allows")
 
     def _deliver(self, message: Message) -> None:
-        """Pass a message directly to a waiting `read_each`, or else queue it for `read`."""
+        """Pass a message directly to a waiting `read_with_callback`, or else queue it for `read`."""
         reader = self._waiting_reader
         if self._receive is None or reader is None or reader.done():
             self._unread_bytes += len(message)

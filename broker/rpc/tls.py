@@ -18,21 +18,21 @@ import grpc
 
 from broker.rpc.settings import LocalNode, NodeTlsSettings
 from broker.tls.certificates import (
-    Reloadable,
+    ReloadingPemValue,
     basic_server_context,
     expiry_timestamp,
     has_root_and_intermediate,
     read_pem,
     verification_failure,
 )
-from broker.tls.peers import CheckedContext, Revocations
+from broker.tls.peers import PeerCheckingSSLContext, RevocationListMonitor
 from controller.quorum.tls import PemContents, QuorumTls
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.certificates.names import identity
 from ottla.core.errors import ConfigError
 
 if TYPE_CHECKING:
-    from broker.tls.chains import Authorities
+    from broker.tls.chains import TrustedAuthorities
     from broker.tls.revocation import CertificateId
 
 
@@ -49,7 +49,7 @@ def _read_pem_files(settings: NodeTlsSettings) -> PemContents | None:
     )
 
 
-def listening_context(settings: NodeTlsSettings) -> CheckedContext | None:
+def server_tls_context(settings: NodeTlsSettings) -> PeerCheckingSSLContext | None:
     """Return the TLS context of the internal listener, or None without TLS.
 
     Each caller must present a certificate.
@@ -57,7 +57,7 @@ def listening_context(settings: NodeTlsSettings) -> CheckedContext | None:
     return _build_context(settings, ssl.PROTOCOL_TLS_SERVER)
 
 
-def dialling_context(settings: NodeTlsSettings) -> CheckedContext | None:
+def client_tls_context(settings: NodeTlsSettings) -> PeerCheckingSSLContext | None:
     """Return the TLS context for connections to other internal listeners, or None without TLS.
 
     The listener must present a certificate for the name to which this node connects.
@@ -65,11 +65,11 @@ def dialling_context(settings: NodeTlsSettings) -> CheckedContext | None:
     return _build_context(settings, ssl.PROTOCOL_TLS_CLIENT)
 
 
-def _build_context(settings: NodeTlsSettings, side: int) -> CheckedContext | None:
+def _build_context(settings: NodeTlsSettings, side: int) -> PeerCheckingSSLContext | None:
     certificate, key, authority = settings.certificate, settings.key, settings.authority
     if certificate is None or key is None or authority is None:
         return None
-    context = CheckedContext(side)
+    context = PeerCheckingSSLContext(side)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["h2"])
     try:
@@ -98,13 +98,13 @@ class NodeTls:
     pem: PemContents | None = None
     accepts_plaintext: bool = False
     """Whether callers may also connect without TLS, because the cluster is migrating to TLS."""
-    authorities: Authorities | None = None
-    revocations: Revocations | None = None
+    authorities: TrustedAuthorities | None = None
+    revocations: RevocationListMonitor | None = None
 
 
-def node_tls(
+def load_node_tls(
     settings: NodeTlsSettings, node: LocalNode | None = None, *, tries_grpc: bool = True
-) -> Reloadable[NodeTls]:
+) -> ReloadingPemValue[NodeTls]:
     """Return the TLS state for connections between nodes, which is renewed when its files change.
 
     Raises ConfigError if a file is unusable. With `tries_grpc`, the checks start gRPC's threads, so
@@ -112,16 +112,16 @@ def node_tls(
     """
     certificate, key, authority = settings.certificate, settings.key, settings.authority
     if certificate is None or key is None or authority is None:
-        return Reloadable("nodes", (), lambda: (NodeTls(), None))
+        return ReloadingPemValue("nodes", (), lambda: (NodeTls(), None))
     revocations = None
     if settings.revocation_list:
         name = "internal.ssl.crl.location"
-        revocations = Revocations("nodes", name, settings.revocation_list, authority)
-    return Reloadable(
+        revocations = RevocationListMonitor("nodes", name, settings.revocation_list, authority)
+    return ReloadingPemValue(
         "nodes",
         (certificate, key, authority),
         lambda: _load(settings, node, revocations, tries_grpc),
-        faults=lambda: _peer_refusals(certificate, key, authority, node),
+        faults=lambda: _peer_rejection_reasons(certificate, key, authority, node),
         beside=None if revocations is None else revocations.run,
     )
 
@@ -133,7 +133,7 @@ def check_node_tls(
 
     Raises ConfigError if nodes cannot use the files.
     """
-    tls = node_tls(settings, node, tries_grpc=tries_grpc)
+    tls = load_node_tls(settings, node, tries_grpc=tries_grpc)
     warnings = list(tls.faults)
     if (revocations := tls.current().revocations) is not None:
         warnings += revocations.list.current().warnings
@@ -148,27 +148,30 @@ def check_node_tls(
 def _load(
     settings: NodeTlsSettings,
     node: LocalNode | None,
-    revocations: Revocations | None,
+    revocations: RevocationListMonitor | None,
     tries_grpc: bool,
 ) -> tuple[NodeTls, float | None]:
     """Read and check the files. Return the TLS state, and the Unix time at which it expires."""
-    from broker.tls.chains import Authorities
+    from broker.tls.chains import TrustedAuthorities
 
     pem = _read_pem_files(settings)
-    listening, dialling = listening_context(settings), dialling_context(settings)
+    listening, dialling = server_tls_context(settings), client_tls_context(settings)
     if pem is None or listening is None or dialling is None:
         return NodeTls(), None
-    authorities = Authorities(pem.authority)
+    authorities = TrustedAuthorities(pem.authority)
     pem = replace(pem, authority=authorities.pem_for_grpc())
     fault = _why_unusable(settings, node, pem, authorities, revocations)
-    if fault is None and tries_grpc and node is not None and node.calls_others:
+    if fault is None and tries_grpc and node is not None and node.calls_other_nodes:
         fault = _grpc_refusal(settings, pem, node.host)
     if fault is not None:
         raise ConfigError(
             f"internal.ssl.certificate.location: nodes cannot use {settings.certificate}: {fault}"
         )
     for context in (listening, dialling):
-        context.revocations, context.chain_fault = revocations, authorities.chain_fault
+        context.revocations, context.chain_rejection_reason = (
+            revocations,
+            authorities.chain_rejection_reason,
+        )
     loaded = NodeTls(
         listening, None, None, pem, settings.migration != "none", authorities, revocations
     )
@@ -181,8 +184,8 @@ def _why_unusable(
     settings: NodeTlsSettings,
     node: LocalNode | None,
     pem: PemContents,
-    authorities: Authorities,
-    revocations: Revocations | None,
+    authorities: TrustedAuthorities,
+    revocations: RevocationListMonitor | None,
 ) -> str | None:
     """Return why nodes cannot use this node's certificate, or None if they can."""
     from broker.rpc.own_certificate import CertificateRequirements, why_unusable
@@ -193,7 +196,7 @@ def _why_unusable(
     if node is not None:
         name_required = node.has_other_voters or bool(settings.node_name_required)
         needs = CertificateRequirements(
-            node.node_id, calls_others=node.calls_others, name_required=name_required
+            node.node_id, calls_other_nodes=node.calls_other_nodes, name_required=name_required
         )
     with contextlib.suppress(ValueError):  # OpenSSL accepts some certificates that are malformed
         if path and (fault := why_unusable(path, needs)) is not None:
@@ -204,18 +207,20 @@ def _why_unusable(
 
 
 def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str | None:
-    from broker.rpc.own_certificate import grpc_refusal
+    from broker.rpc.own_certificate import grpc_chain_rejection_reason
 
     serving = basic_server_context(settings.certificate or "", settings.key, None)
     is_accepted = verification_failure(serving, settings.authority or "", host) is None
-    # If OpenSSL rejects the certificate too, `_peer_refusals` reports that.
-    return grpc_refusal(pem, host) if is_accepted else None
+    # If OpenSSL rejects the certificate too, `_peer_rejection_reasons` reports that.
+    return grpc_chain_rejection_reason(pem, host) if is_accepted else None
 
 
-def _peer_refusals(certificate: str, key: str, authority: str, node: LocalNode | None) -> list[str]:
+def _peer_rejection_reasons(
+    certificate: str, key: str, authority: str, node: LocalNode | None
+) -> list[str]:
     """Return why other nodes would refuse this node, if they have the same file of authorities."""
-    from broker.rpc.own_certificate import names_in
-    from broker.tls.chains import Authorities, certificates_in, to_der
+    from broker.rpc.own_certificate import certificate_dns_names
+    from broker.tls.chains import TrustedAuthorities, certificates_in, to_der
 
     if node is None:
         return []
@@ -224,15 +229,19 @@ def _peer_refusals(certificate: str, key: str, authority: str, node: LocalNode |
     faults = []
     fault = verification_failure(basic_server_context(certificate, key, None), authority, node.host)
     if fault is None and chain:
-        authorities = Authorities(read_pem("internal.ssl.ca.location", authority))
-        fault = authorities.chain_fault(to_der(chain))
+        authorities = TrustedAuthorities(read_pem("internal.ssl.ca.location", authority))
+        fault = authorities.chain_rejection_reason(to_der(chain))
     if fault is not None:
         faults.append(
             f"{setting}: other nodes connect to {node.host} and refuse {certificate}: {fault}; "
             "have the authority of internal.ssl.ca.location sign one for it"
         )
     with contextlib.suppress(ValueError):
-        if node.is_broker and chain and identity(node.node_id) not in names_in(chain[0]):
+        if (
+            node.is_broker
+            and chain
+            and identity(node.node_id) not in certificate_dns_names(chain[0])
+        ):
             faults.append(
                 f"{setting}: {certificate} does not contain the DNS name {identity(node.node_id)}, "
                 "which new clusters require (internal.ssl.node.name.required); add the name"
@@ -240,7 +249,7 @@ def _peer_refusals(certificate: str, key: str, authority: str, node: LocalNode |
     return faults
 
 
-def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
+def quorum_tls(tls: ReloadingPemValue[NodeTls]) -> QuorumTls | None:
     """Return this node's TLS state for the controllers' Raft listener, or None without TLS."""
     if tls.current().pem is None:
         return None
@@ -257,7 +266,7 @@ def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
         accepts_plaintext=initial.accepts_plaintext,
         dials_with_tls=initial.credentials is not None,
         fault_of=callers.fault,
-        revocation_reason_of=callers.revocation,
+        revocation_reason_of=callers.revocation_reason,
     )
 
 
@@ -269,10 +278,10 @@ class _QuorumCallerChecks:
     `shown` is the chain that a caller has sent, in PEM. Any thread may call the methods.
     """
 
-    def __init__(self, tls: Reloadable[NodeTls]) -> None:
+    def __init__(self, tls: ReloadingPemValue[NodeTls]) -> None:
         self._tls = tls
         self._revocations = tls.current().revocations
-        self._ids = functools.lru_cache(maxsize=64)(self._read_ids)
+        self._ids = functools.lru_cache(maxsize=64)(self._read_certificate_ids)
 
     def fault(self, shown: bytes) -> str | None:
         """Return why the caller is refused, or None."""
@@ -289,13 +298,13 @@ class _QuorumCallerChecks:
         ):
             # A resumed TLS session skips the library's check of the expiry.
             return "its certificate has expired"
-        return authorities.chain_fault(to_der(chain)) or self.revocation(shown)
+        return authorities.chain_rejection_reason(to_der(chain)) or self.revocation_reason(shown)
 
-    def revocation(self, shown: bytes) -> str | None:
+    def revocation_reason(self, shown: bytes) -> str | None:
         """Return a text that names a revoked certificate in the caller's chain, or None."""
         return None if self._revocations is None else self._revocations.fault(self._ids(shown))
 
-    def _read_ids(self, shown: bytes) -> tuple[CertificateId, ...]:
+    def _read_certificate_ids(self, shown: bytes) -> tuple[CertificateId, ...]:
         from broker.tls.chains import certificates_in, to_der
 
         authorities = self._tls.current().authorities

@@ -1,9 +1,9 @@
 """Keeps this broker's in-memory copy of the schema registry up to date.
 
-The registry stores every change as a record in the schemas topic. `SchemaFollower` reads that topic
-and replays its records; it is no follower in the sense of replication. The broker uses the copy to
-validate produced batches. A *log id* identifies the log to which an offset refers (see leader.py).
-When the id changes, the copy is rebuilt from the topic's start.
+The registry stores every change as a record in the schemas topic. `SchemasTopicReplayer` reads that
+topic and replays its records; it is no follower in the sense of replication. The broker uses the
+copy to validate produced batches. A *log id* identifies the log to which an offset refers (see
+leader.py). When the id changes, the copy is rebuilt from the topic's start.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from broker.schemas.leader import value_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.schemas.state import SKIPPED_KEPT_MAX, RegistryState
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 if TYPE_CHECKING:
     from broker.generated.gateway_pb2 import SchemaRecord
@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 POLL_SECONDS: Final = 0.5
 
 
-class SchemaFollower:
+class SchemasTopicReplayer:
     """Replays the schemas topic into `state`.
 
     The first call of `catch_up` starts a background task, which then reads the topic at least every
@@ -105,7 +105,7 @@ class SchemaFollower:
             response = await self._store.read(log_id, offset)
             if response.log_id != log_id:
                 state = RegistryState()
-            await for_each(response.records, partial(self._replay, state))
+            await for_each_in_slices(response.records, partial(self._replay, state))
             log_id, offset = response.log_id, response.next_offset
             if state is self.state or not response.has_more:
                 self.state, self.position = state, (log_id, offset)

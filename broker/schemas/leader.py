@@ -10,7 +10,7 @@ Responses contain only committed records. Otherwise a client could receive a sch
 failover then discards.
 
 A *position* is a log id and an offset. The *log id* identifies the log to which the offset refers
-(`SchemasLeader._log_id`).
+(`SchemasTopicLeader._log_id`).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from storage.segments.slices import LogSlice
     from storage.segments.transaction_index import AbortedTransaction
 
-READ_BYTES: Final = 256 * 1024
+READ_RESPONSE_TARGET_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""
 WRITER_RETRY_PRIORITY_SECONDS: Final = 0.2
 """How long other writers wait for the retry of a broker whose conditional append failed."""
@@ -48,7 +48,7 @@ Its argument is true if the log's last record was not appended by this leader.
 """
 
 
-class SchemasLeader:
+class SchemasTopicLeader:
     """Serves reads and conditional appends on the leader of the schemas topic.
 
     Its methods raise the partition's ProtocolError. They have no time-out, so the caller must apply
@@ -91,7 +91,7 @@ class SchemasLeader:
             await _wait_until_committed(partition, partition.log_end_offset, leader_epoch)
             # The prefix of a log id is the topic id, which a failover does not change.
             if request.is_retry and log_id.startswith(request.log_id[:_LOG_ID_PREFIX_BYTES]):
-                is_appended = await _has_records(partition, request)
+                is_appended = await _is_already_appended(partition, request)
         if request.only_end:
             return SchemasResponse(
                 log_id=log_id, next_offset=partition.consumer_view.last_stable_offset
@@ -126,11 +126,11 @@ class SchemasLeader:
         _check_writable(partition)
         if is_current():
             await self._check_no_other_registry(self._last_append != (log_id, request.offset))
-            await self._wait_for_turn(request.sender_id)
+            await self._wait_for_writer_turn(request.sender_id)
         if not is_current():
             self._waiting_writers.setdefault(request.sender_id, asyncio.Event())
             return False
-        self._end_turn(request.sender_id)
+        self._end_writer_turn(request.sender_id)
         now_ms = self._clock.timestamp_ms()
         batch = build_batch(
             (record.key, value_of(record), (), now_ms) for record in request.records
@@ -142,7 +142,7 @@ class SchemasLeader:
         await partition.wait_committed(appended.last_offset + 1, leader_epoch)
         return True
 
-    async def _wait_for_turn(self, sender_id: int) -> None:
+    async def _wait_for_writer_turn(self, sender_id: int) -> None:
         """If another writer has the turn, wait briefly for its retry.
 
         Its turn ends if it does not retry.
@@ -154,9 +154,9 @@ class SchemasLeader:
                 async with asyncio.timeout(WRITER_RETRY_PRIORITY_SECONDS):
                     await turn.wait()
             if not turn.is_set():
-                self._end_turn(first_writer_id)
+                self._end_writer_turn(first_writer_id)
 
-    def _end_turn(self, sender_id: int) -> None:
+    def _end_writer_turn(self, sender_id: int) -> None:
         if (turn := self._waiting_writers.pop(sender_id, None)) is not None:
             turn.set()
 
@@ -190,7 +190,7 @@ async def _wait_until_committed(partition: Partition, next_offset: int, leader_e
         raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
-async def _has_records(partition: Partition, request: SchemasRequest) -> bool:
+async def _is_already_appended(partition: Partition, request: SchemasRequest) -> bool:
     """Return whether an earlier attempt, whose response was lost, has appended the records."""
     if request.offset >= partition.consumer_view.last_stable_offset:
         return False
@@ -202,14 +202,16 @@ async def _has_records(partition: Partition, request: SchemasRequest) -> bool:
 
 
 async def _read(partition: Partition, offset: int) -> SchemasResponse:
-    """Return the committed records from `offset` on, up to about READ_BYTES."""
+    """Return the committed records from `offset` on, up to about READ_RESPONSE_TARGET_BYTES."""
     offset, end = (
         max(offset, partition.consumer_view.start_offset),
         partition.consumer_view.last_stable_offset,
     )
     log_slice = None
     if offset < end:
-        log_slice = partition.read(offset, READ_BYTES, committed_only=True, at_least_one=True)
+        log_slice = partition.read(
+            offset, READ_RESPONSE_TARGET_BYTES, committed_only=True, at_least_one=True
+        )
     if log_slice is None:
         return SchemasResponse(next_offset=end)
     aborted = partition.consumer_view.aborted_transactions(offset, log_slice.end_offset)
@@ -244,7 +246,7 @@ def _decode(
                     size_bytes += len(record.key or b"") + len(record.value or b"")
         except DecodeError:  # This placeholder has no key, so the reader logs it and skips it.
             response.records.add(offset=header.last_offset, value=b"an invalid batch")
-        if size_bytes >= READ_BYTES:
+        if size_bytes >= READ_RESPONSE_TARGET_BYTES:
             break
     if response.next_offset <= offset:
         raise DecodeError("the log was truncated while it was read")

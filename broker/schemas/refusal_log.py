@@ -14,8 +14,8 @@ logger = logging.getLogger(__name__)
 
 WARNINGS_PER_PERIOD_MAX: Final = 20
 """The most warnings in each period."""
-PERIOD_MS: Final = 60_000
-_CLIENT_CHARACTERS_MAX: Final = 200
+WARNING_PERIOD_MS: Final = 60_000
+_CLIENT_LABEL_CHARACTERS_MAX: Final = 200
 _REASON_CHARACTERS_MAX: Final = 500
 _REASON_WITH_RECORD_DATA: Final = re.compile(r"(does not fit schema [\w-]+):.*", re.DOTALL)
 """Matches a reason that may quote a record's content.
@@ -36,11 +36,11 @@ class RefusalLog:
         """Log a refusal, unless a limit is reached. `client` must be printable and end with its
         port.
         """
-        if not self._logged or now_ms - self._period_start_ms >= PERIOD_MS:
+        if not self._logged or now_ms - self._period_start_ms >= WARNING_PERIOD_MS:
             self._logged.clear()
             self._period_start_ms = now_ms
-        if len(client) > _CLIENT_CHARACTERS_MAX:
-            half = _CLIENT_CHARACTERS_MAX // 2
+        if len(client) > _CLIENT_LABEL_CHARACTERS_MAX:
+            half = _CLIENT_LABEL_CHARACTERS_MAX // 2
             client = f"{client[:half]}…{client[-half:]}"
         # The port is left out, because it differs for each connection of a client.
         key = topic, client.rpartition(":")[0]

@@ -20,14 +20,14 @@ from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic
 from broker.control.topic_creation import (
     CreationFailureLog,
-    ReservedNames,
+    FindReservedTopicNames,
     not_created_text,
-    reserved_error,
+    reserved_topic_name_error,
     too_few_brokers_text,
 )
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
-from broker.schemas.leader import SchemasLeader, read_only_error
-from controller.metadata.rules import level_fault
+from broker.schemas.leader import SchemasTopicLeader, read_only_error
+from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import TOPIC
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.topic_configs import BACKUP_ENABLE
@@ -58,7 +58,7 @@ OTHER_REGISTRY_CHECK_VALID_MS: Final = 1_000
 """How long a survey that found no other registry stays valid. Another registry needs longer than
 this from joining its group to its first write.
 """
-REGISTRY_PROTOCOL: Final = "sr"
+REGISTRY_GROUP_PROTOCOL_TYPE: Final = "sr"
 """The protocol type of the group in which Confluent's registry and Karapace elect their writer."""
 SCHEMAS_TOPIC_CONFIGS: Final = {
     "cleanup.policy": "compact",
@@ -67,10 +67,10 @@ SCHEMAS_TOPIC_CONFIGS: Final = {
 }
 _TIMEOUT_MS: Final = 5_000
 
-Call = Callable[[int, SchemasRequest], Awaitable[SchemasResponse]]
+SendSchemasRequest = Callable[[int, SchemasRequest], Awaitable[SchemasResponse]]
 """A function that sends a request to another broker, which runs `SchemaStore.serve`."""
 KeyValue = tuple[bytes | None, bytes | None]
-_REPLICAS_WANTED: Final = 3
+_PREFERRED_REPLICATION_FACTOR: Final = 3
 
 
 class SchemaStore:
@@ -96,8 +96,8 @@ class SchemaStore:
         groups: GroupCoordinator,
         controller: ControllerClient,
         clock: Clock,
-        call: Call,
-        reserved: ReservedNames | None = None,
+        call: SendSchemasRequest,
+        reserved: FindReservedTopicNames | None = None,
         confirmation: Confirmation | None = None,
     ) -> None:
         """Create the store for the schemas topic `topic`.
@@ -118,7 +118,7 @@ class SchemaStore:
         self._controller = controller
         self._clock = clock
         self._call_other = call
-        self._leader = SchemasLeader(clock, self._check_no_other_registry)
+        self._leader = SchemasTopicLeader(clock, self._check_no_other_registry)
         self._survey_valid_until_ms = -math.inf
         self._warning = CreationFailureLog()
 
@@ -143,7 +143,7 @@ class SchemaStore:
         """
         state = self._metadata.state
         # The cluster's `metadata.version` may be too low for the registry.
-        if fault := level_fault(state, Level.SCHEMAS, "changes need"):
+        if fault := level_too_low_message(state, Level.SCHEMAS, "changes need"):
             raise read_only_error(fault)
         topic = state.topic_named(self.topic)
         self._check_not_mirrored()
@@ -153,7 +153,7 @@ class SchemaStore:
                 "is read; copy its records into a topic with one, and name it in http.schemas.topic"
             )
         if topic is None:
-            await self._check_not_reserved()
+            await self._check_not_reserved_for_restore()
         schema_records = [SchemaRecord(key=key or b"", value=value) for key, value in records]
         return await self._send_to_leader(
             SchemasRequest(
@@ -178,7 +178,7 @@ class SchemaStore:
                     registry_groups=[
                         group.group_id
                         for group in paced(groups)
-                        if group.protocol_type == REGISTRY_PROTOCOL
+                        if group.protocol_type == REGISTRY_GROUP_PROTOCOL_TYPE
                         and group.state not in ("Empty", "Dead")
                     ]
                 )
@@ -224,7 +224,7 @@ class SchemaStore:
                 f"registry, or run 'ottla mirror promote {link}'"
             )
 
-    async def _check_not_reserved(self) -> None:
+    async def _check_not_reserved_for_restore(self) -> None:
         """Raise an error if the topic's name is reserved for a restore.
 
         Without this check, the HTTP request would time out, and the user would not learn the cause.
@@ -234,7 +234,7 @@ class SchemaStore:
                 return
         raise ProtocolError(
             ErrorCode.REQUEST_TIMED_OUT,
-            f"the schema registry cannot use topic '{self.topic}': {reserved_error().message}; "
+            f"the schema registry cannot use topic '{self.topic}': {reserved_topic_name_error().message}; "
             "run 'ottla restore', or create it with one partition and cleanup.policy=compact",
         )
 
@@ -287,7 +287,9 @@ class SchemaStore:
 
     async def _create_topic(self) -> None:
         broker_count = len(self._metadata.state.brokers)
-        replication_factor = max(self._replica_count_min, min(_REPLICAS_WANTED, broker_count))
+        replication_factor = max(
+            self._replica_count_min, min(_PREFERRED_REPLICATION_FACTOR, broker_count)
+        )
         new_topic = NewTopic(
             self.topic,
             partition_count=1,

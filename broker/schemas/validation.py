@@ -22,17 +22,22 @@ from typing import Final, Protocol
 
 from broker.schemas.refusal_log import RefusalLog
 from broker.schemas.validation_pattern import (
-    WINDOW_BYTES,
+    BYTES_PER_REGEX_MATCH,
     compile_same_id_pattern,
     match_schema_ids,
 )
 from broker.schemas.validation_records import (
-    SCHEMAS_MAX,
+    SCHEMAS_PER_BATCH_MAX,
     SchemaId,
     iter_schema_frames,
     read_schema_ids,
 )
-from broker.schemas.validation_worker import ERRORS_MAX, Faults, Job, Worker
+from broker.schemas.validation_worker import (
+    REPORTED_RECORD_ERRORS_MAX,
+    BatchValidationJob,
+    RejectedRecords,
+    ValidationProcessClient,
+)
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.record.batch import ATTRIBUTES_POSITION, COMPRESSION_MASK, HEADER_SIZE, BatchHeader
 from ottla.record.compression import Buffer, Compression, TooLarge
@@ -84,7 +89,7 @@ class SchemaValidator:
 
         An entry is None while a thread compiles it.
         """
-        self.worker = Worker()
+        self.worker = ValidationProcessClient()
         self.refusals = RefusalLog()
 
     def accepts_on_fast_path(self, topic: str, batch: memoryview, config: LogConfig) -> bool:
@@ -94,7 +99,7 @@ class SchemaValidator:
         batch's format.
         """
         if (
-            not HEADER_SIZE < len(batch) <= WINDOW_BYTES
+            not HEADER_SIZE < len(batch) <= BYTES_PER_REGEX_MATCH
             or batch[ATTRIBUTES_POSITION + 1] & COMPRESSION_MASK
         ):
             return False
@@ -189,7 +194,7 @@ class SchemaValidator:
                     schema_id: self._refusal_reason(topic, rule, schema_id, pace)
                     for schema_id in refused
                 }
-                raise _refusal(
+                raise _records_refused_error(
                     _find_refused_records(header, packed, bytes_max, rule, reasons, pace), header
                 )
         if rule.is_full and versions:
@@ -202,12 +207,12 @@ class SchemaValidator:
                 }
             except LookupError as error:
                 raise DecodeError(f"a {rule.part} names an incomplete schema: {error}") from None
-            job = Job(rule.part, bytes(packed), codec, bytes_max, count, schemas)
+            job = BatchValidationJob(rule.part, bytes(packed), codec, bytes_max, count, schemas)
             # `wait` suspends this check until the coroutine ends. `faults[0]` counts refused
             # records.
             faults = wait(self.worker.check(job))
             if faults[0]:
-                raise _refusal(faults, header)
+                raise _records_refused_error(faults, header)
 
     def _read_schema_ids(self, data: Buffer, count: int, part: str, pace: Pace) -> set[SchemaId]:
         """Return the records' schema ids.
@@ -221,7 +226,9 @@ class SchemaValidator:
                 daemon=True,
             ).start()
         pattern = self._id_patterns[part]
-        schema_ids = pattern and match_schema_ids(pattern, data, count, pace.step, SCHEMAS_MAX)
+        schema_ids = pattern and match_schema_ids(
+            pattern, data, count, pace.step, SCHEMAS_PER_BATCH_MAX
+        )
         return schema_ids or read_schema_ids(data, count, part, pace.step)
 
     def _catch_up(self) -> None:
@@ -344,10 +351,10 @@ def _subject_fits_topic(
     if not name.startswith(prefix):
         return False
     pace.step(len(content.text) // _CHARACTERS_PER_STEP)
-    return _has_type(content, name.removeprefix(prefix))
+    return _has_record_type_name(content, name.removeprefix(prefix))
 
 
-def _has_type(content: Content, name: str) -> bool:
+def _has_record_type_name(content: Content, name: str) -> bool:
     """Return whether serializers may call the schema's record type `name`. No parser is loaded."""
     if content.kind == "PROTOBUF":
         # The name may be that of any message, also of a nested one.
@@ -375,22 +382,24 @@ def _find_refused_records(
     rule: SchemaRule,
     reasons: Mapping[SchemaId, str],
     pace: Pace,
-) -> Faults:
+) -> RejectedRecords:
     """Find the records whose schema id is in `reasons`.
 
-    Returns their number, and the index and reason of the first ERRORS_MAX of them.
+    Returns their number, and the index and reason of the first REPORTED_RECORD_ERRORS_MAX of them.
     """
     count, faults = 0, []
     with decompressed_records(packed, header.compression, bytes_max, pace) as data:
         for index, framed in iter_schema_frames(data, header.record_count, rule.part, pace.step):
             if (reason := reasons.get(framed and framed.schema)) is not None:
                 count += 1
-                if count <= ERRORS_MAX:
+                if count <= REPORTED_RECORD_ERRORS_MAX:
                     faults.append((index, reason))
     return count, faults
 
 
-def _refusal(count_and_faults: Faults, header: BatchHeader) -> RecordsRefused:
+def _records_refused_error(
+    count_and_faults: RejectedRecords, header: BatchHeader
+) -> RecordsRefused:
     count, faults = count_and_faults
     index, fault = faults[0]
     return RecordsRefused(

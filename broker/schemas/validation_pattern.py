@@ -21,16 +21,16 @@ from typing import Final
 
 from ottla.record.compression import Buffer
 
-_VARINT: Final = rb"[\x80-\xff]{0,9}+[\0-\x7f]"
-_SHORT_VARINT: Final = rb"[\x80-\xff]?+[\0-\x7f]"
+_VARINT_PATTERN: Final = rb"[\x80-\xff]{0,9}+[\0-\x7f]"
+_SHORT_VARINT_PATTERN: Final = rb"[\x80-\xff]?+[\0-\x7f]"
 _NULL_FIELD_PATTERN: Final = rb"\x01"
 _SCHEMA_ID_PREFIX_BYTES: Final = 5
 _HEADERS_MAX: Final = 4
-_ONE_BYTE_LENGTHS: Final = 64
+_ONE_BYTE_VARINT_LENGTH_LIMIT: Final = 64
 """A zig-zag varint of one byte encodes the lengths below this."""
-_VARINT_CONTINUES: Final = 0x80
+_VARINT_CONTINUATION_BIT: Final = 0x80
 _RECORDS_MATCHED_PER_MICROSECOND: Final = 3
-WINDOW_BYTES: Final = 32 << 10
+BYTES_PER_REGEX_MATCH: Final = 32 << 10
 """How many bytes one match reads. A match takes under a millisecond, even with the smallest
 records.
 """
@@ -39,7 +39,8 @@ records.
 def _short_field_pattern(first: int = 0) -> bytes:
     """Return the pattern's branches for fields of `first` to 63 bytes."""
     return b"|".join(
-        rb"\x%02x.{%d}" % (2 * length, length) for length in range(first, _ONE_BYTE_LENGTHS)
+        rb"\x%02x.{%d}" % (2 * length, length)
+        for length in range(first, _ONE_BYTE_VARINT_LENGTH_LIMIT)
     )
 
 
@@ -49,10 +50,11 @@ def _long_field_pattern() -> bytes:
     A loop is fast enough for longer fields.
     """
     branches = []
-    for low in range(_ONE_BYTE_LENGTHS):
-        first_byte = _VARINT_CONTINUES + 2 * low
+    for low in range(_ONE_BYTE_VARINT_LENGTH_LIMIT):
+        first_byte = _VARINT_CONTINUATION_BIT + 2 * low
         by_second_byte = b"|".join(
-            rb"\x%02x.{%d}" % (high, _ONE_BYTE_LENGTHS * high + low) for high in range(1, 64)
+            rb"\x%02x.{%d}" % (high, _ONE_BYTE_VARINT_LENGTH_LIMIT * high + low)
+            for high in range(1, 64)
         )
         branches.append(rb"\x%02x(?:%s)" % (first_byte, by_second_byte))
     return b"|".join(branches)
@@ -64,14 +66,14 @@ def compile_same_id_pattern(part: str) -> re.Pattern[bytes]:
     `part` is "key" or "value". Group 1 captures the id. Compiling takes about 0.1 s.
     """
     # The record's length, attributes, timestamp delta and offset delta.
-    record_prefix = _VARINT + b"." + _VARINT + _VARINT
+    record_prefix = _VARINT_PATTERN + b"." + _VARINT_PATTERN + _VARINT_PATTERN
     small = rb"(?:%s|%s)" % (_NULL_FIELD_PATTERN, _short_field_pattern())
     # A record with a schema id in a header must not match.
     header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short_field_pattern(), small)
     headers = b"|".join(
         rb"\x%02x(?:%s){%d}" % (2 * count, header, count) for count in range(1, _HEADERS_MAX + 1)
     )
-    same_id = rb"(?=%s\1)" % _SHORT_VARINT
+    same_id = rb"(?=%s\1)" % _SHORT_VARINT_PATTERN
     if part == "key":
         before = record_prefix
         fields = rb"%s(?:%s)(?:%s|%s)" % (
@@ -91,7 +93,7 @@ def compile_same_id_pattern(part: str) -> re.Pattern[bytes]:
         )
     # The first record's part must not be null. Otherwise the bytes that follow it, such as the
     # header count and the next record, would be mistaken for an id.
-    first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL_FIELD_PATTERN, _SHORT_VARINT)
+    first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL_FIELD_PATTERN, _SHORT_VARINT_PATTERN)
     # An atomic group replaces the possessive `++`, which Python before 3.11.5 gets wrong for a
     # group.
     return re.compile(
@@ -113,7 +115,7 @@ def match_schema_ids(
     schema_ids: set[int | str | None] = set()
     position, size = 0, len(data)
     while position < size:
-        matched = run.match(data, position, position + WINDOW_BYTES)
+        matched = run.match(data, position, position + BYTES_PER_REGEX_MATCH)
         if matched is None or len(schema_ids) == most:
             return None
         schema_ids.add(int.from_bytes(matched[1]))

@@ -17,17 +17,17 @@ from ottla.record.batch import read_varint
 from ottla.record.compression import Buffer
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, Framed, unframe
 
-SCHEMAS_MAX: Final = 1_000
+SCHEMAS_PER_BATCH_MAX: Final = 1_000
 """The most distinct schemas that the keys, or the values, of one batch may refer to."""
 _SCHEMA_ID_PREFIX_BYTES: Final = 5
 """The size of the magic byte 0 followed by an id."""
 _SCHEMA_PREFIX_BYTES_MAX: Final = 17
 _RECORDS_PER_STEP: Final = 128
-_HEADERS_BYTES_MAX: Final = 4_096
+_FAST_PATH_HEADER_BYTES_MAX: Final = 4_096
 """The most bytes of a record's headers that the fast loop searches. Longer headers are read one by
 one, with pauses.
 """
-_unpack_frame: Final = struct.Struct(">BI").unpack_from
+_unpack_magic_and_schema_id: Final = struct.Struct(">BI").unpack_from
 
 WorkCallback: TypeAlias = Callable[[int], None]
 """A callback that receives the work done since its last call, in microseconds or records."""
@@ -48,8 +48,10 @@ def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> 
         schema_ids = set()
         for _, framed in iter_schema_frames(data, count, part, step):
             schema_ids.add(framed and framed.schema)
-            if len(schema_ids) > SCHEMAS_MAX:
-                raise DecodeError(f"the {part}s of one batch name over {SCHEMAS_MAX:,} schemas")
+            if len(schema_ids) > SCHEMAS_PER_BATCH_MAX:
+                raise DecodeError(
+                    f"the {part}s of one batch name over {SCHEMAS_PER_BATCH_MAX:,} schemas"
+                )
     return schema_ids
 
 
@@ -113,16 +115,16 @@ def _read_prefix_schema_ids(
                 length, at = read_varint(data, at)
                 value_end = at + length if length > 0 else at
             if value_end + 1 != end or data[value_end]:  # the record has headers
-                if not 0 < end - value_end <= _HEADERS_BYTES_MAX:
+                if not 0 < end - value_end <= _FAST_PATH_HEADER_BYTES_MAX:
                     return None
                 if b"_schema_id" in bytes(data[value_end:end]):
                     return None
             if is_key:
                 at, length = key_at, key_length
             if length >= _SCHEMA_ID_PREFIX_BYTES:
-                if (frame := _unpack_frame(data, at)) != previous_frame:
+                if (frame := _unpack_magic_and_schema_id(data, at)) != previous_frame:
                     magic, schema_id = frame
-                    if magic != 0 or len(schema_ids) == SCHEMAS_MAX:
+                    if magic != 0 or len(schema_ids) == SCHEMAS_PER_BATCH_MAX:
                         return None
                     previous_frame = frame
                     schema_ids.add(schema_id)

@@ -5,8 +5,8 @@ with the first batch, and exits when its input closes. It works on one batch at 
 one request and its response. A batch that needs longer than TURN_SECONDS is continued in a later
 turn, so that it does not block other batches.
 
-    request   a line of JSON (see `Worker._exchange`), then the records as the client sent them
-    response  a line of JSON (see `_TurnResult`)
+    request   a line of JSON (see `ValidationProcessClient._call_child_process`), then the records as the client sent them
+    response  a line of JSON (see `_TimeSliceResult`)
 
 If a batch exceeds its time limit, its records are not rejected as invalid. The producer receives a
 retriable error. When it sends the same batch again, the check continues where it stopped.
@@ -45,17 +45,19 @@ TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
 _WARNING_INTERVAL_SECONDS: Final = 60
 _UNFINISHED_JOBS_MAX: Final = 1_000
-ERRORS_MAX: Final = 1_000
+REPORTED_RECORD_ERRORS_MAX: Final = 1_000
 """The most rejected records that the response lists for one batch."""
-_FAULT_CHARACTERS_MAX: Final = 300
+_REASON_CHARACTERS_MAX: Final = 300
 _SCHEMA_CACHE_CHARACTERS_MAX: Final = 4_000_000
 """If the parsed schemas have more characters than this, the process forgets them all before the
 next batch.
 """
 _START_CODE: Final = f"from {__name__} import serve; serve()"
 
-Faults = tuple[int, list[tuple[int, str]]]
-"""The number of rejected records, and (index, reason) for the first ERRORS_MAX of them."""
+RejectedRecords = tuple[int, list[tuple[int, str]]]
+"""The number of rejected records, and (index, reason) for the first REPORTED_RECORD_ERRORS_MAX of
+them.
+"""
 _LazySchema = Callable[[], Schema | InvalidSchema]
 _ResolvedSchema = tuple[str, str, tuple[tuple[str, str], ...]]
 """A schema's kind, its text and the texts of the schemas that it references.
@@ -65,7 +67,7 @@ to another schema.
 """
 
 
-class Job(NamedTuple):
+class BatchValidationJob(NamedTuple):
     """The keys or the values of one batch."""
 
     part: str
@@ -79,7 +81,7 @@ class Job(NamedTuple):
     """The schemas that the batch names, each with the texts of its references."""
 
 
-class _TurnResult(NamedTuple):
+class _TimeSliceResult(NamedTuple):
     refused: int
     faults: list[tuple[int, str]]
     next_index: int | None = None
@@ -90,7 +92,7 @@ class _TurnResult(NamedTuple):
     """
 
 
-class Worker:
+class ValidationProcessClient:
     """Runs the validation process, and sends it the node's batches.
 
     One thread makes the blocking calls, and only that thread uses the attributes.
@@ -109,7 +111,7 @@ class Worker:
         self._cached_characters = 0
         self._next_warning = 0.0
 
-    async def check(self, job: Job) -> Faults:
+    async def check(self, job: BatchValidationJob) -> RejectedRecords:
         """Check the content of the job's records, and return the refused records.
 
         If the check does not finish, raises a ProtocolError that producers retry.
@@ -132,17 +134,17 @@ class Worker:
         """Stop the child process once the turns that are already queued have run."""
         self._thread.submit(self._stop)
 
-    def _check(self, job: Job) -> _TurnResult:
+    def _check(self, job: BatchValidationJob) -> _TimeSliceResult:
         """Run one turn of the job, from the record at which its last turn stopped. Blocks."""
         first_index = self._unfinished_jobs.pop(_digest(job), 0) if self._unfinished_jobs else 0
         try:
-            turn = self._exchange(job, first_index)
+            turn = self._call_child_process(job, first_index)
         except (OSError, ValueError) as error:
             status = self._stop()
             cause = f"its process failed: {error if status is None else f'exit code {status}'}"
             if status == -signal.SIGALRM:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
-            turn = _TurnResult(refused=0, faults=[], next_index=first_index, obstacle=cause)
+            turn = _TimeSliceResult(refused=0, faults=[], next_index=first_index, obstacle=cause)
         # The reason is logged, because some clients discard the one in the response.
         if turn.obstacle and time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
@@ -153,7 +155,7 @@ class Worker:
                 del self._unfinished_jobs[next(iter(self._unfinished_jobs))]
         return turn
 
-    def _exchange(self, job: Job, first: int) -> _TurnResult:
+    def _call_child_process(self, job: BatchValidationJob, first: int) -> _TimeSliceResult:
         """Send the job to the child process, which is started if necessary, and return its
         response. `first` is the index of the first record to check.
         """
@@ -184,7 +186,7 @@ class Worker:
             "seconds": BATCH_SECONDS_MAX,
         }
         self._process.send(request, job.records)
-        return _TurnResult(*json.loads(self._process.stdout.readline()))
+        return _TimeSliceResult(*json.loads(self._process.stdout.readline()))
 
     def _stop(self) -> int | None:
         """Stop the process, and return its exit code. Returns None if there was no process."""
@@ -193,7 +195,7 @@ class Worker:
         return None if process is None else process.stop()
 
 
-def _digest(job: Job) -> bytes:
+def _digest(job: BatchValidationJob) -> bytes:
     digest = hashlib.sha256(ascii(job._replace(records=b"")).encode())
     digest.update(job.records)
     return digest.digest()
@@ -216,7 +218,7 @@ def serve() -> None:
         try:
             turn = _validate_records(request, packed, schemas)
         except DecodeError as error:
-            turn = _TurnResult(refused=1, faults=[(0, f"the batch is damaged: {error}")])
+            turn = _TimeSliceResult(refused=1, faults=[(0, f"the batch is damaged: {error}")])
         signal.alarm(0)
         responses.write(json.dumps(turn).encode() + b"\n")
         responses.flush()
@@ -233,7 +235,7 @@ def _parse_schema(kind: str, text: str, references: Mapping[str, str]) -> Schema
 
 def _validate_records(
     request: Mapping[str, Any], packed: bytes, schemas: Mapping[SchemaId, _LazySchema]
-) -> _TurnResult:
+) -> _TimeSliceResult:
     """Run one turn in the child process: check the records from the index `request["first"]` on."""
     part = request["part"]
     data = decompress(packed, Compression(request["codec"]), request["bytes_max"])
@@ -271,15 +273,15 @@ def _validate_records(
         if fault is None:
             continue
         refused += 1
-        if refused <= ERRORS_MAX:
-            faults.append((index, fault[:_FAULT_CHARACTERS_MAX]))
-    return _TurnResult(refused, faults)
+        if refused <= REPORTED_RECORD_ERRORS_MAX:
+            faults.append((index, fault[:_REASON_CHARACTERS_MAX]))
+    return _TimeSliceResult(refused, faults)
 
 
 def _interrupted_result(
     refused: int, faults: list[tuple[int, str]], index: int, obstacle: str = ""
-) -> _TurnResult:
+) -> _TimeSliceResult:
     """Return the result of a turn that ends before the record `index`."""
     if refused:  # one invalid record rejects the batch, so the rest needs no check
-        return _TurnResult(refused, faults, obstacle=obstacle)
-    return _TurnResult(refused, faults, next_index=index, obstacle=obstacle)
+        return _TimeSliceResult(refused, faults, obstacle=obstacle)
+    return _TimeSliceResult(refused, faults, next_index=index, obstacle=obstacle)

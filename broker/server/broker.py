@@ -2,9 +2,9 @@
 
 This module contains only the wiring. Request handlers reach the components through
 `Broker.services`. Several components send requests to their counterparts on other brokers: a
-`BrokerLinks` (a *link*) is the client for one such internal method, and a `LinkService` is its
-server. Optional features, such as the archive for backups and tiered storage, are imported only if
-they are used.
+`BrokerLinks` (a *link*) is the client for one such internal method, and a `InterBrokerCallService`
+is its server. Optional features, such as the archive for backups and tiered storage, are imported
+only if they are used.
 
 `tls.current()` returns the node's current TLS material, which can be reloaded. Its `dialling` part
 is for outgoing connections. The *share* components serve share groups (KIP-932).
@@ -18,53 +18,57 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.discovery.departures import Departures
-from broker.api.discovery.peer_check import DIAL_MS_MAX, CachingRefusalProbe, PeerCheck
+from broker.api.discovery.departures import DepartedBrokerTracker
+from broker.api.discovery.peer_check import (
+    CONNECT_WAIT_MS_MAX,
+    CachingRefusalProbe,
+    LeaderLivenessCheck,
+)
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers.lazy_mirror import LazyMirror
 from broker.api.handlers.services import BrokerServices
 from broker.api.quotas.client_quotas import ClientQuotas
-from broker.api.quotas.connection_rates import ConnectionRates
+from broker.api.quotas.connection_rates import ConnectionRateLimiter
 from broker.api.security.authorizer import AclAuthorizer, AllowAll, Authorizer
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.settings import AccessSettings
 from broker.confirmation import questions
 from broker.confirmation.confirmation import RESPONSE_TIMEOUT_MS_MIN, Confirmation
 from broker.control.client import ControllerClient
-from broker.control.directory_reports import DirectoryReports
+from broker.control.directory_reports import ReplicaDirectoryReporter
 from broker.control.disk_reports import measure_disks
-from broker.control.locator import open_channel
+from broker.control.locator import make_channel_opener
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.control.move_rates import MoveRates
-from broker.control.requests import BrokerIdentity, DirectoryReport
-from broker.control.set_aside_reports import SetAsideReports
+from broker.control.move_rates import ReassignmentThrottles
+from broker.control.requests import BrokerIdentity, DirectoryStopReport
+from broker.control.set_aside_reports import SetAsideFolderReporter
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
-from broker.coordinators.runtime.topic_settings import TopicSettings
+from broker.coordinators.runtime.topic_settings import MissingTopicSettingsAdder
 from broker.coordinators.transactions.admission import TransactionVerifier
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.service import TransactionService
 from broker.coordinators.transactions.transaction_coordinator import (
-    ProducerIds,
+    ProducerIdBlock,
     TransactionCoordinator,
 )
 from broker.repair.service import RepairService
 from broker.replication.health.unproven_replicas import UnprovenReplicas
-from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from broker.replication.manager import ReplicaManager
 from broker.replication.remote_ends import HighWatermarkService, RemoteOffsetCache
 from broker.rpc.channels import InternalChannels
-from broker.rpc.link_service import LinkService
+from broker.rpc.link_service import InterBrokerCallService
 from broker.rpc.links import BrokerLinks
 from broker.rpc.tls import NodeTls
 from broker.server.settings import NodeSettings
-from broker.server.settings.exposure import RegistryAddress
+from broker.server.settings.exposure import SchemaRegistryUrlBuilder
 from broker.server.settings.live import LiveSettings
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.lazy import LazyShareGroups, LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 from controller.active.fencing import make_refusal_probe
 from controller.metadata.state import Endpoint
 from controller.partitions.cordons import cordon_setting
@@ -94,9 +98,9 @@ class Broker:
         logs: LogManager,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> None:
-        departures = Departures()
+        departures = DepartedBrokerTracker()
         self.settings = settings
         """The settings as they were at the start. `live_settings` has the current values."""
         self.live_settings = LiveSettings(settings, cache)
@@ -108,7 +112,7 @@ class Broker:
             mutation_burst_seconds=settings.quotas.mutation_windows
             * settings.quotas.mutation_window_seconds,
         )
-        self.connection_rates = ConnectionRates(
+        self.connection_rates = ConnectionRateLimiter(
             cache,
             clock,
             windows=settings.quotas.windows,
@@ -117,7 +121,7 @@ class Broker:
         self.telemetry = _open_telemetry(settings, cache, clock)
         self.ready = asyncio.Event()
         self._logs = logs
-        self._archive_parts: tuple[BrokerLinks | ColdReads, ...] = ()
+        self._archive_parts: tuple[BrokerLinks | ThreadedSliceReader, ...] = ()
         replicas_changed = asyncio.Event()
         cache.subscribe(
             lambda delta: departures.note_metadata(cache.state, delta.brokers, clock.now_ms())
@@ -130,12 +134,12 @@ class Broker:
                 settings.control, controllers=tuple(map(str, settings.addresses.controllers()))
             ),
             clock,
-            channels=lambda address: open_channel(tls.current().credentials)(address),
+            channels=lambda address: make_channel_opener(tls.current().credentials)(address),
             ready=self.ready,
             log_positions=lambda keys: self.replicas.log_positions(keys),
             replica_states=lambda: {**self.replicas.replica_states(), **self._unproven.states()},
             replicas_changed=replicas_changed,
-            set_aside=SetAsideReports(settings.node_id, cache, logs.diverged),
+            set_aside=SetAsideFolderReporter(settings.node_id, cache, logs.diverged),
         )
         self.replicas = ReplicaManager(
             logs,
@@ -155,7 +159,7 @@ class Broker:
         )
         self._open_share_state(settings, cache, clock, tls)
         self._open_audit(settings, cache, clock, tls)
-        self.confirmation = self._open_confirmation(settings, cache, tls)
+        self.confirmation = self._create_leadership_confirmation(settings, cache, tls)
         self.groups = GroupCoordinator(
             self.replicas,
             cache,
@@ -183,7 +187,7 @@ class Broker:
         self.high_watermarks = HighWatermarkService(
             settings.node_id, settings.cluster_id, self.replicas
         )
-        producer_ids = ProducerIds(self.client.needs_new_producer_id_range)
+        producer_ids = ProducerIdBlock(self.client.needs_new_producer_id_range)
         self.transactions = TransactionCoordinator(
             self.replicas,
             cache,
@@ -196,7 +200,7 @@ class Broker:
             note_missed=self.client.note_missed_markers,
         )
         self.channel.coordinator = self.transactions
-        self.topic_settings = TopicSettings(
+        self.topic_settings = MissingTopicSettingsAdder(
             settings.node_id,
             cache,
             self.client.configs,
@@ -207,7 +211,7 @@ class Broker:
             settings.node_id, settings.cluster_id, markers, self.transactions
         )
         self.archive = self._open_archive(settings, cache, clock, tls)
-        self.repair = self._open_repair(settings, cache, clock, tls)
+        self.repair = self._create_log_repair(settings, cache, clock, tls)
         self.mirror = self._open_mirror(settings, cache, clock, tls)
         secret_key = settings.delegation_tokens.secret_key
         fetch_sessions = FetchSessionCache(
@@ -219,7 +223,7 @@ class Broker:
             node_id=settings.node_id,
             cluster_id=settings.cluster_id,
             settings=settings,
-            registry_address=RegistryAddress(settings).entries,
+            registry_address=SchemaRegistryUrlBuilder(settings).entries,
             clock=clock,
             metadata=cache,
             controller=self.client,
@@ -242,11 +246,11 @@ class Broker:
             tokens=DelegationTokens(cache, secret_key, clock) if secret_key else None,
             departures=departures,
             remote_ends=self.remote_ends,
-            peers=PeerCheck(
+            peers=LeaderLivenessCheck(
                 settings.node_id,
                 cache,
                 departures,
-                CachingRefusalProbe(make_refusal_probe(DIAL_MS_MAX), clock),
+                CachingRefusalProbe(make_refusal_probe(CONNECT_WAIT_MS_MAX), clock),
                 clock,
             ),
             fetch_sessions=fetch_sessions,
@@ -254,8 +258,8 @@ class Broker:
             archive=self.archive,
             mirror=self.mirror,
         )
-        self.services.topic_creation.size = settings.automatic_topic_size()
-        self.transactions.on_offsets_sent = self.services.awaited_offsets.forget
+        self.services.topic_creation.size = settings.auto_topic_partitions_and_rf()
+        self.transactions.on_offsets_sent = self.services.txn_offsets_watchdog.forget
         self.services.topic_creation.mirrored = self.mirror.reserved_topic_names
         if self.archive is not None:
             reservations = self.archive.restorer.reservations
@@ -267,21 +271,21 @@ class Broker:
         )
         self.client.is_full = lambda: all(d.offline or d.is_full_or_stuck for d in logs.directories)
         self.client.unreachable_brokers = self.replicas.unreachable_brokers
-        self.directory_reports = DirectoryReports(
+        self.directory_reports = ReplicaDirectoryReporter(
             settings.node_id, logs, cache, self.client.reports.report_directories
         )
-        self._move_rates = MoveRates(
-            settings.node_id, cache, lambda: self._apply_settings(self.live_settings.now)
+        self._move_rates = ReassignmentThrottles(
+            settings.node_id, cache, lambda: self._apply_dynamic_settings(self.live_settings.now)
         )
-        self.live_settings.subscribe(self._apply_settings)
-        cache.subscribe(partial(_apply_cordons, settings.node_id, cache, logs))
+        self.live_settings.subscribe(self._apply_dynamic_settings)
+        cache.subscribe(partial(_apply_cordoned_log_dirs, settings.node_id, cache, logs))
 
     def _open_share_state(
         self,
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> None:
         """Create the share coordinator and the dead letter writer, with their clients for other
         brokers.
@@ -311,9 +315,11 @@ class Broker:
             settings.dead_letters,
             clock,
         )
-        self.link_services: tuple[LinkService, ...] = (
-            LinkService("ShareStates", node_id, cluster_id, self.share_coordinator.serve),
-            LinkService("DeadLetters", node_id, cluster_id, self.dead_letters.serve),
+        self.link_services: tuple[InterBrokerCallService, ...] = (
+            InterBrokerCallService(
+                "ShareStates", node_id, cluster_id, self.share_coordinator.serve
+            ),
+            InterBrokerCallService("DeadLetters", node_id, cluster_id, self.dead_letters.serve),
         )
 
     def _open_audit(
@@ -321,7 +327,7 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> None:
         """Create the audit log if a file or a topic is configured for it, and the link that carries
         its entries.
@@ -350,10 +356,10 @@ class Broker:
 
             self.audit = open_audit(settings.audit, clock, node_id, topic)
         serve = _refuse_audit_entries if topic is None else topic.serve
-        self.link_services += (LinkService("AuditEntries", node_id, cluster_id, serve),)
+        self.link_services += (InterBrokerCallService("AuditEntries", node_id, cluster_id, serve),)
 
-    def _open_confirmation(
-        self, settings: NodeSettings, cache: MetadataCache, tls: Reloadable[NodeTls]
+    def _create_leadership_confirmation(
+        self, settings: NodeSettings, cache: MetadataCache, tls: ReloadingPemValue[NodeTls]
     ) -> Confirmation:
         """Create the component that asks other nodes whether this broker has been replaced as a
         leader.
@@ -363,7 +369,7 @@ class Broker:
             "Roles", node_id, cluster_id, cache, lambda: tls.current().dialling, reaches_fenced=True
         )
         serve = partial(questions.respond, cache)
-        self.link_services += (LinkService("Roles", node_id, cluster_id, serve),)
+        self.link_services += (InterBrokerCallService("Roles", node_id, cluster_id, serve),)
         confirmation = self.client.confirmation = Confirmation(
             node_id,
             cache,
@@ -381,22 +387,22 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> Archive | None:
         """Create the archive, or return None if `ottla.archive.url` is not set."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
         if settings.archive.url is None:
             self.link_services += (
-                LinkService("Archiving", node_id, cluster_id, _refuse_archive_request),
+                InterBrokerCallService("Archiving", node_id, cluster_id, _refuse_archive_request),
             )
             return None
-        from broker.archive.restore.restoring import RestoreHost
+        from broker.archive.restore.restoring import RestoreDependencies
         from broker.archive.service import Archive
         from broker.coordinators.restoring import RestoredCoordinators
         from storage.archive.stores import open_store
 
         links = BrokerLinks("Archiving", node_id, cluster_id, cache, lambda: tls.current().dialling)
-        reads = ColdReads()
+        reads = ThreadedSliceReader()
         self._archive_parts = (links, reads)
         access = settings.access
         rules = partial(
@@ -419,7 +425,7 @@ class Broker:
             clock=clock,
             chance=random.SystemRandom(),
             transactions=self.transactions,
-            restore_host=RestoreHost(
+            restore_host=RestoreDependencies(
                 coordinators.groups_with_offsets,
                 rules if access.has_authorizer else None,
                 settings.replication.topic_defaults,
@@ -427,15 +433,17 @@ class Broker:
                 coordinators,
             ),
         )
-        self.link_services += (LinkService("Archiving", node_id, cluster_id, archive.serve),)
+        self.link_services += (
+            InterBrokerCallService("Archiving", node_id, cluster_id, archive.serve),
+        )
         return archive
 
-    def _open_repair(
+    def _create_log_repair(
         self,
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> RepairService:
         """Create the service that repairs damaged logs."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
@@ -446,7 +454,7 @@ class Broker:
         repair = RepairService(
             node_id, self.replicas, cache, links, clock, self.client.reports.release_replicas, view
         )
-        self.link_services += (LinkService("Repair", node_id, cluster_id, repair.serve),)
+        self.link_services += (InterBrokerCallService("Repair", node_id, cluster_id, repair.serve),)
         return repair
 
     def _open_mirror(
@@ -454,7 +462,7 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
     ) -> LazyMirror:
         """Set up the mirroring of topics from other clusters.
 
@@ -494,7 +502,7 @@ class Broker:
             return MirrorService(context)
 
         mirror = LazyMirror(cache, create)
-        self.link_services += (LinkService("Mirror", node_id, cluster_id, mirror.serve),)
+        self.link_services += (InterBrokerCallService("Mirror", node_id, cluster_id, mirror.serve),)
         return mirror
 
     async def prefetch_producer_ids(self) -> None:
@@ -532,7 +540,7 @@ class Broker:
         ):
             part.close()
 
-    def _apply_settings(self, settings: NodeSettings) -> None:
+    def _apply_dynamic_settings(self, settings: NodeSettings) -> None:
         """Apply the settings that can change at run time, except the defaults of topics."""
         healing_rate = settings.controller.healing_rate
         self.replicas.set_throttled_rates(
@@ -541,14 +549,14 @@ class Broker:
             ),
             rate_in=self._move_rates.rate_in(settings.replication.throttled_rate_in, healing_rate),
         )
-        self.replicas.set_log_dirs_rate(settings.replication.log_dirs_rate)
+        self.replicas.set_log_dir_move_rate(settings.replication.log_dir_move_rate)
         self.dead_letters.settings = settings.dead_letters
         self.services.admissions.verifies = settings.transactions.verifies_partitions
         ageing = self._logs.housekeeping.ageing
         ageing.producer_expiration_ms = settings.storage.producer_expiration_ms
 
 
-def _apply_cordons(
+def _apply_cordoned_log_dirs(
     node_id: int, cache: MetadataCache, logs: LogManager, delta: MetadataDelta
 ) -> None:
     """Tell the log manager which log directories are cordoned, that is, closed to new replicas."""
@@ -607,7 +615,7 @@ def _broker_identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity
         internal_port=internal.port,
         rack=settings.identity.rack,
         directories=tuple(
-            DirectoryReport(
+            DirectoryStopReport(
                 directory.directory_id,
                 directory.stop_state,
                 directory.last_broker_epoch,

@@ -30,7 +30,7 @@ from storage.process.setting_fields import (
     update_mode,
 )
 
-TOPIC_SETTING_NAMES: Final[Mapping[str, str]] = {
+TOPIC_SETTING_BY_BROKER_SETTING: Final[Mapping[str, str]] = {
     config.broker_setting: config.name
     for config in TOPIC_CONFIGS.values()
     if config.broker_setting is not None
@@ -112,7 +112,9 @@ def values(settings: Any) -> Mapping[str, Any]:
             value = getattr(value, name)
         if TOPIC_DEFAULTS_FIELD in field.metadata:
             by_name |= {
-                name: value[topic] for name, topic in TOPIC_SETTING_NAMES.items() if topic in value
+                name: value[topic]
+                for name, topic in TOPIC_SETTING_BY_BROKER_SETTING.items()
+                if topic in value
             }
         elif (
             SETTING_METADATA_KEY in field.metadata
@@ -122,7 +124,7 @@ def values(settings: Any) -> Mapping[str, Any]:
     return by_name
 
 
-def text_of(value: object) -> str | None:
+def format_setting_value(value: object) -> str | None:
     """Return a value as the text that is reported, or None if the value is not set."""
     match value:
         case None:

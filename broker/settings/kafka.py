@@ -43,7 +43,7 @@ _NO_JAVA_CLASSES_REASON: Final = (
     "sasl.enabled.mechanisms names the mechanisms"
 )
 _PRINCIPALS_REASON: Final = "ssl.principal.mapping.rules makes the names of users from certificates"
-_STORES_REASON: Final = (
+_KEY_STORES_REASON: Final = (
     "ssl.certificate.location, ssl.key.location and ssl.ca.location name PEM files or stores"
 )
 _TUNING_REASON: Final = "Ottla has no such threads, buffers or intervals to tune"
@@ -84,7 +84,7 @@ _UNSUPPORTED_SETTING_REASONS: Final = {
     r"listener\.name\.\w+\.[\w\-]+\.connections\.max\.reauth\.ms": (
         "a listener has one value for all mechanisms: listener.name.NAME.connections.max.reauth.ms"
     ),
-    r"(listener\.name\..*)?ssl\.(keystore|truststore)\.(?!password$).*": _STORES_REASON,
+    r"(listener\.name\..*)?ssl\.(keystore|truststore)\.(?!password$).*": _KEY_STORES_REASON,
     r"remote\.(log|fetch|list)\..*|log\.remote\..*": "ottla.archive.url configures tiered storage",
     r"group\.streams\.(.*warmup\.replicas|acceptable\.recovery\.lag)": (
         "streams groups have no warm-up tasks"
@@ -117,22 +117,22 @@ It is not a setting, so no node starts while the file contains it.
 """
 
 
-def explain_kafka_setting(name: str) -> str | None:
+def explain_missing_kafka_setting(name: str) -> str | None:
     """Explain to the user why Ottla lacks Kafka's setting `name`. Returns None for other names."""
     if name == INCOMPLETE_CONVERSION_KEY:
         return "solve what the comments above this line describe, and then remove the line"
     if name in KAFKA_ALIASES:
         ottla_name, factor = KAFKA_ALIASES[name]
         return f"it is called {ottla_name} here" + (", in milliseconds" if factor > 1 else "")
-    return explain_unsupported(name) or _reason(_UNNEEDED_SETTING_REASONS, name)
+    return explain_unsupported(name) or _find_matching_reason(_UNNEEDED_SETTING_REASONS, name)
 
 
 def explain_unsupported(name: str) -> str | None:
     """Explain why Ottla cannot offer the effect of Kafka's setting `name`, or return None."""
-    return _reason(_UNSUPPORTED_SETTING_REASONS, name)
+    return _find_matching_reason(_UNSUPPORTED_SETTING_REASONS, name)
 
 
-def _reason(reasons: Mapping[str, str], name: str) -> str | None:
+def _find_matching_reason(reasons: Mapping[str, str], name: str) -> str | None:
     matching = (reason for expression, reason in reasons.items() if re.fullmatch(expression, name))
     return next(matching, None)
 
@@ -140,7 +140,10 @@ def _reason(reasons: Mapping[str, str], name: str) -> str | None:
 def kafka_only_setting_hints(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:
     """Yield a sentence for each setting in a TOML file that Kafka has and Ottla lacks."""
     for name in parse_properties(text):
-        if spec_of(name, known) is None and (reason := explain_kafka_setting(name)) is not None:
+        if (
+            spec_of(name, known) is None
+            and (reason := explain_missing_kafka_setting(name)) is not None
+        ):
             yield f"{name}: {reason}"
 
 
@@ -149,5 +152,5 @@ def is_kafka_file(text: str, path: str) -> bool:
     if is_toml(text):  # a properties file whose values are all numbers is valid TOML too
         return path.endswith(".properties") and not re.search(r"(?m)^[^#\n]*[\"']", text)
     return path.endswith(".properties") or any(
-        explain_kafka_setting(name) for name in parse_properties(text)
+        explain_missing_kafka_setting(name) for name in parse_properties(text)
     )

@@ -21,11 +21,11 @@ from typing import Any, Final, Generic, TypeVar
 
 from broker.settings import listener_names, toml_text
 from broker.settings.declared import (
-    TOPIC_SETTING_NAMES,
+    TOPIC_SETTING_BY_BROKER_SETTING,
     config_type,
     declared_settings,
+    format_setting_value,
     is_settings_class,
-    text_of,
     typed_fields,
     values,
 )
@@ -38,7 +38,7 @@ from ottla.core.text.redaction import HIDDEN, without_secrets
 from ottla.core.text.similar_names import did_you_mean
 from ottla.core.text.units import parse_duration_ms, setting_value
 from storage.process.setting_fields import (
-    EXPLICIT_NAMES_FIELD,
+    EXPLICIT_NAMES_METADATA_KEY,
     LISTENER_VALUES_FIELD,
     TOPIC_DEFAULTS_FIELD,
     VALUE_OF_METADATA_KEY,
@@ -49,7 +49,7 @@ from storage.process.setting_fields import (
 Settings = TypeVar("Settings")
 
 
-class MisnamedVariables(ConfigError):
+class MisnamedEnvVariablesError(ConfigError):
     """Variables have names that are close to a setting's name, but are not settings.
 
     `corrections` has, by variable, the assignment that the user most likely meant.
@@ -93,7 +93,7 @@ class LoadedSettings(Generic[Settings]):
 
 
 def _display_value(spec: SettingSpec, value: Any) -> str:
-    return HIDDEN if spec.secret else without_secrets(str(text_of(value)))
+    return HIDDEN if spec.secret else without_secrets(str(format_setting_value(value)))
 
 
 def load(
@@ -114,27 +114,31 @@ def load(
     listener_values: dict[ListenerSetting, Any] = {}
     sources: dict[str, str] = {}
     for name, value in toml_text.parse(text, file_name).items():
-        where = f"{file_name}, line {toml_text.line_of(text, name)}"
+        where = f"{file_name}, line {toml_text.line_number_of_setting(text, name)}"
         listener_setting = listener_names.parse_listener_setting(name, specs)
         if listener_setting is not None:
-            listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, where)
+            listener_values[listener_setting] = parse_value_with_unit(
+                listener_setting.spec, value, where
+            )
             sources[listener_setting.name] = where
             continue
         if name not in specs:
             raise ConfigError(f"{where}: unknown setting '{name}'{_suggestion(name, specs)}")
-        given_values[name] = read_with_unit(specs[name], value, where)
+        given_values[name] = parse_value_with_unit(specs[name], value, where)
         sources[name] = where
     variables = {environment_name(name): name for name in specs}
     for variable in sorted(environment.keys() & variables.keys()):
         name = variables[variable]
-        given_values[name] = read_with_unit(
+        given_values[name] = parse_value_with_unit(
             specs[name], strip_quotes(environment[variable]), variable
         )
         sources[name] = variable
     variables_of_listeners = dict(listener_names.listener_variables(environment, specs))
     for variable, listener_setting in variables_of_listeners.items():
         value = strip_quotes(environment[variable])
-        listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, variable)
+        listener_values[listener_setting] = parse_value_with_unit(
+            listener_setting.spec, value, variable
+        )
         sources[listener_setting.name] = variable
     for spec in specs.values():
         if spec.required and spec.name not in given_values:
@@ -150,7 +154,7 @@ def load(
         and variable not in variables
         and variable not in variables_of_listeners
     )
-    _refuse_other_units(
+    _reject_variables_in_wrong_unit(
         {variable: strip_quotes(environment[variable]) for variable in unknown},
         [spec for name, spec in specs.items() if name not in given_values],
     )
@@ -166,7 +170,9 @@ def load(
     return LoadedSettings(settings, sources, unknown, listener_values)
 
 
-def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
+def _reject_variables_in_wrong_unit(
+    unknown: Mapping[str, str], unset: Iterable[SettingSpec]
+) -> None:
     """Raise ConfigError for a variable in the wrong unit, such as OTTLA_LOG_RETENTION_HOURS.
 
     Ottla does not read such a variable. If its value equals the default, that does no harm.
@@ -191,10 +197,10 @@ def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]
         if default_ms is None or parse_duration_ms(time) != default_ms:
             faults[variable] = f"{environment_name(spec.name)}={time}"
     if faults:
-        raise MisnamedVariables(faults)
+        raise MisnamedEnvVariablesError(faults)
 
 
-def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
+def parse_value_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
     """Read a value from a file or a variable, where it may have a unit, as in "7d" or "1GiB".
 
     Values in admin requests do not pass through here, because Kafka accepts no units in them.
@@ -208,7 +214,7 @@ def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
             value = max(convert(value, spec.config_type), spec.minimum)
     if isinstance(value, str) and value.lower() in spec.choices:
         value = value.lower()
-    return read_value(spec, value, where)
+    return parse_setting_value(spec, value, where)
 
 
 def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
@@ -221,7 +227,7 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
     for name, text in texts.items():
         if name not in specs:
             raise ConfigError(f"unknown setting '{name}'{_suggestion(name, specs)}")
-        new_values[name] = read_value(specs[name], text, "set at run time")
+        new_values[name] = parse_setting_value(specs[name], text, "set at run time")
     return override_with_values(settings, new_values)
 
 
@@ -238,7 +244,7 @@ def _constructor_arguments(
             arguments[field.name] = hint(
                 **_constructor_arguments(hint, by_name, listener_values, given)
             )
-        elif EXPLICIT_NAMES_FIELD in field.metadata:
+        elif EXPLICIT_NAMES_METADATA_KEY in field.metadata:
             arguments[field.name] = given
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             arguments[field.name] = _topic_defaults(by_name)
@@ -275,7 +281,11 @@ def override_with_values(settings: Settings, found: Mapping[str, Any]) -> Settin
 
 
 def _topic_defaults(found: Mapping[str, Any]) -> dict[str, str]:
-    return {topic: found[name] for name, topic in TOPIC_SETTING_NAMES.items() if name in found}
+    return {
+        topic: found[name]
+        for name, topic in TOPIC_SETTING_BY_BROKER_SETTING.items()
+        if name in found
+    }
 
 
 def _convert_to_field_type(value: Any, hint: object) -> Any:
@@ -302,18 +312,18 @@ def _suggestion(name: str, known: Iterable[str]) -> str:
     return f"; {question}" if question else ""
 
 
-_TRUE: Final = frozenset({"true", "1", "yes", "on"})
-_FALSE: Final = frozenset({"false", "0", "no", "off"})
+_TRUE_WORDS: Final = frozenset({"true", "1", "yes", "on"})
+_FALSE_WORDS: Final = frozenset({"false", "0", "no", "off"})
 
 
-def read_value(spec: SettingSpec, value: Any, where: str) -> Any:
+def parse_setting_value(spec: SettingSpec, value: Any, where: str) -> Any:
     """Convert `value`, which is text or a TOML value, to the setting's type.
 
     Topic defaults remain text, since topics and the controller keep theirs as text. Raises a
     ConfigError that names the allowed values and `where`, the source of the value.
     """
     if spec.name in TOPIC_DEFAULTS:
-        text = text_of(value) or ""
+        text = format_setting_value(value) or ""
         fault = TOPIC_DEFAULTS[spec.name].fault(text)
         if fault is not None:
             raise ConfigError(f"{where}: {fault}")
@@ -349,8 +359,8 @@ def convert(value: Any, kind: ConfigType) -> Any:
         case ConfigType.BOOLEAN:
             if isinstance(value, bool):
                 return value
-            if isinstance(value, str) and value.strip().lower() in _TRUE | _FALSE:
-                return value.strip().lower() in _TRUE
+            if isinstance(value, str) and value.strip().lower() in _TRUE_WORDS | _FALSE_WORDS:
+                return value.strip().lower() in _TRUE_WORDS
             raise ValueError("true or false")
         case ConfigType.INT | ConfigType.LONG:
             if isinstance(value, int) and not isinstance(value, bool):
@@ -369,11 +379,11 @@ def convert(value: Any, kind: ConfigType) -> Any:
     raise ValueError("a string")
 
 
-_KUBERNETES_VARIABLES: Final = re.compile(
+_KUBERNETES_VARIABLE_PATTERN: Final = re.compile(
     r"OTTLA(_.*)?_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_.*)?)"
 )
 """Matches the variables that Kubernetes creates for a Service whose name begins with ottla."""
-_SIMILARITY_MIN: Final = 0.85
+_TYPO_NAME_SIMILARITY_MIN: Final = 0.85
 
 
 def ignored_variable_warnings(
@@ -390,12 +400,14 @@ def ignored_variable_warnings(
     for variable in sorted(environment):
         if variable in setting_variables or not variable.startswith("OTTLA_"):
             continue
-        if _KUBERNETES_VARIABLES.fullmatch(variable):
+        if _KUBERNETES_VARIABLE_PATTERN.fullmatch(variable):
             continue
         reason = explain_unsupported(variable.removeprefix("OTTLA_").lower().replace("_", "."))
         if reason is not None:
             variables_by_reason.setdefault(reason, []).append(variable)
-        elif question := did_you_mean(variable, setting_variables, cutoff=_SIMILARITY_MIN):
+        elif question := did_you_mean(
+            variable, setting_variables, cutoff=_TYPO_NAME_SIMILARITY_MIN
+        ):
             warnings.append(f"{variable} is ignored; {question}")
     warnings += [
         f"{', '.join(variables)} without effect: {reason}"

@@ -97,7 +97,7 @@ class MemorySettings:
                 f"ottla.memory.limit.bytes must be 0 or at least 128MiB, not {self.limit_bytes}"
             )
 
-    def node_bytes(self, container_bytes: int | None) -> int:
+    def per_node_limit_bytes(self, container_bytes: int | None) -> int:
         """Return the memory limit from which the bounds of this node's buffers are derived."""
         if self.limit_bytes:
             return self.limit_bytes
@@ -145,7 +145,7 @@ class ProcessLogSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class SignOnSettings:
+class OpenIdSettings:
     """The OpenID provider at which users of the console log in."""
 
     issuer: str | None = setting(
@@ -240,7 +240,7 @@ class WebSettings:
         minimum=1_000,
         maximum=30 * 86_400_000,
     )
-    sign_on: SignOnSettings = section(needs="http.oidc.issuer", default=SignOnSettings)
+    sign_on: OpenIdSettings = section(needs="http.oidc.issuer", default=OpenIdSettings)
     published_on_loopback: bool = setting(
         "http.published.on.loopback",
         False,

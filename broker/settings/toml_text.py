@@ -27,7 +27,7 @@ def parse(text: str, file_name: str) -> dict[str, Any]:
         ) from None
 
 
-def assignment(name: str, value: str | int, names: Iterable[str]) -> str:
+def format_assignment_line(name: str, value: str | int, names: Iterable[str]) -> str:
     """Return the line that sets `name`. A name that is a prefix of one in `names` is quoted."""
     if any(other.startswith(f"{name}.") for other in names):
         name = f'"{name}"'
@@ -50,7 +50,7 @@ def is_toml(text: str) -> bool:
     return True
 
 
-def line_of(text: str, name: str) -> int:
+def line_number_of_setting(text: str, name: str) -> int:
     """Return the number of the line that sets `name`, or 1 if there is none.
 
     The name may be quoted, dotted or inside a table.

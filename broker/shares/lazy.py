@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from broker.coordinators.groups.all_kinds import register_kind
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
     from broker.shares.delivery.leader import ShareLeader
     from broker.shares.delivery.settings import ShareSettings
-    from broker.shares.groups.kind import ShareKind
+    from broker.shares.groups.kind import ShareGroupKind
     from broker.shares.groups.share_groups import ShareGroups
     from broker.shares.state.interfaces import DeadLetters, ShareStates
     from ottla.core.clock import Clock
@@ -42,9 +42,9 @@ class LazyShareLeader:
     def open(self) -> ShareLeader:
         if self.opened is None:
             from broker.shares.delivery.leader import ShareLeader
-            from broker.shares.delivery.loaded import LoadedPartitions
+            from broker.shares.delivery.loaded import LoadedSharePartitions
 
-            partitions = LoadedPartitions(
+            partitions = LoadedSharePartitions(
                 self.replicas,
                 self.metadata,
                 self.states,
@@ -64,10 +64,10 @@ class LazyShareLeader:
                 self.opened.partitions.close()
 
 
-def load_share_kind() -> type[ShareKind]:
-    from broker.shares.groups.kind import ShareKind
+def load_share_kind() -> type[ShareGroupKind]:
+    from broker.shares.groups.kind import ShareGroupKind
 
-    return ShareKind
+    return ShareGroupKind
 
 
 class LazyShareGroups:
@@ -88,7 +88,9 @@ class LazyShareGroups:
         if self._opened is None:
             from broker.shares.groups.share_groups import ShareGroups
 
-            if fault := level_fault(self._metadata.state, Level.SHARE_GROUPS, "share groups need"):
+            if fault := level_too_low_message(
+                self._metadata.state, Level.SHARE_GROUPS, "share groups need"
+            ):
                 raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
             self._opened = ShareGroups(self._groups, self._states)
         return self._opened

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, Generic, TypeAlias, TypeVar
 
-from broker.tls.files import converted_certificates, load_authorities, load_identity
+from broker.tls.files import converted_certificates, load_authorities, load_certificate_and_key
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -24,7 +24,7 @@ from ottla.core.health.steps import Action, manual_step
 logger = logging.getLogger(__name__)
 
 CHECK_INTERVAL_SECONDS: Final = 2.0
-CHECKS_BEFORE_RETRY: Final = 15
+CHECKS_BEFORE_RELOAD_RETRY: Final = 15
 """Files that peers would refuse are read again after this many checks, even if they are unchanged.
 
 Their certificate may only have been not yet valid.
@@ -62,7 +62,7 @@ def file_fingerprint(path: str) -> FileFingerprint:
     return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-class Reloadable(Generic[T]):
+class ReloadingPemValue(Generic[T]):
     """A value that the node makes from its PEM files, for example a TLS context.
 
     It checks the files at short intervals. If they changed, it makes a new value for new
@@ -173,7 +173,7 @@ class Reloadable(Generic[T]):
         if self._checks_since_refusal is None:
             return False
         self._checks_since_refusal += 1
-        return self._checks_since_refusal >= CHECKS_BEFORE_RETRY
+        return self._checks_since_refusal >= CHECKS_BEFORE_RELOAD_RETRY
 
     async def run(self, use: Callable[[T], Awaitable[None]] | None = None) -> None:
         """Watch the files until cancelled. `use` receives each new value."""
@@ -209,7 +209,7 @@ class Reloadable(Generic[T]):
 def basic_server_context(certificate: str, key: str | None, password: str | None) -> ssl.SSLContext:
     """Return a server context that only presents this certificate. Raises OSError."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    load_identity(serving, certificate, key, password)
+    load_certificate_and_key(serving, certificate, key, password)
     return serving
 
 
@@ -254,7 +254,7 @@ def expiry_timestamp(
     `certificate` is the certificate's file, and `authority` a file with more authorities. Python's
     ssl shows the dates of a certificate only to a peer, so this runs a TLS handshake in memory.
     """
-    from broker.tls.chains import certificates_in, signers
+    from broker.tls.chains import certificates_in, issuer_chain
 
     dialing = client_context_trusting(certificate)
     dialing.check_hostname = False
@@ -267,7 +267,7 @@ def expiry_timestamp(
         return None
     pem = b"".join(read_pem("TLS", path) for path in (certificate, authority) if path)
     signer_expiries = (
-        signer.not_valid_after_utc.timestamp() for signer in signers(certificates_in(pem))
+        signer.not_valid_after_utc.timestamp() for signer in issuer_chain(certificates_in(pem))
     )
     return min(
         [float(ssl.cert_time_to_seconds(str(peer_certificate["notAfter"]))), *signer_expiries]
@@ -290,7 +290,7 @@ def verification_failure(serving: ssl.SSLContext, authority: str, host: str | No
     return None
 
 
-def is_wrong_name(fault: str) -> bool:
+def is_hostname_mismatch(fault: str) -> bool:
     """Return whether a text from `verification_failure` reports that the certificate does not cover
     the host.
     """

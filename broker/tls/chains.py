@@ -41,7 +41,7 @@ def to_der(chain: Iterable[x509.Certificate]) -> list[bytes]:
     return [certificate.public_bytes(Encoding.DER) for certificate in chain]
 
 
-def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+def is_issuer_of(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
@@ -49,7 +49,7 @@ def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     return True
 
 
-def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+def issuer_chain(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     """Return the authorities above the first certificate in `shown`, found among the others.
 
     If an authority has two certificates, the one that expires later is used.
@@ -59,7 +59,7 @@ def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
         issuers = [
             candidate
             for candidate in shown
-            if candidate not in path and has_signed(candidate, path[-1])
+            if candidate not in path and is_issuer_of(candidate, path[-1])
         ]
         if not issuers:
             break
@@ -67,13 +67,13 @@ def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     return path[1:]
 
 
-class Authorities:
+class TrustedAuthorities:
     """The certificate authorities that a node trusts for other nodes.
 
     Companies often hand out an intermediate authority in one file with its root. OpenSSL would then
     accept every certificate below that root, including those that other intermediates issue to
-    employees. `chain_fault` therefore accepts a certificate below such a root only if it comes from
-    an intermediate in the file, or directly from the root.
+    employees. `chain_rejection_reason` therefore accepts a certificate below such a root only if it
+    comes from an intermediate in the file, or directly from the root.
     """
 
     def __init__(self, pem: bytes) -> None:
@@ -109,14 +109,14 @@ class Authorities:
         candidates = [*self._all, *shown[1:CHAIN_LENGTH_MAX]]
         while path and path[-1] not in self._all and len(path) < CHAIN_LENGTH_MAX:
             issuer = next(
-                (candidate for candidate in candidates if has_signed(candidate, path[-1])), None
+                (candidate for candidate in candidates if is_issuer_of(candidate, path[-1])), None
             )
             if issuer is None:
                 break
             path.append(issuer)
         return path
 
-    def chain_fault(self, chain: Sequence[bytes]) -> str | None:
+    def chain_rejection_reason(self, chain: Sequence[bytes]) -> str | None:
         """Return why a verified chain in DER is refused, or None if it is accepted.
 
         Raises ValueError if a certificate is malformed.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 
 
-class TlsPath(str):
+class ConvertibleTlsFilePath(str):
     """The path of a file that may not be PEM. A subclass converts its format, such as a key store.
 
     The methods may raise ConfigError.
@@ -25,15 +25,19 @@ class TlsPath(str):
 
 
 def converted_certificates(path: str) -> str | None:
-    return path.certificates() if isinstance(path, TlsPath) else None
+    return path.certificates() if isinstance(path, ConvertibleTlsFilePath) else None
 
 
-def load_identity(
+def load_certificate_and_key(
     context: ssl.SSLContext, certificate: str, key: str | None, password: str | None
 ) -> None:
     """Let `context` present this certificate. Raises OSError or ConfigError."""
     is_one_file = key in (None, certificate)
-    if not (is_one_file and isinstance(certificate, TlsPath) and certificate.present(context)):
+    if not (
+        is_one_file
+        and isinstance(certificate, ConvertibleTlsFilePath)
+        and certificate.present(context)
+    ):
         # Without any password, OpenSSL would ask for one on the terminal and wait forever.
         context.load_cert_chain(certificate, key, lambda: password or "")
 

@@ -1,15 +1,15 @@
 """The checks of a TLS peer that OpenSSL does not make.
 
-A `CheckedContext` makes them as the last step of each handshake. They therefore apply to every port
-that uses the context, in both directions, and a refusal looks like any failed handshake.
+A `PeerCheckingSSLContext` makes them as the last step of each handshake. They therefore apply to
+every port that uses the context, in both directions, and a refusal looks like any failed handshake.
 
 - OpenSSL does not check the certificate of a resumed session, and does not remember its chain. An
   expired or revoked certificate could thus keep connecting. The context therefore issues no session
   tickets. Python cannot turn off TLS 1.2's resumption by session id, so the context also remembers
   each peer's chain, and checks it again at a resumption.
 - OpenSSL's own revocation check refuses every peer when a list is out of date or missing, and never
-  checks an open connection again. `Revocations` tolerates such lists, and closes open connections
-  when their certificate is revoked.
+  checks an open connection again. `RevocationListMonitor` tolerates such lists, and closes open
+  connections when their certificate is revoked.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 from broker.tls.files import load_authorities
 
 if TYPE_CHECKING:
@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-CHAINS_MAX: Final = 4_096
+CACHED_CHAINS_MAX: Final = 4_096
 """The most chains that one context remembers. A session whose chain is forgotten cannot be resumed.
 """
 
 
-class Revocations:
+class RevocationListMonitor:
     """Reloads a revocation list when its file changes, and closes the connections that it revokes.
 
     `setting` names the file in messages. `authority` is the file of the trusted authorities. The
@@ -57,8 +57,8 @@ class Revocations:
 
         # The first load logs no warnings, because the check of the settings reports them.
         self._is_running = False
-        self.ids_of = revocation.ids_of
-        self.list: Reloadable[RevocationList] = Reloadable(
+        self.ids_of = revocation.certificate_ids_from_der
+        self.list: ReloadingPemValue[RevocationList] = ReloadingPemValue(
             purpose, (path, authority), load, what="revocation list"
         )
         self.open: weakref.WeakSet[_PeerCheckingSSLObject] = weakref.WeakSet()
@@ -73,9 +73,9 @@ class Revocations:
     async def run(self) -> None:
         """Watch the file until cancelled, and close the connections of revoked certificates."""
         self._is_running = True
-        await self.list.run(self._end_revoked)
+        await self.list.run(self._close_revoked_connections)
 
-    async def _end_revoked(self, revoked: RevocationList) -> None:
+    async def _close_revoked_connections(self, revoked: RevocationList) -> None:
         faults = set()
         for connection in list(self.open):
             if (fault := revoked.fault(connection.ids)) is not None:
@@ -87,7 +87,7 @@ class Revocations:
             logger.warning("closed connections of %s: %s", self.list.purpose, fault)
 
 
-def end_when_revoked(transport: asyncio.BaseTransport, end: Callable[[], None]) -> None:
+def close_when_peer_revoked(transport: asyncio.BaseTransport, end: Callable[[], None]) -> None:
     """Call the bound method `end` when the peer's certificate is revoked."""
     tls = transport.get_extra_info("ssl_object")
     if isinstance(tls, _PeerCheckingSSLObject) and tls.ids:
@@ -95,7 +95,7 @@ def end_when_revoked(transport: asyncio.BaseTransport, end: Callable[[], None]) 
 
 
 @dataclass(frozen=True, slots=True)
-class _Chain:
+class _VerifiedChainSummary:
     """A peer's verified chain: its earliest expiry as Unix time, and the ids of
     its certificates.
     """
@@ -123,26 +123,26 @@ class _PeerCheckingSSLObject(ssl.SSLObject):
 
     def do_handshake(self) -> None:
         super().do_handshake()
-        assert isinstance(self.context, CheckedContext)
+        assert isinstance(self.context, PeerCheckingSSLContext)
         self.context.check(self)
 
 
-class CheckedContext(ssl.SSLContext):
+class PeerCheckingSSLContext(ssl.SSLContext):
     """Checks the peer's chain for expiry and revocation at the end of each `wrap_bio` handshake."""
 
     sslobject_class = _PeerCheckingSSLObject
-    revocations: Revocations | None = None
-    chain_fault: Callable[[Sequence[bytes]], str | None] | None = None
+    revocations: RevocationListMonitor | None = None
+    chain_rejection_reason: Callable[[Sequence[bytes]], str | None] | None = None
     """Returns why a verified chain is refused, or None. The chain is in DER, with the peer's
     certificate first.
     """
-    refused_suites: Collection[str] = ()
+    excluded_cipher_suites: Collection[str] = ()
     """The TLS 1.3 cipher suites that the settings exclude.
 
     Python cannot disable them in the handshake, so a peer that has chosen one is refused
     afterwards.
     """
-    _chains: dict[bytes, _Chain]
+    _chains: dict[bytes, _VerifiedChainSummary]
 
     def trust(self, authority: str, mode: ssl.VerifyMode) -> None:
         """Trust each certificate in the file `authority` as an issuer, whether it is a root or not.
@@ -159,10 +159,10 @@ class CheckedContext(ssl.SSLContext):
 
     def check(self, tls: _PeerCheckingSSLObject) -> None:
         """Raise PeerRefused if the peer of a finished handshake is not accepted."""
-        if self.refused_suites:
+        if self.excluded_cipher_suites:
             cipher = tls.cipher()
             suite = cipher[0] if cipher else ""
-            if suite in self.refused_suites:
+            if suite in self.excluded_cipher_suites:
                 raise PeerRefused(f"the client has chosen {suite}, which ssl.cipher.suites lacks")
         certificate = tls.getpeercert(binary_form=True)
         if certificate is None:
@@ -173,7 +173,7 @@ class CheckedContext(ssl.SSLContext):
         if chain is None:
             raise PeerRefused("it resumes a session that this node has forgotten or refused")
         self._chains[certificate] = chain
-        if len(self._chains) > CHAINS_MAX:
+        if len(self._chains) > CACHED_CHAINS_MAX:
             del self._chains[next(iter(self._chains))]
         if chain.expires_at <= time.time():
             raise PeerRefused("its certificate has expired")
@@ -183,16 +183,20 @@ class CheckedContext(ssl.SSLContext):
             tls.ids = chain.ids
             self.revocations.open.add(tls)
 
-    def _verified_chain(self, tls: Any) -> _Chain:
+    def _verified_chain(self, tls: Any) -> _VerifiedChainSummary:
         """Return the chain that OpenSSL has verified.
 
-        Raises PeerRefused if `chain_fault` rejects it.
+        Raises PeerRefused if `chain_rejection_reason` rejects it.
         """
         # `SSLObject.get_verified_chain` exists only from Python 3.13 on, and has no dates.
         chain = tls._sslobj.get_verified_chain()
         encoded = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
         try:
-            fault = None if self.chain_fault is None else self.chain_fault(encoded)
+            fault = (
+                None
+                if self.chain_rejection_reason is None
+                else self.chain_rejection_reason(encoded)
+            )
             ids = () if self.revocations is None else self.revocations.ids_of(encoded)
         except ValueError:
             fault = "its certificate is malformed"
@@ -201,4 +205,4 @@ class CheckedContext(ssl.SSLContext):
         expiry_times = (
             ssl.cert_time_to_seconds(certificate.get_info()["notAfter"]) for certificate in chain
         )
-        return _Chain(min(expiry_times), ids)
+        return _VerifiedChainSummary(min(expiry_times), ids)

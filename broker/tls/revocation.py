@@ -85,7 +85,7 @@ class RevocationList:
         return None
 
 
-def ids_of(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
+def certificate_ids_from_der(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
     """Return the ids of certificates in DER. Raises ValueError if a certificate is malformed."""
     parsed = map(x509.load_der_x509_certificate, chain)
     return tuple(
@@ -113,7 +113,7 @@ def read_revocation_list(setting: str, path: str, authority: str) -> RevocationL
             ]
             if keys and not any(map(crl.is_signature_valid, keys)):
                 raise ConfigError(f"{where} is not signed by the authority in {authority}")
-            if _is_indirect(crl):
+            if _is_indirect_crl(crl):
                 raise ConfigError(f"{where} is an indirect list; use each authority's own list")
             is_any_verified |= bool(keys)
             if crl.next_update_utc is not None and crl.next_update_utc < datetime.now(UTC):
@@ -151,7 +151,7 @@ def _crl_number(crl: x509.CertificateRevocationList) -> int:
     return next((value.crl_number for value in values if isinstance(value, x509.CRLNumber)), 0)
 
 
-def _is_indirect(crl: x509.CertificateRevocationList) -> bool:
+def _is_indirect_crl(crl: x509.CertificateRevocationList) -> bool:
     points = (extension.value for extension in crl.extensions)
     return any(
         isinstance(point, x509.IssuingDistributionPoint) and point.indirect_crl for point in points

@@ -22,9 +22,9 @@ from typing import Any, Final, cast
 
 from broker.ports.connecting import PendingConnection
 
-RECORD_BYTES: Final = 16 * 1024
+TLS_RECORD_PLAINTEXT_BYTES_MAX: Final = 16 * 1024
 """The most plaintext in one record (RFC 8446, section 5.1)."""
-_ENCRYPTED_RECORD_BYTES: Final = RECORD_BYTES + 128
+_ENCRYPTED_RECORD_BYTES: Final = TLS_RECORD_PLAINTEXT_BYTES_MAX + 128
 """The size of a full TLS record after encryption with the usual suites. A longer record is passed
 to OpenSSL in two pieces.
 """
@@ -34,17 +34,17 @@ CLOSE_SECONDS_MAX: Final = 30.0
 """How long a closing connection waits for its peer to read the remaining data and close too."""
 
 
-class _Buffers(threading.local):
+class _SharedLoopBuffers(threading.local):
     """The buffers that all connections of one event loop share. No data stays in them after a
     callback.
     """
 
     def __init__(self) -> None:
         self.encrypted = memoryview(bytearray(READ_BYTES_MAX + _ENCRYPTED_RECORD_BYTES))
-        self.plain = memoryview(bytearray(4 * RECORD_BYTES))
+        self.plain = memoryview(bytearray(4 * TLS_RECORD_PLAINTEXT_BYTES_MAX))
 
 
-_buffers: Final = _Buffers()
+_buffers: Final = _SharedLoopBuffers()
 
 
 async def accept(
@@ -122,7 +122,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._is_closing:
             return
         if self._handshake is None:
-            self._deliver(self._encrypted[:nbytes])
+            self._decrypt_and_deliver(self._encrypted[:nbytes])
         else:
             self._continue_handshake(self._encrypted[:nbytes])
 
@@ -168,9 +168,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._handshake.set_result(None)
             self._handshake = None
             self._protocol.connection_made(self)
-            self._deliver(data[:0])
+            self._decrypt_and_deliver(data[:0])
 
-    def _deliver(self, data: memoryview) -> None:
+    def _decrypt_and_deliver(self, data: memoryview) -> None:
         """Decrypt the bytes that OpenSSL still holds, and then `data`, and pass them to the
         protocol. If the protocol pauses reading, the remaining bytes are kept in
         `_undelivered_bytes`.
@@ -236,13 +236,13 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._last_write_bytes = 0
         encrypt, read_encrypted = self._tls.write, self._outgoing.read
         try:
-            if len(data) <= RECORD_BYTES:
+            if len(data) <= TLS_RECORD_PLAINTEXT_BYTES_MAX:
                 encrypt(data)
                 self._plain_transport.write(read_encrypted())
                 return
             view, records = memoryview(data), []
-            for start in range(0, len(view), RECORD_BYTES):
-                encrypt(view[start : start + RECORD_BYTES])
+            for start in range(0, len(view), TLS_RECORD_PLAINTEXT_BYTES_MAX):
+                encrypt(view[start : start + TLS_RECORD_PLAINTEXT_BYTES_MAX])
                 records.append(read_encrypted())
         except ssl.SSLError:
             self.abort()
@@ -296,7 +296,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         """
         rest, self._undelivered_bytes = self._undelivered_bytes, b""
         try:
-            self._deliver(memoryview(rest))
+            self._decrypt_and_deliver(memoryview(rest))
         except Exception:
             self.abort()
             raise

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from broker.http.site.messages import THIS_BROKER_ADDRESS, Forward
+from broker.http.site.messages import PLACEHOLDER_BOOTSTRAP_ADDRESS, Forward
 from broker.http.site.problems import Problem
 from broker.web.exchange import Exchange
 from ottla.client.admin import Admin
@@ -30,7 +30,7 @@ OPERATION_MS_MAX: Final = 8_000
 REQUEST_MS_MAX: Final = 5_000
 
 
-class NodeNetwork:
+class NetworkViaNode:
     """Implements the client's `Network` by sending each Kafka request as a call to the node.
 
     `exchange` is the current HTTP request. It is replaced when a later request reuses the client.
@@ -60,7 +60,7 @@ class _Transport:
     `pending` has the ids of its open calls, in order.
     """
 
-    def __init__(self, network: NodeNetwork, address: str) -> None:
+    def __init__(self, network: NetworkViaNode, address: str) -> None:
         self._network = network
         self._address = address
         self.pending: deque[int] = deque()
@@ -85,14 +85,14 @@ class _Transport:
             self._network.exchange.abandon(self.pending.popleft())
 
 
-class NodeCluster(Cluster):
+class LocalBrokerFirstCluster(Cluster):
     """A `Cluster` that sends to the local broker every request that any broker can serve.
 
     Another broker might not have applied the user's latest change yet, and a page would omit it.
     """
 
     def __init__(self, options: ClientOptions) -> None:
-        super().__init__(THIS_BROKER_ADDRESS, options)
+        super().__init__(PLACEHOLDER_BOOTSTRAP_ADDRESS, options)
 
     def control(self) -> Connection:
         """Return the connection for requests that any broker can serve."""
@@ -102,6 +102,6 @@ class NodeCluster(Cluster):
 
 
 class NodeAdmin(Admin):
-    def __init__(self, cluster: NodeCluster) -> None:
-        super().__init__(THIS_BROKER_ADDRESS, options=cluster.options)
+    def __init__(self, cluster: LocalBrokerFirstCluster) -> None:
+        super().__init__(PLACEHOLDER_BOOTSTRAP_ADDRESS, options=cluster.options)
         self._cluster = cluster

@@ -21,13 +21,13 @@ from typing import Any, Generic, TypeVar, cast
 import msgspec
 
 from broker.http.site.messages import Call, Reply, Request, Respond, encode_frame
-from broker.http.site.problems import PROBLEM_JSON, Problem
-from broker.ports.fair_share import FairShareBudget, owner_of
+from broker.http.site.problems import PROBLEM_JSON_MEDIA_TYPE, Problem
+from broker.ports.fair_share import FairShareBudget, fair_share_owner
 
 T = TypeVar("T")
 
 
-class Cancelled(BaseException):
+class RequestCancelled(BaseException):
     """The request is cancelled, because nobody waits for the response.
 
     Every later call to the node raises this exception.
@@ -48,7 +48,7 @@ class Response:
 
 
 def problem_response(problem: Problem) -> Response:
-    return Response(problem.json(), PROBLEM_JSON, problem.status, problem.headers)
+    return Response(problem.json(), PROBLEM_JSON_MEDIA_TYPE, problem.status, problem.headers)
 
 
 class Exchange:
@@ -71,7 +71,7 @@ class Exchange:
         self._has_begun = False
         self._has_failed = False
         self._captured_responses: list[Response] | None = None
-        """The list that captures the response during `post_internally`.
+        """The list that captures the response during `post_within_process`.
 
         It is None at all other times.
         """
@@ -106,7 +106,7 @@ class Exchange:
     def start(self, call: Call[Any]) -> int:
         """Send a call, and return its id."""
         if self._is_cancelled:
-            raise Cancelled
+            raise RequestCancelled
         call_id = next(self._call_ids)
         self._replies[call_id] = None
         self._send(encode_frame(self._request_id, call_id, call))
@@ -123,7 +123,7 @@ class Exchange:
             ]
         ):
             if self._is_cancelled:
-                raise Cancelled
+                raise RequestCancelled
             try:
                 seconds_left = None if deadline is None else max(0.0, deadline - time.monotonic())
                 call_id, reply = self._incoming_replies.get(timeout=seconds_left)
@@ -147,7 +147,9 @@ class Exchange:
         """Forget a call, so that its reply is ignored."""
         self._replies.pop(call_id, None)
 
-    def post_internally(self, serve: Callable[[Exchange], None], url: str, body: bytes) -> Response:
+    def post_within_process(
+        self, serve: Callable[[Exchange], None], url: str, body: bytes
+    ) -> Response:
         """Let another part of this process serve a POST of the same user. Return its response."""
         original_request, (path, _, query) = self.request, url.partition("?")
         self.request = msgspec.structs.replace(
@@ -224,7 +226,7 @@ class ConcurrencyLimit:
 
     @contextlib.contextmanager
     def acquire(self, request: Request) -> Iterator[None]:
-        owner = owner_of(request.principal, request.host)
+        owner = fair_share_owner(request.principal, request.host)
         with self._lock:
             if not self._in_use.allows(owner):
                 raise Problem(

@@ -21,7 +21,7 @@ RESET_PARTITIONS_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class ResetStep:
+class PartitionOffsetReset:
     """One partition in the plan of a reset."""
 
     topic: str
@@ -31,7 +31,7 @@ class ResetStep:
     new_lag: int
 
 
-class GroupView:
+class GroupWithOffsets:
     """A group with its offsets. The constructor raises GROUP_ID_NOT_FOUND."""
 
     def __init__(self, user: UserRequest, group_id: str) -> None:
@@ -57,7 +57,7 @@ class GroupView:
 
     def plan_reset(
         self, text: str, topic: str | None, partitions: str
-    ) -> tuple[list[ResetStep], str | None, str | None]:
+    ) -> tuple[list[PartitionOffsetReset], str | None, str | None]:
         """Plan a reset. Return the new offsets, a note on how a time was interpreted, and a
         warning.
 
@@ -80,7 +80,7 @@ class GroupView:
             starts, timestamp_ms = offsets, to.moment.timestamp_ms if to.moment else None
             target = ResetTarget(to.kind == "earliest", timestamp_ms, to.shift, to.offset)
         plan = [
-            ResetStep(*key, offsets.get(key), new, logs.lag(key, new) or 0)
+            PartitionOffsetReset(*key, offsets.get(key), new, logs.lag(key, new) or 0)
             for key, new in plan_reset(self._user.admin, logs, starts, target).items()
         ]
         requested_offsets = (
@@ -133,7 +133,9 @@ class GroupView:
         (admin.set_share_offsets if self.is_share else admin.set_offsets)(group.group_id, offsets)
 
 
-def _out_of_range_warning(plan: list[ResetStep], wanted: dict[TopicPartition, int]) -> str | None:
+def _out_of_range_warning(
+    plan: list[PartitionOffsetReset], wanted: dict[TopicPartition, int]
+) -> str | None:
     """Return a warning that names the first partition whose log lacks the wanted offset,
     or None.
     """

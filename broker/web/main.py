@@ -20,17 +20,24 @@ from typing import Final
 
 import msgspec
 
-from broker.http.routes import CONSOLE_PATH, is_registry
+from broker.http.routes import CONSOLE_PATH, is_schema_registry_path
 from broker.http.site import messages
-from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Settings, encode_frame
+from broker.http.site.messages import (
+    FRAME_LENGTH_PREFIX_BYTES,
+    Cancel,
+    Reply,
+    Request,
+    Settings,
+    encode_frame,
+)
 from broker.http.site.problems import Problem
-from broker.ports.fair_share import owner_of
+from broker.ports.fair_share import fair_share_owner
 from broker.web.api.app import Api
 from broker.web.console.app import Console
-from broker.web.exchange import Cancelled, Exchange, problem_response
-from broker.web.records.writing import Writer
-from broker.web.registry.app import Registry
-from broker.web.registry.replica import RegistryReplica
+from broker.web.exchange import Exchange, RequestCancelled, problem_response
+from broker.web.records.writing import IdempotentRecordWriter
+from broker.web.registry.app import SchemaRegistryApp
+from broker.web.registry.replica import RegistryStateCopy
 from broker.web.threads import FairThreadPool
 from ottla import __version__
 from ottla.core.system.operating_system import set_process_name
@@ -38,13 +45,13 @@ from storage.process.memory_use import process_bytes
 
 logger = logging.getLogger(__name__)
 
-THREADS_MAX: Final = 256
+THREADS_PER_USER_MAX: Final = 256
 """The most threads for one user.
 
 Record readers and console pages have lower limits of their own, so that threads remain for other
 requests.
 """
-WRITERS_MAX: Final = 64
+PRODUCE_REQUESTS_PER_USER_MAX: Final = 64
 """The most requests of one user that produce at once.
 
 Each thread needs its own Kafka client, whose first request makes about eight calls to the node.
@@ -56,13 +63,13 @@ GIL_SWITCH_SECONDS: Final = 0.001
 
 It bounds how long a CPU-bound search holds the GIL while another request is ready to continue.
 """
-GARBAGE_BYTES_MAX: Final = 16 * 1024 * 1024
+GC_AFTER_GROWTH_BYTES: Final = 16 * 1024 * 1024
 """If the process has grown by this much, the end of a request starts a garbage collection."""
 _NICENESS: Final = 5
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.NodeMessage])
 
 
-class Server:
+class WebProcessServer:
     """Serves the node at the other end of a socket."""
 
     def __init__(self, node: socket.socket) -> None:
@@ -74,19 +81,22 @@ class Server:
         """The least memory of the process since the last collection."""
         settings = self._receive()[2]
         assert isinstance(settings, Settings)
-        writer = Writer()
+        writer = IdempotentRecordWriter()
         self._api = Api(settings, writer)
-        self._registry = Registry(RegistryReplica())
+        self._registry = SchemaRegistryApp(RegistryStateCopy())
         self._console = Console(settings, writer, self._registry.serve)
 
     def run(self) -> None:
         """Serve the node's requests. Raises EOFError or OSError when the node has ended."""
-        threads, writers = FairThreadPool(THREADS_MAX), FairThreadPool(WRITERS_MAX)
+        threads, writers = (
+            FairThreadPool(THREADS_PER_USER_MAX),
+            FairThreadPool(PRODUCE_REQUESTS_PER_USER_MAX),
+        )
         while True:
             request_id, call_id, message = self._receive()
             if isinstance(message, Request):
                 self._exchanges[request_id] = Exchange(request_id, message, self._send)
-                owner = owner_of(message.principal, message.host)
+                owner = fair_share_owner(message.principal, message.host)
                 pool = writers if _is_produce(message) else threads
                 pool.submit(owner, partial(self._serve, request_id))
             elif (exchange := self._exchanges.get(request_id)) is not None:
@@ -96,7 +106,7 @@ class Server:
                 self._send(encode_frame(request_id, 0, message))
 
     def _receive(self) -> tuple[int, int, messages.NodeMessage]:
-        length = int.from_bytes(self._frames.read(LENGTH_BYTES))
+        length = int.from_bytes(self._frames.read(FRAME_LENGTH_PREFIX_BYTES))
         frame = self._frames.read(length)
         if not length or len(frame) < length:
             raise EOFError
@@ -109,9 +119,9 @@ class Server:
     def _serve(self, request_id: int) -> None:
         exchange = self._exchanges[request_id]
         request = exchange.request
-        with contextlib.suppress(Cancelled):
+        with contextlib.suppress(RequestCancelled):
             try:
-                if is_registry(request.path):
+                if is_schema_registry_path(request.path):
                     self._registry.serve(exchange)
                 elif request.path.startswith(CONSOLE_PATH):
                     self._console.serve(exchange)
@@ -125,17 +135,17 @@ class Server:
                 del self._exchanges[request_id]
                 exchange.close()
         if not _is_produce(request):
-            self._collect_if_grown()
+            self._collect_garbage_if_grown()
 
-    def _collect_if_grown(self) -> None:
-        """Collect garbage if the process has grown by more than GARBAGE_BYTES_MAX.
+    def _collect_garbage_if_grown(self) -> None:
+        """Collect garbage if the process has grown by more than GC_AFTER_GROWTH_BYTES.
 
         Templates and readers leave records in reference cycles. Python triggers its own collections
         by the number of objects and not by their size, so a few large records could stay in memory
         for a long time.
         """
         used_bytes = process_bytes(os.getpid())
-        if used_bytes > self._baseline_memory_bytes + GARBAGE_BYTES_MAX:
+        if used_bytes > self._baseline_memory_bytes + GC_AFTER_GROWTH_BYTES:
             gc.collect()
             self._baseline_memory_bytes = process_bytes(os.getpid())
         else:
@@ -155,7 +165,7 @@ def main(node_version: str) -> None:
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
     logging.basicConfig(format="%(name)s: %(message)s")  # the node logs the standard error
     with contextlib.suppress(EOFError, OSError):
-        server = Server(socket.socket(fileno=sys.stdin.fileno()))
+        server = WebProcessServer(socket.socket(fileno=sys.stdin.fileno()))
         gc.freeze()
         server.run()
     os._exit(0)  # without a wait for the threads

@@ -14,13 +14,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from broker.http.site import messages
-from broker.http.site.messages import LogFacts, TopicRow
+from broker.http.site.messages import LogOffsetsAndSizes, TopicRow
 from broker.web.clients import (
     OPERATION_MS_MAX,
     REQUEST_MS_MAX,
+    LocalBrokerFirstCluster,
+    NetworkViaNode,
     NodeAdmin,
-    NodeCluster,
-    NodeNetwork,
 )
 from broker.web.exchange import Exchange
 from ottla.client.connections.leaders import TopicPartition
@@ -31,7 +31,7 @@ from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 IDLE_CLIENTS_MAX: Final = 256
 """The limit on idle clients that are kept for later requests."""
-CACHED_ENTRIES_MAX: Final = 2_000
+REUSABLE_CLIENT_CACHE_MAX: Final = 2_000
 """The most partitions and rights that a client may have cached and still be reused."""
 
 
@@ -43,7 +43,7 @@ class UserRequest:
     """
 
     def __init__(self, exchange: Exchange, client_id: str) -> None:
-        self._network = NodeNetwork(exchange)
+        self._network = NetworkViaNode(exchange)
         self.principal = exchange.request.principal or ""
         self.groups = exchange.request.groups
         """The groups that the user's token names.
@@ -57,7 +57,7 @@ class UserRequest:
             request_timeout_ms=REQUEST_MS_MAX,
             network=self._network,
         )
-        self.cluster = NodeCluster(self.options)
+        self.cluster = LocalBrokerFirstCluster(self.options)
         self.admin = NodeAdmin(self.cluster)
         self._rights: dict[tuple[Operation, ResourceType, str | None], bool] = {}
         self._metadata_offset = exchange.metadata_offset
@@ -74,10 +74,10 @@ class UserRequest:
     @property
     def is_reusable(self) -> bool:
         partitions = sum(len(topic.partitions) for topic in self.cluster.topics.values())
-        return self.node.is_idle and partitions + len(self._rights) <= CACHED_ENTRIES_MAX
+        return self.node.is_idle and partitions + len(self._rights) <= REUSABLE_CLIENT_CACHE_MAX
 
-    def new_cluster(self) -> NodeCluster:
-        return NodeCluster(self.options)
+    def new_cluster(self) -> LocalBrokerFirstCluster:
+        return LocalBrokerFirstCluster(self.options)
 
     def pause(self, seconds: float) -> None:
         """Sleep for `seconds`. Raises `Cancelled` if the request is cancelled meanwhile."""
@@ -93,7 +93,7 @@ class UserRequest:
             (self._rights[key],) = self.node.call(messages.CheckRights(operation, resource, [name]))
         return self._rights[key]
 
-    def load_rights(
+    def prefetch_rights(
         self, operation: Operation, resource: ResourceType, names: Sequence[str]
     ) -> None:
         """Ask for the right on all names in one call, so that `may` needs no call for each."""
@@ -170,12 +170,12 @@ class UserRequest:
         """Return the topics that the user may describe, in the order of their creation."""
         return self.node.call(messages.ListTopics())
 
-    def logs(self, wanted: Mapping[str, range], *, details: bool = True) -> LogFacts:
+    def logs(self, wanted: Mapping[str, range], *, details: bool = True) -> LogOffsetsAndSizes:
         """Return the offsets and sizes of the `wanted` partition indexes of each topic."""
         ranges = {name: (indexes.start, indexes.stop) for name, indexes in wanted.items()}
         return self.node.call(messages.DescribeLogs(ranges, details))
 
-    def logs_of(self, partitions: Iterable[TopicPartition]) -> LogFacts:
+    def log_offsets_and_sizes_of(self, partitions: Iterable[TopicPartition]) -> LogOffsetsAndSizes:
         """Return the offsets and sizes of these partitions, and of those between them."""
         index_ranges: dict[str, range] = {}
         for name, index in partitions:

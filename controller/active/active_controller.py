@@ -37,22 +37,26 @@ from typing import Final
 
 from controller import distance
 from controller.active import confirmations
-from controller.active.fencing import REDIAL_PAUSES_MS, RefusalProbe, ResponseProbe
+from controller.active.fencing import REDIAL_PAUSES_MS, ConnectionRefusedProbe, ProcessRespondsProbe
 from controller.active.leases import TIMEOUT_TO_LEASE_RATIO_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
-from controller.active.succession import SearchingBrokers, Successor, SuccessorChooser
-from controller.decisions.bounds import ITEMS_MAX
+from controller.active.succession import BrokersSeekingController, Successor, SuccessorChooser
+from controller.decisions.bounds import ITEMS_PER_COMMAND_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
 from controller.metadata.rules import finalized_level
 from controller.metadata.staging import OBJECTS_PER_STEP
 from controller.metadata.state import BrokerRegistration
-from controller.partitions.demotion import demoted_brokers, is_imbalanced, preferred_leader
+from controller.partitions.demotion import (
+    demoted_brokers,
+    preferred_leader,
+    preferred_leader_could_lead,
+)
 from controller.quorum.metadata_log import (
     Leadership,
     MetadataLog,
     NotLeader,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     QuorumBusy,
     ResigningVoter,
 )
@@ -60,7 +64,7 @@ from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
-from storage.process.slicing import Steps, run_steps
+from storage.process.slicing import Steps, run_one_step_per_loop_turn
 from storage.process.tasks import repeat, start_in_group, unwrap_single_error
 
 logger = logging.getLogger(__name__)
@@ -91,8 +95,8 @@ class ActiveController:
         sessions: Sessions,
         settings: ControllerSettings,
         clock: Clock,
-        refuses: RefusalProbe,
-        responds: ResponseProbe,
+        refuses: ConnectionRefusedProbe,
+        responds: ProcessRespondsProbe,
         voter_levels: Callable[[], Mapping[int, int | None]] = dict,
         first_users: Sequence[pb.ScramCredentialRecord] = (),
     ) -> None:
@@ -110,7 +114,7 @@ class ActiveController:
         """Fires when this node becomes the active controller, and when it stops being it."""
         self.confirmations = confirmations.Confirmations(settings.lease_ms)
         # The brokers that lack a working session, and keep asking which controller is active.
-        self.searches = SearchingBrokers()
+        self.searches = BrokersSeekingController()
         self._succession = SuccessorChooser(patience_ms=settings.lease_ms // 2)
         # None if the metadata log cannot pass the leadership to another voter.
         self._voter = log if isinstance(log, ResigningVoter) else None
@@ -137,7 +141,7 @@ class ActiveController:
         """The brokers for which a command is being proposed."""
         self._group: asyncio.TaskGroup | None = None
         image.add_broker_listener(self._on_registration_changed)
-        image.add_removal_listener(self._on_broker_unregistered)
+        image.add_unregistration_listener(self._on_broker_unregistered)
         image.on_handover = lambda old_leader_id: self.confirmations.on_handover(
             old_leader_id, image.offset, clock.now_ms()
         )
@@ -232,7 +236,7 @@ class ActiveController:
             command = self._activation_command(term)
             try:
                 proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_TIMEOUT_MS)
-            except (NotLeader, ProposalLost, QuorumBusy) as error:
+            except (NotLeader, ProposalOutcomeUnknown, QuorumBusy) as error:
                 logger.info("becoming active at term %d: %s", term, error)
                 await asyncio.sleep(RETRY_MS / 1000)
                 continue
@@ -242,7 +246,7 @@ class ActiveController:
             if result.error_code:
                 logger.warning("cannot become active at term %d: %s", term, result.message)
                 return
-            await self._image.wait_index(proposal.index)
+            await self._image.wait_for_log_index(proposal.index)
             if self._leads_in_term(term):
                 self._become_active(term, predecessor_id)
             return
@@ -291,7 +295,7 @@ class ActiveController:
             self.confirmations.on_active(self._image.state.brokers, now_ms)
         handovers = self.confirmations.waiting_handovers(now_ms)
         self._succession.restart()
-        was_asked_to_lead = self._voter is not None and self._voter.was_asked_to_lead(term)
+        was_asked_to_lead = self._voter is not None and self._voter.was_leadership_transferred(term)
         for broker in self._image.state.brokers.values():
             # If the previous controller asked this one to take over, a firewall may separate the
             # nodes. A refused connection then does not prove that a broker is dead, and the broker
@@ -303,15 +307,15 @@ class ActiveController:
                 is_alive = may_be_confirmed and broker.broker_id == predecessor_id
                 # The result is not needed: a refused dial ends the wait for this handover.
                 if broker.broker_id in handovers and not is_alive:
-                    self._spawn(self._is_dead(broker))
+                    self._spawn(self._dial_and_check_dead(broker))
             else:
                 self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
                 confirmed_ms = max(self.confirmations.until_ms(broker.broker_id) - now_ms, 0)
                 pause_ms = confirmed_ms if may_be_confirmed else 0
-                self._spawn(self._fence_if_refused(broker, (pause_ms,)))
+                self._spawn(self._fence_if_dial_refused(broker, (pause_ms,)))
                 if broker.broker_id == predecessor_id != self._settings.node_id:
                     self._leases.ping(broker.broker_id, now_ms)
-                    self._spawn(self._ping_by_dialing(broker))
+                    self._spawn(self._ping_over_new_connection(broker))
         self.changed.fire()
 
     # ---- pings
@@ -326,7 +330,7 @@ class ActiveController:
             self._leases.ping(broker_id, now_ms)
             session.connection.ping(partial(self._on_pong, broker_id, session.broker_epoch))
 
-    async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
+    async def _ping_over_new_connection(self, broker: BrokerRegistration) -> None:
         """Ping the broker that shares a process with the previous active controller, by connecting
         to its port.
 
@@ -371,7 +375,7 @@ class ActiveController:
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is not None and broker.broker_epoch == session.broker_epoch:
             self._leases.cancel_ping(broker.broker_id)
-            self._spawn(self._fence_if_refused(broker, REDIAL_PAUSES_MS))
+            self._spawn(self._fence_if_dial_refused(broker, REDIAL_PAUSES_MS))
 
     def _on_registration_changed(self, broker: BrokerRegistration) -> None:
         """Update the session and the lease of a broker whose registration has changed."""
@@ -407,7 +411,7 @@ class ActiveController:
 
     # ---- proposals
 
-    async def _fence_if_refused(
+    async def _fence_if_dial_refused(
         self, broker: BrokerRegistration, pauses_ms: tuple[int, ...]
     ) -> None:
         """Dial the broker after each of the `pauses_ms` (in ms), and fence it as soon as its port
@@ -417,12 +421,12 @@ class ActiveController:
             await asyncio.sleep(pause_ms / 1000)
             if self._is_dial_unnecessary(broker):
                 return
-            if await self._is_dead(broker):
+            if await self._dial_and_check_dead(broker):
                 if not self._is_dial_unnecessary(broker):
                     await self._fence(broker.broker_id, broker.broker_epoch, "is dead")
                 return
 
-    async def _is_dead(self, broker: BrokerRegistration) -> bool:
+    async def _dial_and_check_dead(self, broker: BrokerRegistration) -> bool:
         """Dial the broker, and return whether it refuses the connection.
 
         If the broker refuses and has no session, its confirmation is dropped, so that moving its
@@ -471,13 +475,13 @@ class ActiveController:
     async def _propose(self, command: pb.Command) -> None:
         try:
             proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_TIMEOUT_MS)
-        except (NotLeader, ProposalLost, QuorumBusy) as error:
+        except (NotLeader, ProposalOutcomeUnknown, QuorumBusy) as error:
             logger.info("%s: %s", command.WhichOneof("kind"), error)
             return
         result = pb.Result.FromString(proposal.result)
         if result.error_code:
             logger.info("%s: %s", command.WhichOneof("kind"), result.message)
-        await self._image.wait_index(proposal.index)
+        await self._image.wait_for_log_index(proposal.index)
 
     def _spawn(self, work: Coroutine[object, object, object]) -> None:
         start_in_group(self._group, work)
@@ -487,7 +491,7 @@ class ActiveController:
         now_ms = self._clock.now_ms()
         # A late tick shows that this process was slow or paused, which must not expire leases.
         gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
-        self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
+        self._leases.record_controller_delay(gap_ms - TICK_MS, now_ms)
         searching = self.searches.broker_ids(now_ms)
         if self._voter is not None:
             self._voter.report_searching_brokers(searching)
@@ -498,7 +502,7 @@ class ActiveController:
             self._succession.restart()
         for broker_id in self._leases.due_for_ping(now_ms):
             self._ping(broker_id, now_ms)
-        expired = self._leases.expired(now_ms, distance.silence_ms_min())
+        expired = self._leases.expired(now_ms, distance.peer_timeout_ms_min())
         self._maybe_resign(
             searching, now_ms, is_fencing_due=bool(expired) or self._leases.are_all_silent
         )
@@ -540,7 +544,7 @@ class ActiveController:
             successor.voter_id,
         )
         try:
-            timeout_ms = max(RESIGN_TIMEOUT_MS, distance.silence_ms_min())
+            timeout_ms = max(RESIGN_TIMEOUT_MS, distance.peer_timeout_ms_min())
             if not await voter.resign(timeout_ms, successor.voter_id):
                 logger.warning("controller %d did not take over", successor.voter_id)
                 self._succession.on_failed(successor.voter_id)
@@ -559,7 +563,7 @@ class ActiveController:
             offset = self._image.offset
             if self.controller_epoch is None or offset == balanced_offset:
                 continue
-            electable_partitions, is_any_blocked = await run_steps(
+            electable_partitions, is_any_blocked = await run_one_step_per_loop_turn(
                 self._find_imbalanced_partitions()
             )
             if not electable_partitions and not is_any_blocked:
@@ -581,7 +585,8 @@ class ActiveController:
         leader. After an election, the preferred leader would lose that broker as a follower and
         resign, and the leadership would move back and forth.
 
-        The generator yields now and then, so that `run_steps` can let other tasks run.
+        The generator yields now and then, so that `run_one_step_per_loop_turn` can let other tasks
+        run.
         """
         demoted = demoted_brokers(self._image.state)
         topics = [*self._image.state.topics.values()]
@@ -589,11 +594,11 @@ class ActiveController:
         electable_partitions: list[pb.PartitionName] = []
         is_any_blocked = False
         for number, (name, partition) in enumerate(partitions, 1):
-            if is_imbalanced(partition, demoted):
+            if preferred_leader_could_lead(partition, demoted):
                 leader_id, preferred = partition.leader_id, preferred_leader(partition, demoted)
                 if leader_id is not None and self._sessions.cannot_follow(leader_id, preferred):
                     is_any_blocked = True
-                elif len(electable_partitions) < ITEMS_MAX:
+                elif len(electable_partitions) < ITEMS_PER_COMMAND_MAX:
                     electable_partitions.append(pb.PartitionName(topic=name, index=partition.index))
             if not number % OBJECTS_PER_STEP:
                 yield

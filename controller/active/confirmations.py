@@ -29,11 +29,11 @@ CONFIRMATION_DURATION_MS_MAX: Final = 900
 A broker that ignores pings is fenced after one second (leases.py), and its confirmation must have
 expired by then.
 """
-HANDOVER_RECENT_MS: Final = 10_000
+HANDOVER_ASSUMED_DELIVERED_MS: Final = 10_000
 """A new active controller assumes that its predecessor has delivered handovers older than this."""
 
 
-class Heartbeat(NamedTuple):
+class ReceivedHeartbeat(NamedTuple):
     """A broker's heartbeat: its sequence number, and the time at which it arrived."""
 
     number: int
@@ -61,7 +61,7 @@ class Confirmations:
         self._handovers = {
             broker_id: (offset, applied_ms)
             for broker_id, (offset, applied_ms) in self._handovers.items()
-            if now_ms - applied_ms < HANDOVER_RECENT_MS
+            if now_ms - applied_ms < HANDOVER_ASSUMED_DELIVERED_MS
         }
 
     def on_handover(self, old_leader_id: int, offset: int, now_ms: int) -> None:
@@ -99,7 +99,7 @@ class Confirmations:
         }
 
     def confirm(
-        self, broker_id: int, heartbeats: Sequence[Heartbeat], offset: int, contact_ms: int
+        self, broker_id: int, heartbeats: Sequence[ReceivedHeartbeat], offset: int, contact_ms: int
     ) -> pb.Confirmation | None:
         """Return a confirmation for the broker's latest heartbeat that qualifies.
 

@@ -16,13 +16,13 @@ from controller.active.active_controller import PROPOSAL_TIMEOUT_MS, ActiveContr
 from controller.decisions.deletion_commands import expired_topics
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.quorum.metadata_log import ProposalLost
+from controller.quorum.metadata_log import ProposalOutcomeUnknown
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ProtocolError
 
 logger = logging.getLogger(__name__)
 
-INTERVAL_MS: Final = 1_000
+EXPIRY_CHECK_INTERVAL_MS: Final = 1_000
 
 
 async def purge_expired_topics(
@@ -38,7 +38,7 @@ async def purge_expired_topics(
     while True:
         while not image.state.deleted_partitions:
             await image.changed.wait()
-        await asyncio.sleep(INTERVAL_MS / 1000)
+        await asyncio.sleep(EXPIRY_CHECK_INTERVAL_MS / 1000)
         timestamp_ms = expiry_timestamp_ms(clock)
         expired = expired_topics(image.state, timestamp_ms)
         if active.controller_epoch is None or not expired:
@@ -49,7 +49,7 @@ async def purge_expired_topics(
         )
         try:
             await propose(command, PROPOSAL_TIMEOUT_MS)
-        except (ProtocolError, ProposalLost) as error:
+        except (ProtocolError, ProposalOutcomeUnknown) as error:
             logger.info("deleted topics are purged later: %s", error)
             continue
         for topic in expired:
@@ -82,5 +82,5 @@ async def remove_expired_tokens(
         try:
             await propose(command, PROPOSAL_TIMEOUT_MS)
             logger.info("removed %d expired delegation tokens", expired)
-        except (ProtocolError, ProposalLost) as error:
+        except (ProtocolError, ProposalOutcomeUnknown) as error:
             logger.info("expired delegation tokens are removed later: %s", error)

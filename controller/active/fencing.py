@@ -13,9 +13,9 @@ from asyncio import open_connection
 from collections.abc import Callable, Coroutine
 from typing import Final, TypeAlias
 
-RefusalProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
+ConnectionRefusedProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """A function that returns whether (host, port) refuses connections."""
-ResponseProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
+ProcessRespondsProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """A function that returns whether a running process serves (host, port)."""
 
 REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
@@ -26,7 +26,7 @@ stream has ended.
 """
 
 
-def make_refusal_probe(timeout_ms: int) -> RefusalProbe:
+def make_refusal_probe(timeout_ms: int) -> ConnectionRefusedProbe:
     """Return a function that reports whether (host, port) refuses a connection.
 
     It waits at most `timeout_ms`, and a time-out does not count as a refusal.
@@ -46,7 +46,7 @@ def make_refusal_probe(timeout_ms: int) -> RefusalProbe:
     return dial
 
 
-async def responds(host: str, port: int) -> bool:
+async def process_responds(host: str, port: int) -> bool:
     """Return whether a process serves (host, port). If the peer is silent, wait until cancelled.
 
     The kernel of a paused process accepts a connection too. Only a running process sends something,

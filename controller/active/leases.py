@@ -29,7 +29,7 @@ from typing import Final
 
 from controller.timeouts import DELAY_MARGIN_FACTOR, PeerDelayEstimator
 
-PING_AFTER_MS: Final = 250
+PING_AFTER_SILENCE_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
 TIMEOUT_TO_LEASE_RATIO_MAX: Final = 3
 """A time-out grows to at most this many times the duration of a lease. Three default leases equal
@@ -148,7 +148,7 @@ class Leases:
         return [
             broker_id
             for broker_id, lease in self._leases.items()
-            if lease.pinged_at_ms is None and now_ms - lease.alive_at_ms >= PING_AFTER_MS
+            if lease.pinged_at_ms is None and now_ms - lease.alive_at_ms >= PING_AFTER_SILENCE_MS
         ]
 
     def ping(self, broker_id: int, now_ms: int) -> None:
@@ -177,7 +177,7 @@ class Leases:
 
     # ---- time
 
-    def note_own_delay(self, delay_ms: int, now_ms: int) -> None:
+    def record_controller_delay(self, delay_ms: int, now_ms: int) -> None:
         """Record that this process was `delay_ms` late.
 
         Brokers often share the controller's machine or its load, so they may be late too, and their

@@ -12,38 +12,38 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
-from controller.quorum.remedies import recovery_steps
+from controller.quorum.remedies import quorum_recovery_steps
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 
-REFUSALS_MAX: Final = 16
+REMEMBERED_REFUSALS_MAX: Final = 16
 """The most refused incarnations that are remembered."""
-REPORTED_AFTER_MS: Final = 3_000
+REPORT_REFUSAL_AFTER_MS: Final = 3_000
 """Refusals are reported as a problem once they last this long. A restarted broker can be refused
 for a moment, until its previous process is fenced.
 """
-REPORTED_FOR_MS: Final = 60_000
+REPORT_REFUSAL_FOR_MS: Final = 60_000
 """How long the problem is still reported after the last refusal."""
-NO_SESSION_SUFFIX: Final = ", unless the first has ended and its lease has not"
+NO_SESSION_ERROR_SUFFIX: Final = ", unless the first has ended and its lease has not"
 """The suffix of the error message if the registered broker has no session, and so may be dead."""
 UNKNOWN_QUORUM_REMEDY_STEPS: Final = (
     manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
-    *recovery_steps(None, "if those are lost"),
+    *quorum_recovery_steps(None, "if those are lost"),
     manual_step(Action.EMPTY_FOLDER, "empty its log.dirs", loses_records=True).only_if(
         "if the broker's data is not needed"
     ),
 )
 
 
-def check_level(state: ClusterState, software: Software) -> None:
+def check_metadata_version(state: ClusterState, software: NodeRelease) -> None:
     """Raise INVALID_REGISTRATION if the broker cannot run at the cluster's `metadata.version`.
 
     A broker of any release then stops and prints the message of this error.
@@ -81,7 +81,7 @@ def check_id_is_free(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             f"broker {command.broker_id} runs at {before.internal_host}:{before.internal_port}, "
             f"and a second process at {command.internal_host}:{command.internal_port} has the same "
-            f"node.id{'' if has_session else NO_SESSION_SUFFIX}",
+            f"node.id{'' if has_session else NO_SESSION_ERROR_SUFFIX}",
         )
 
 
@@ -123,7 +123,7 @@ def check_no_metadata_lost(
     image: MetadataImage, broker_id: int, seen: control_pb2.MetadataPosition
 ) -> None:
     """Raise LOG_DIR_NOT_FOUND if the broker has seen changes that this metadata lacks (rule 24)."""
-    if not image.has_reached(seen.controller_epoch, seen.offset):
+    if not image.was_at_offset_in_epoch(seen.controller_epoch, seen.offset):
         raise ProtocolError(
             ErrorCode.LOG_DIR_NOT_FOUND,
             f"broker {broker_id} has seen the metadata up to offset {seen.offset} of controller "
@@ -165,7 +165,7 @@ class RefusedRegistrations:
             return
         _, first_ms, _ = self._recent.pop(command.incarnation_id, (problem, now_ms, now_ms))
         self._recent[command.incarnation_id] = (problem, first_ms, now_ms)
-        if len(self._recent) > REFUSALS_MAX:
+        if len(self._recent) > REMEMBERED_REFUSALS_MAX:
             del self._recent[next(iter(self._recent))]
 
     def forget(self, command: pb.RegisterBroker) -> None:
@@ -175,6 +175,7 @@ class RefusedRegistrations:
         current = (
             problem
             for problem, first_ms, last_ms in self._recent.values()
-            if last_ms - first_ms >= REPORTED_AFTER_MS and now_ms - last_ms < REPORTED_FOR_MS
+            if last_ms - first_ms >= REPORT_REFUSAL_AFTER_MS
+            and now_ms - last_ms < REPORT_REFUSAL_FOR_MS
         )
         return list(dict.fromkeys(current))

@@ -17,13 +17,13 @@ import grpc.aio
 
 from controller.active.active_controller import ActiveController
 from controller.active.registrations import (
-    check_level,
+    check_metadata_version,
     check_no_metadata_lost,
 )
 from controller.active.sessions import BrokerSession, Connection, Sessions
 from controller.active.time_service import TimeService
-from controller.callers import Caller, check_session
-from controller.decisions.upgrades import Software
+from controller.callers import Caller, check_may_open_session
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage, Signal
 from controller.quorum.metadata_log import MetadataLog
@@ -35,7 +35,7 @@ SessionContext: TypeAlias = grpc.aio.ServicerContext[pb.SessionRequest, pb.Sessi
 
 CATCH_UP_WAIT_MS_MAX: Final = 10_000
 """How long a broker that is ahead of this controller waits until the controller has caught up."""
-RECHECK_MS: Final = 20
+CONFIRMATION_RECHECK_MS: Final = 20
 """How often a wait checks whether a confirmation has expired, or can be granted."""
 
 
@@ -118,16 +118,16 @@ class SessionStreams:
             return  # the stream ended before it began
         try:
             # Check that the caller's certificate allows it to act as this broker.
-            check_session(hello.broker_id, cast(Caller, context))
+            check_may_open_session(hello.broker_id, cast(Caller, context))
             session = await self._begin_session(hello)
         except ProtocolError as error:
-            await context.write(self._refusal(error))
+            await context.write(self._error_response(error))
             return
         session.connection = cast(Connection, context)
         try:
             async with asyncio.TaskGroup() as group:
-                reader = group.create_task(self._read(session, context))
-                await self._write(session, context)
+                reader = group.create_task(self._read_broker_messages(session, context))
+                await self._write_broker_messages(session, context)
                 reader.cancel()
         finally:
             if self._sessions.remove(session):
@@ -155,15 +155,15 @@ class SessionStreams:
                 f"another process has registered as broker {hello.broker_id}",
             )
         session = BrokerSession(hello.broker_id, hello.broker_epoch, hello.applied_offset)
-        session.software = Software.of(hello.software)
-        check_level(self._image.state, session.software)
+        session.software = NodeRelease.of(hello.software)
+        check_metadata_version(self._image.state, session.software)
         replaced = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker has begun a new session")
         self._sessions.begin(session, replaced)
         session.heard(hello, self._clock.now_ms())
         self._active.on_session_message(session)
         return session
 
-    async def _read(self, session: BrokerSession, context: SessionContext) -> None:
+    async def _read_broker_messages(self, session: BrokerSession, context: SessionContext) -> None:
         """Record the broker's heartbeats until the broker ends the stream."""
         while isinstance(request := await context.read(), pb.SessionRequest):
             session.heard(request, self._clock.now_ms())
@@ -173,7 +173,7 @@ class SessionStreams:
             self._sessions.changed.fire()
         session.end(ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker ended the session"))
 
-    async def _write(self, session: BrokerSession, context: SessionContext) -> None:
+    async def _write_broker_messages(self, session: BrokerSession, context: SessionContext) -> None:
         # Whether a handover or an unconfirmed heartbeat is waiting. The loop then polls.
         """Send metadata and confirmations until the session ends, and then send the reason for its
         end.
@@ -187,7 +187,7 @@ class SessionStreams:
                 continue
             try:
                 # `metadata.version` may have been raised since the session began.
-                check_level(self._image.state, session.software)
+                check_metadata_version(self._image.state, session.software)
             except ProtocolError as error:
                 session.end(error)
                 continue
@@ -205,7 +205,7 @@ class SessionStreams:
                     async with self._send_lock:
                         await asyncio.sleep(0)
             is_delayed = bool(handovers or session.unconfirmed)
-        await context.write(self._refusal(session.ended))
+        await context.write(self._error_response(session.ended))
 
     def _confirm(self, session: BrokerSession, controller_epoch: int) -> pb.Confirmation | None:
         """Return a confirmation for one of the session's heartbeats, or None if none can be
@@ -221,7 +221,7 @@ class SessionStreams:
             session.broker_id, session.unconfirmed, self._image.offset, now_ms - silence_ms
         )
 
-    def _refusal(self, error: ProtocolError) -> pb.SessionResponse:
+    def _error_response(self, error: ProtocolError) -> pb.SessionResponse:
         return pb.SessionResponse(
             error_code=error.code,
             message=error.message or "",
@@ -232,5 +232,5 @@ class SessionStreams:
 
 async def _wait_or_recheck(event: asyncio.Event | Signal) -> None:
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(RECHECK_MS / 1000):
+        async with asyncio.timeout(CONFIRMATION_RECHECK_MS / 1000):
             await event.wait()

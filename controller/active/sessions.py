@@ -18,13 +18,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Protocol
 
-from controller.active.confirmations import Heartbeat
+from controller.active.confirmations import ReceivedHeartbeat
 from controller.decisions.upgrades import FIRST_RELEASE
 from controller.generated import control_pb2 as pb
-from controller.image import MetadataImage, Signal, chunks_of
+from controller.image import MetadataImage, Signal, encode_record_chunks
 from ottla.core.errors import ProtocolError
 
-LEAD_IN_THRESHOLD_BYTES: Final = 4 * 1024
+EMPTY_FIRST_PART_ABOVE_BYTES: Final = 4 * 1024
 """A larger message is preceded by an empty one: see `_with_empty_part_first`."""
 UNCONFIRMED_HEARTBEATS_MAX: Final = 64
 
@@ -51,7 +51,7 @@ class BrokerSession:
         """The metadata offset up to which the broker knows of the leaderships that it has lost.
         """
         # The heartbeats for which the broker has received no confirmation yet, oldest first.
-        self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_HEARTBEATS_MAX)
+        self.unconfirmed: deque[ReceivedHeartbeat] = deque(maxlen=UNCONFIRMED_HEARTBEATS_MAX)
         self.ready = False
         self.is_full = False
         """Whether the broker has reported that no log directory can store records."""
@@ -83,7 +83,7 @@ class BrokerSession:
         self.applied_offset = max(self.applied_offset, request.applied_offset)
         self.known_offset = max(self.known_offset, self.applied_offset, request.handover_offset)
         if request.number:
-            self.unconfirmed.append(Heartbeat(request.number, now_ms))
+            self.unconfirmed.append(ReceivedHeartbeat(request.number, now_ms))
         self.ready = request.ready
         self.is_full = request.is_full
         self.unreachable_broker_ids = frozenset(request.unreachable_broker_ids)
@@ -130,7 +130,7 @@ class BrokerSession:
             changes = []  # there is no metadata yet
         # The broker has no metadata, or needs changes that the image has dropped.
         if changes is None:
-            chunks = chunks_of(image.state.copy().to_records())
+            chunks = encode_record_chunks(image.state.copy().to_records())
             yield from _chunked_responses(chunks, offset, controller_epoch, snapshot=True)
         for change in changes or ():
             yield from _chunked_responses(
@@ -169,7 +169,7 @@ def _with_empty_part_first(message: pb.SessionResponse) -> Iterator[pb.SessionRe
     The empty part arrives quickly and proves that the controller is alive. Without it, the broker
     would mistake a slow link for a silent controller.
     """
-    if message.ByteSize() > LEAD_IN_THRESHOLD_BYTES:
+    if message.ByteSize() > EMPTY_FIRST_PART_ABOVE_BYTES:
         yield pb.SessionResponse(
             controller_epoch=message.controller_epoch, offset=message.offset, more=True
         )

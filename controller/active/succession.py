@@ -35,7 +35,7 @@ HANDOVER_BACKOFF_RESET_MS: Final = 20_000
 """If no handover is needed for this long after a pause, the next pause is short again."""
 
 
-class SearchingBrokers:
+class BrokersSeekingController:
     """The brokers that ask this controller for the active one."""
 
     def __init__(self) -> None:

@@ -19,7 +19,7 @@ from ottla.core.clock import TOLERANCE_MS, Clock, ClusterClock, ClusterTime, clu
 
 logger = logging.getLogger(__name__)
 
-INTERVAL_MS: Final = 1_000
+TIME_UPDATE_INTERVAL_MS: Final = 1_000
 
 
 class TimeService:
@@ -46,9 +46,11 @@ class TimeService:
         self._voter_timestamps_ms: dict[int, int] = {}
 
     async def run(self) -> None:
-        """Decide the time every INTERVAL_MS while the quorum has a leader, until cancelled."""
+        """Decide the time every TIME_UPDATE_INTERVAL_MS while the quorum has a leader, until
+        cancelled.
+        """
         while True:
-            await asyncio.sleep(INTERVAL_MS / 1000)
+            await asyncio.sleep(TIME_UPDATE_INTERVAL_MS / 1000)
             if self._active.leader_id is not None:
                 self.decide()
 
@@ -67,7 +69,7 @@ class TimeService:
             if timestamp_ms is not None
         }
         self._voter_timestamps_ms[self._node_id] = clock.machine.timestamp_ms()
-        time = self.keeper.on_clocks(
+        time = self.keeper.on_voter_clocks(
             clock.now_ms(),
             [*self._voter_timestamps_ms.values()],
             voter_count=len(others) + 1,

@@ -43,7 +43,7 @@ class Timekeeper:
         self.time = None if stored is None else stored._replace(has_majority=False)
         self._decided_ms: int | None = None
 
-    def on_clocks(
+    def on_voter_clocks(
         self, now_ms: int, timestamps_ms: Sequence[int], *, voter_count: int, is_active: bool
     ) -> ClusterTime:
         """Decide the cluster's time from the voters' clocks, and return it.

@@ -13,8 +13,8 @@ from typing import Final
 
 from controller.active.active_controller import ActiveController
 from controller.quorum import remedies
-from controller.quorum.members import NOT_A_VOTER_TEXT, OTHER_DIRECTORY_TEXT
-from controller.quorum.metadata_log import WatchedVoter
+from controller.quorum.members import NOT_A_VOTER_TEXT, WRONG_DIRECTORY_ID_TEXT
+from controller.quorum.metadata_log import MonitoredVoter
 from controller.timeouts import StallDetector
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
@@ -33,7 +33,7 @@ class VoterWatch:
     quorum."""
 
     def __init__(
-        self, node_id: int, voter: WatchedVoter, active: ActiveController, clock: Clock
+        self, node_id: int, voter: MonitoredVoter, active: ActiveController, clock: Clock
     ) -> None:
         self._node_id = node_id
         self._voter = voter
@@ -55,7 +55,7 @@ class VoterWatch:
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
         # Each detector measures for how long the value that it observes has not changed.
         self._thread_stall.observe(progress.turn, now_ms)
-        self._disk_stall.observe(progress.disk_write, now_ms)
+        self._disk_stall.observe(progress.disk_probe_write_number, now_ms)
         # If another controller has taken over, it is already timing the brokers' leases. So resign
         # at the first sign of a stall, without waiting for the stall detector's limit.
         is_replaced = progress.has_successor and self._thread_stall.duration_ms > 0
@@ -102,7 +102,7 @@ class VoterWatch:
                 manual_step(Action.INVESTIGATE, text),
             )
         for why in silent.values():
-            if NOT_A_VOTER_TEXT in why or OTHER_DIRECTORY_TEXT in why:
+            if NOT_A_VOTER_TEXT in why or WRONG_DIRECTORY_ID_TEXT in why:
                 # If the other voter's refusal lists the voters, non_voter.py replaces this problem
                 # with a more precise one.
                 text = "compare metadata.log.dir with the directories in the quorum's description"
@@ -115,5 +115,5 @@ class VoterWatch:
             ProblemKind.NO_QUORUM,
             f"the quorum has no leader, and these voters do not respond: {named}",
             remedies.start_controllers_step(silent),
-            *remedies.recovery_steps(self._node_id, remedies.DISKS_LOST_CONDITION),
+            *remedies.quorum_recovery_steps(self._node_id, remedies.DISKS_LOST_CONDITION),
         )

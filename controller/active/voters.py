@@ -14,26 +14,26 @@ from typing import Final
 
 from controller.active.active_controller import ActiveController
 from controller.active.sessions import Sessions
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage
 from controller.quorum.metadata_log import (
     NotLeader,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     QuorumAdmin,
     QuorumDescription,
     QuorumReplica,
 )
-from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode
+from controller.quorum.voter_set import HOST_NAME_BYTES_MAX, VoterNode
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
 
-TIMEOUT_MS_MAX: Final = 120_000
+VOTER_CHANGE_TIMEOUT_MS_MAX: Final = 120_000
 REMOVED_VOTERS_MAX: Final = 64
 
 
-class VoterCalls:
+class VoterRpcHandlers:
     """The part of the service `Control` for voters. `admin` is None if the quorum does not support
     these requests."""
 
@@ -64,23 +64,27 @@ class VoterCalls:
     async def describe(self, request: pb.DescribeQuorumRequest) -> pb.DescribeQuorumResponse:
         try:
             admin = self._check_caller(request.cluster_id)
-            description = await admin.describe(bounded_timeout(request.timeout_ms))
+            description = await admin.describe(bounded_timeout_ms(request.timeout_ms))
             if description.leader_id is None or self._active.controller_epoch is None:
                 raise self._active.not_controller_error()
         except (ProtocolError, TimeoutError) as error:
             code, message, _ = self._classify_error(error)
             return pb.DescribeQuorumResponse(error_code=code, message=message)
-        return self._describe_response(description, description.leader_id, admin.voter_software())
+        return self._describe_response(description, description.leader_id, admin.voter_releases())
 
     async def add(self, request: pb.AddVoterRequest) -> pb.ChangeVotersResponse:
         try:
             admin = self._check_caller(request.cluster_id)
             node = VoterNode(
-                request.directory_id, _address(request.node.raft), _address(request.node.internal)
+                request.directory_id,
+                _address_from_message(request.node.raft),
+                _address_from_message(request.node.internal),
             )
-            _check_voter(request.node.node_id, node)
-            await admin.add_voter(request.node.node_id, node, bounded_timeout(request.timeout_ms))
-        except (ProtocolError, NotLeader, ProposalLost) as error:
+            _validate_voter_fields(request.node.node_id, node)
+            await admin.add_voter(
+                request.node.node_id, node, bounded_timeout_ms(request.timeout_ms)
+            )
+        except (ProtocolError, NotLeader, ProposalOutcomeUnknown) as error:
             return self._error_response(error)
         return pb.ChangeVotersResponse()
 
@@ -88,9 +92,11 @@ class VoterCalls:
         try:
             admin = self._check_caller(request.cluster_id)
             await admin.remove_voter(
-                request.node_id, request.directory_id or None, bounded_timeout(request.timeout_ms)
+                request.node_id,
+                request.directory_id or None,
+                bounded_timeout_ms(request.timeout_ms),
             )
-        except (ProtocolError, NotLeader, ProposalLost) as error:
+        except (ProtocolError, NotLeader, ProposalOutcomeUnknown) as error:
             return self._error_response(error)
         if request.node_id not in self._removed:
             self._removed.append(request.node_id)
@@ -101,7 +107,7 @@ class VoterCalls:
         node_id = request.node_id
         try:
             admin = self._check_caller(request.cluster_id)
-            description = await admin.describe(bounded_timeout(request.timeout_ms))
+            description = await admin.describe(bounded_timeout_ms(request.timeout_ms))
             if node_id in description.voter_set:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
@@ -150,7 +156,7 @@ class VoterCalls:
         self,
         description: QuorumDescription,
         leader_id: int,
-        software: Mapping[int, Software | None],
+        software: Mapping[int, NodeRelease | None],
     ) -> pb.DescribeQuorumResponse:
         voters = description.voter_set
         return pb.DescribeQuorumResponse(
@@ -200,7 +206,7 @@ class VoterCalls:
         ]
 
 
-def _check_voter(node_id: int, node: VoterNode) -> None:
+def _validate_voter_fields(node_id: int, node: VoterNode) -> None:
     """Raise INVALID_REQUEST for values that no voter can have."""
     fault = ""
     if node_id < 0:
@@ -210,18 +216,20 @@ def _check_voter(node_id: int, node: VoterNode) -> None:
     elif node.raft is None:
         fault = "the address of the voter's raft.listener is needed"
     for host, port in (address for address in (node.raft, node.internal) if address):
-        if len(host.encode()) > HOST_BYTES_MAX or not 1 <= port <= 65535:
+        if len(host.encode()) > HOST_NAME_BYTES_MAX or not 1 <= port <= 65535:
             fault = f"{host[:40]}:{port} is not an address"
     if fault:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 
 
-def bounded_timeout(timeout_ms: int) -> int:
+def bounded_timeout_ms(timeout_ms: int) -> int:
     """Return how long a caller may wait, in ms. A `timeout_ms` of 0 means the maximum."""
-    return min(timeout_ms or TIMEOUT_MS_MAX, TIMEOUT_MS_MAX)
+    return min(timeout_ms or VOTER_CHANGE_TIMEOUT_MS_MAX, VOTER_CHANGE_TIMEOUT_MS_MAX)
 
 
-def _replica_message(replica: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
+def _replica_message(
+    replica: QuorumReplica, software: NodeRelease | None = None
+) -> pb.QuorumReplica:
     return pb.QuorumReplica(
         node_id=replica.node_id,
         directory_id=replica.directory_id or NIL_UUID,
@@ -231,7 +239,7 @@ def _replica_message(replica: QuorumReplica, software: Software | None = None) -
     )
 
 
-def _address(message: pb.QuorumAddress) -> Address | None:
+def _address_from_message(message: pb.QuorumAddress) -> Address | None:
     return Address(message.host, message.port) if message.host else None
 
 

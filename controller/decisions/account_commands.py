@@ -12,7 +12,7 @@ from typing import Final
 
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import Account, ClusterState, DelegationTokenRemoved, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -21,9 +21,9 @@ ACCOUNTS_MAX: Final = 100_000
 """The most accounts in a cluster, since every node stores all of them. Adding a user to a group
 creates an account only below half of this limit, so that room remains for cut-offs.
 """
-GROUPS_MAX: Final = 100
+GROUPS_PER_PRINCIPAL_MAX: Final = 100
 """The most groups that one principal can be in."""
-GROUP_CHARACTERS_MAX: Final = 255
+GROUP_NAME_CHARACTERS_MAX: Final = 255
 PRINCIPAL_CHARACTERS_MAX: Final = 2_048
 """The longest name of a principal. The subject of a certificate can be much longer than a user
 name.
@@ -39,16 +39,19 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
     Raises UNSUPPORTED_VERSION, CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION or INVALID_REQUEST.
     """
     if (
-        fault := level_fault(state, Level.USER_GROUPS, "groups of users and cut-offs need")
+        fault := level_too_low_message(
+            state, Level.USER_GROUPS, "groups of users and cut-offs need"
+        )
     ) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     if not state.admits(command.requester):  # two administrators cannot cut each other off
         raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "you have been cut off")
     before = state.account(command.principal)
     groups = before.groups.union(command.join_groups).difference(command.leave_groups)
-    if len(groups) > GROUPS_MAX:
+    if len(groups) > GROUPS_PER_PRINCIPAL_MAX:
         raise ProtocolError(
-            ErrorCode.POLICY_VIOLATION, f"a user can be in at most {GROUPS_MAX} groups"
+            ErrorCode.POLICY_VIOLATION,
+            f"a user can be in at most {GROUPS_PER_PRINCIPAL_MAX} groups",
         )
     timestamp_ms = max(before.cut_off_timestamp_ms, command.cut_off_timestamp_ms)
     account = replace(before, groups=groups, cut_off_timestamp_ms=timestamp_ms)
@@ -107,7 +110,7 @@ def _account_eviction_records(state: ClusterState, accounts_max: int) -> list[Re
     return [Account(min(lifted, key=lambda account: account.cut_off_timestamp_ms).principal)]
 
 
-def check_change(command: pb.AlterAccount) -> None:
+def validate_account_change(command: pb.AlterAccount) -> None:
     """Raise INVALID_REQUEST for a change that is wrong in every cluster."""
     if (fault := _change_fault(command)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
@@ -123,13 +126,13 @@ def _change_fault(command: pb.AlterAccount) -> str | None:
         return "ANONYMOUS is every client that does not log in: require a login on its listener"
     if command.is_blocked and command.principal == command.requester:
         return _SELF_CUT_OFF_MESSAGE
-    if max(len(command.join_groups), len(command.leave_groups)) > GROUPS_MAX:
-        return f"a change names at most {GROUPS_MAX} groups"
+    if max(len(command.join_groups), len(command.leave_groups)) > GROUPS_PER_PRINCIPAL_MAX:
+        return f"a change names at most {GROUPS_PER_PRINCIPAL_MAX} groups"
     for group in (*command.join_groups, *command.leave_groups):
         is_plain = group.isprintable() and group == group.strip() and group != "*"
-        if not (is_plain and 1 <= len(group) <= GROUP_CHARACTERS_MAX):
+        if not (is_plain and 1 <= len(group) <= GROUP_NAME_CHARACTERS_MAX):
             return (
-                f"{group[:GROUP_CHARACTERS_MAX]!r} cannot name a group: use 1 to "
-                f"{GROUP_CHARACTERS_MAX} printable characters without spaces at the ends, and not *"
+                f"{group[:GROUP_NAME_CHARACTERS_MAX]!r} cannot name a group: use 1 to "
+                f"{GROUP_NAME_CHARACTERS_MAX} printable characters without spaces at the ends, and not *"
             )
     return None

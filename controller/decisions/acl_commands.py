@@ -11,7 +11,7 @@ from typing import Final
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import acl_filter_from_message, acl_from_message, acl_message
-from controller.metadata.rules import check_level_for_access_control, level_fault
+from controller.metadata.rules import check_level_for_access_control, level_too_low_message
 from controller.metadata.state import AclAdded, AclRemoved, ClusterState, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -28,7 +28,7 @@ from ottla.core.security.authorization import host_fault
 
 ACLS_MAX: Final = 100_000
 """Limit for the entries of a cluster. Every controller and every broker stores all of them."""
-TEXT_CHARACTERS_MAX: Final = 2_000
+ACL_TEXT_CHARACTERS_MAX: Final = 2_000
 """Limit for the name, the principal and the host of an entry together."""
 REMOVED_MAX: Final = 10_000
 """Limit for the entries that the filters of one command select together, as in Kafka."""
@@ -48,7 +48,7 @@ def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
         try:
             acl = _validated_acl(message)
             if acl.resource is ResourceType.SUBJECT and (
-                fault := level_fault(state, Level.SCHEMAS, "entries for subjects need")
+                fault := level_too_low_message(state, Level.SCHEMAS, "entries for subjects need")
             ):
                 raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
             if acl in state.acls or acl in added:
@@ -103,7 +103,7 @@ def _matching_acls(state: ClusterState, acl_filter: AclFilter) -> list[Acl]:
     match only a filter that explicitly asks for the resource type SUBJECT. Kafka's tools cannot
     display these entries, so their wildcard filters must not remove them.
     """
-    exact_entry = acl_filter.only_match()
+    exact_entry = acl_filter.as_exact_acl()
     if exact_entry is not None:
         return [exact_entry] if exact_entry in state.acls else []
     hidden_type = None if acl_filter.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
@@ -130,10 +130,10 @@ def _validated_acl(message: pb.Acl) -> Acl:
         raise _invalid_request("an entry needs the name of a resource")
     if acl.resource is ResourceType.CLUSTER and acl.name != CLUSTER_NAME:
         raise _invalid_request(f"the only resource of type CLUSTER is '{CLUSTER_NAME}'")
-    if (length := len(acl.name) + len(acl.principal) + len(acl.host)) > TEXT_CHARACTERS_MAX:
+    if (length := len(acl.name) + len(acl.principal) + len(acl.host)) > ACL_TEXT_CHARACTERS_MAX:
         raise _invalid_request(
             f"the name, the principal and the host have {length} characters together; at most "
-            f"{TEXT_CHARACTERS_MAX} are allowed"
+            f"{ACL_TEXT_CHARACTERS_MAX} are allowed"
         )
     if (fault := host_fault(acl.host)) is not None:
         raise _invalid_request(fault)

@@ -27,7 +27,7 @@ class ProposalContext:
     settings: ControllerSettings
     clock: Clock
     rng: random.Random
-    supports_levels: Callable[[pb.UpdateFeatures], bool]
+    all_nodes_support_levels: Callable[[pb.UpdateFeatures], bool]
     """Returns whether every node supports the feature levels that the command requests.
 
     Raises INVALID_UPDATE_VERSION with a list of the nodes that do not.
@@ -113,7 +113,7 @@ def add_placement_inputs(
 
 
 def add_feature_level_support(command: pb.UpdateFeatures, proposer: ProposalContext) -> None:
-    command.nodes_support_level = proposer.supports_levels(command)
+    command.nodes_support_level = proposer.all_nodes_support_levels(command)
 
 
 def add_account_timestamp(command: pb.AlterAccount, proposer: ProposalContext) -> None:

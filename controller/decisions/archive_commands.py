@@ -26,33 +26,33 @@ from controller.decisions.decision import Decision
 from controller.decisions.deletion_commands import delete_topics
 from controller.decisions.topic_commands import create_topics
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import (
-    ArchiveFloor,
     ArchiveHead,
     ClusterState,
     PartitionsChanged,
     ProducerIdsAllocated,
     Record,
-    Restore,
     RestoreReleased,
+    TieredLogStartOffset,
+    TopicRestore,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
-KEY_BYTES_MAX: Final = 1024
+OBJECT_KEY_BYTES_MAX: Final = 1024
 """The longest key of an object in S3, GCS and Azure."""
 LEADER_EPOCH_MAX: Final = 1 << 30
-PRODUCER_ID_MAX: Final = 1 << 62
+RESTORED_PRODUCER_ID_MAX: Final = 1 << 62
 """The exclusive limits of a restore's leader epochs and producer ids. Half of each range stays free
 for the restored cluster.
 """
 
 
-def check_level(state: ClusterState) -> None:
+def check_archive_supported(state: ClusterState) -> None:
     """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for an archive."""
-    if (fault := level_fault(state, Level.ARCHIVE, "an archive needs")) is not None:
+    if (fault := level_too_low_message(state, Level.ARCHIVE, "an archive needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
@@ -62,9 +62,9 @@ def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision
     Raises INVALID_UPDATE_VERSION unless the manifest was written as the successor of the current
     head, or already is the head.
     """
-    check_level(state)
+    check_archive_supported(state)
     # A generation is the sequence number of a manifest.
-    head = ArchiveHead(command.head.generation, _checked_key(command.head.manifest_key))
+    head = ArchiveHead(command.head.generation, _validated_object_key(command.head.manifest_key))
     if head == state.archive_head:
         return Decision(pb.Result())
     generation = 0 if state.archive_head is None else state.archive_head.generation
@@ -81,7 +81,7 @@ def raise_archive_floors(state: ClusterState, command: pb.RaiseArchiveFloors) ->
     """Raise the floors of partitions. Floors that are not higher, or whose topic is purged, are
     ignored.
     """
-    check_level(state)
+    check_archive_supported(state)
     raised: dict[tuple[Uuid, int], int] = {}
     for floor in command.floors:
         key = (floor.topic_id, floor.index)
@@ -90,7 +90,9 @@ def raise_archive_floors(state: ClusterState, command: pb.RaiseArchiveFloors) ->
         is_higher = floor.offset > raised.get(key, state.archive_floors.get(key, 0))
         if is_higher and 0 <= floor.index < len(partitions):
             raised[key] = floor.offset
-    return Decision(pb.Result(), [ArchiveFloor(*key, offset) for key, offset in raised.items()])
+    return Decision(
+        pb.Result(), [TieredLogStartOffset(*key, offset) for key, offset in raised.items()]
+    )
 
 
 def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
@@ -98,11 +100,11 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
 
     Raises the errors that `create_topics` and `delete_topics` report for a topic.
     """
-    check_level(state)
+    check_archive_supported(state)
     if len(command.sources) != len(command.creation.topics):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "each restored topic needs one source")
-    _check_in_range("next producer id", command.next_producer_id, PRODUCER_ID_MAX)
-    records = _replaced_internal_topics(state, command)
+    _check_in_range("next producer id", command.next_producer_id, RESTORED_PRODUCER_ID_MAX)
+    records = _internal_topic_delete_records(state, command)
     if records:
         state = state.copy()
         for record in records:
@@ -133,7 +135,7 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     return Decision(creation.result, records)
 
 
-def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) -> list[Record]:
+def _internal_topic_delete_records(state: ClusterState, command: pb.RestoreTopics) -> list[Record]:
     """Return the records that delete the internal topics which the restore replaces.
 
     Any client that looks for a coordinator creates an internal topic, even in an empty cluster. The
@@ -165,7 +167,7 @@ def _raise_topic_errors(result: pb.Result) -> None:
             )
 
 
-def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Restore]:
+def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[TopicRestore]:
     """Yield the restore of each topic that does not exist yet.
 
     Raises TOPIC_ALREADY_EXISTS if a topic's id is in use, unless the same restore created that
@@ -173,8 +175,8 @@ def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Re
     """
     for topic, source in zip(command.creation.topics, command.sources, strict=True):
         _check_in_range("first leader epoch", source.leader_epoch, LEADER_EPOCH_MAX)
-        key = _checked_key(source.manifest_key)
-        restore = Restore(topic.topic_id, key, source.source_topic_id, source.is_download)
+        key = _validated_object_key(source.manifest_key)
+        restore = TopicRestore(topic.topic_id, key, source.source_topic_id, source.is_download)
         existing = state.topics.get(topic.topic_id) or state.deleted_topics.get(topic.topic_id)
         if existing is None:
             yield restore
@@ -197,7 +199,7 @@ def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision
     A topic without a restore is ignored, since the topic may have been purged or its restore
     removed.
     """
-    check_level(state)
+    check_archive_supported(state)
     restores = _named_restores(state, command)
     return Decision(
         pb.Result(), [_as_finished(restore) for restore in restores if not restore.is_finished]
@@ -210,7 +212,7 @@ def release_restores(state: ClusterState, command: pb.RestoredTopics) -> Decisio
     Raises INVALID_REQUEST if a restore is not finished, because its replicas would begin without
     records.
     """
-    check_level(state)
+    check_archive_supported(state)
     restores = _named_restores(state, command)
     for restore in restores:
         if not restore.is_finished:
@@ -227,19 +229,20 @@ def unfinished_restore_error(name: str) -> ProtocolError:
     )
 
 
-def _named_restores(state: ClusterState, command: pb.RestoredTopics) -> list[Restore]:
+def _named_restores(state: ClusterState, command: pb.RestoredTopics) -> list[TopicRestore]:
     topic_ids = dict.fromkeys(command.topic_ids)
     return [state.restores[topic_id] for topic_id in topic_ids if topic_id in state.restores]
 
 
-def _as_finished(restore: Restore) -> Restore:
+def _as_finished(restore: TopicRestore) -> TopicRestore:
     return replace(restore, is_finished=True)
 
 
-def _checked_key(key: str) -> str:
-    if not 0 < len(key.encode()) <= KEY_BYTES_MAX:
+def _validated_object_key(key: str) -> str:
+    if not 0 < len(key.encode()) <= OBJECT_KEY_BYTES_MAX:
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, f"the key of a manifest has 1 to {KEY_BYTES_MAX} bytes"
+            ErrorCode.INVALID_REQUEST,
+            f"the key of a manifest has 1 to {OBJECT_KEY_BYTES_MAX} bytes",
         )
     return key
 

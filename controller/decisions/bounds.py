@@ -29,11 +29,11 @@ from ottla.core.configs.config_spec import length_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-ITEMS_MAX: Final = 10_000
+ITEMS_PER_COMMAND_MAX: Final = 10_000
 """Kafka's limit for the records of one request."""
-NAME_BYTES_MAX: Final = 32_767
+RESOURCE_NAME_BYTES_MAX: Final = 32_767
 """The longest name of a resource, in UTF-8 bytes. Kafka's protocol cannot transfer longer names."""
-TOKEN_BYTES_MAX: Final = 4096
+TOKEN_COMMAND_BYTES_MAX: Final = 4096
 """The largest command that creates a delegation token. Every node stores all tokens."""
 REGISTRATION_BYTES_MAX: Final = 1 << 20
 
@@ -43,11 +43,11 @@ def make_count_check(items: str, called: str = "") -> Callable[[Any], None]:
 
     `called` is the word for the items in the error message, if it differs from the field's name.
     """
-    return lambda command: check_count(getattr(command, items), called or items)
+    return lambda command: check_item_count(getattr(command, items), called or items)
 
 
 def check_new_topics(command: pb.CreateTopics) -> None:
-    check_count(command.topics, "topics")
+    check_item_count(command.topics, "topics")
     # `paced` lets a long loop pause, so that other tasks can run.
     for topic in paced(command.topics):
         check_config_sizes(topic.configs)
@@ -57,17 +57,17 @@ def check_restored_topics(command: pb.RestoreTopics) -> None:
     check_new_topics(command.creation)
 
 
-def check_quotas(command: pb.AlterQuotas) -> None:
-    check_count(command.entities, "entities")
+def check_quota_counts(command: pb.AlterQuotas) -> None:
+    check_item_count(command.entities, "entities")
     for entity in command.entities:
-        check_count(entity.changes, "quotas")
+        check_item_count(entity.changes, "quotas")
 
 
 def check_config_sizes(configs: Mapping[str, str]) -> None:
     """Raise INVALID_CONFIG for a value that is too long, or POLICY_VIOLATION for too many
     settings.
     """
-    check_count(configs, "settings")
+    check_item_count(configs, "settings")
     for name, value in configs.items():
         fault = length_fault(name, value)
         if fault is not None:
@@ -76,36 +76,36 @@ def check_config_sizes(configs: Mapping[str, str]) -> None:
 
 def check_configs(command: pb.AlterConfigs) -> None:
     name_bytes = len(command.resource_name.encode())
-    if name_bytes > NAME_BYTES_MAX:
+    if name_bytes > RESOURCE_NAME_BYTES_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"the name of a {command.resource_type} has {name_bytes} bytes; at most "
-            f"{NAME_BYTES_MAX} are allowed",
+            f"{RESOURCE_NAME_BYTES_MAX} are allowed",
         )
-    check_count(command.changes, "settings")
+    check_item_count(command.changes, "settings")
     check_config_sizes({change.key: change.value for change in command.changes})
 
 
-def check_count(items: Sized, kind: str) -> None:
+def check_item_count(items: Sized, kind: str) -> None:
     """Raise POLICY_VIOLATION for more items than one command may contain."""
-    if len(items) > ITEMS_MAX:
+    if len(items) > ITEMS_PER_COMMAND_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"the request names {len(items)} {kind}; at most {ITEMS_MAX} are allowed: divide it",
+            f"the request names {len(items)} {kind}; at most {ITEMS_PER_COMMAND_MAX} are allowed: divide it",
         )
 
 
-def check_token(command: pb.CreateDelegationToken) -> None:
+def check_token_command_size(command: pb.CreateDelegationToken) -> None:
     size = command.ByteSize()
-    if size > TOKEN_BYTES_MAX:
+    if size > TOKEN_COMMAND_BYTES_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
             f"the owner, the groups and the renewers of the delegation token have {size} bytes; "
-            f"at most {TOKEN_BYTES_MAX} are allowed: name fewer renewers",
+            f"at most {TOKEN_COMMAND_BYTES_MAX} are allowed: name fewer renewers",
         )
 
 
-def check_registration(command: pb.RegisterBroker) -> None:
+def check_registration_size(command: pb.RegisterBroker) -> None:
     size = command.ByteSize()
     if size > REGISTRATION_BYTES_MAX:
         raise ProtocolError(

@@ -24,12 +24,12 @@ from controller.decisions.config_commands import elections_after_config_change
 from controller.decisions.decision import (
     CommandPosition,
     Decision,
+    change_matching_partitions,
     current_registration,
-    partition_changes,
 )
 from controller.decisions.deletion_commands import lost_data_records
 from controller.decisions.removal_commands import may_have_only_copy
-from controller.decisions.set_aside_commands import folder_obstacle
+from controller.decisions.set_aside_commands import set_aside_folder_obstacle
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoints_from_messages, scram_credential_from_message
 from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
@@ -75,7 +75,7 @@ from ottla.core.health.steps import Action, Step, manual_step, remedy_text
 from ottla.core.levels import Level
 from ottla.core.security.scram import ScramMechanism
 
-PRODUCER_ID_BLOCK: Final = 1000
+PRODUCER_ID_BLOCK_SIZE: Final = 1000
 
 
 def activate_controller(
@@ -228,7 +228,7 @@ def register_broker(
         return None if stored is None else (stored.directory_id, stored.is_planned)
 
     records: list[Record] = [broker]
-    records += partition_changes(
+    records += change_matching_partitions(
         state, lambda p: broker.broker_id in p.replicas, change, group_of=directory_key
     )
     # Deleted topics that can still be undeleted must remember the possible loss too.
@@ -340,7 +340,7 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
         )
         return partition if after is partition else bump_epochs(partition, after)
 
-    records = partition_changes(state, lambda p: command.broker_id in p.replicas, change)
+    records = change_matching_partitions(state, lambda p: command.broker_id in p.replicas, change)
     records += lost_data_records(state, frozenset({command.broker_id}))
     if DRAINED.name in state.configs.get((BROKER, str(command.broker_id)), {}):
         # A later broker with this id must not start out as drained.
@@ -373,7 +373,7 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
             f"and {remedy_text(_only_copy_remedy(state, broker_id))}",
         )
     # Logs that the broker renamed out of use may also contain committed records.
-    if (obstacle := folder_obstacle(state, broker_id)) is not None:
+    if (obstacle := set_aside_folder_obstacle(state, broker_id)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, str(obstacle))
 
 
@@ -381,11 +381,11 @@ def _only_copy_remedy(state: ClusterState, broker_id: int) -> list[Step]:
     """Return the remedy for a stopped broker that may have the only copy of some records."""
     return [
         *start_or_remove_steps(state, [broker_id]),
-        replacement_step(state, broker_id).only_if("if a new node is to take its place"),
+        replace_node_step(state, broker_id).only_if("if a new node is to take its place"),
     ]
 
 
-def replacement_step(state: ClusterState, broker_id: int) -> Step:
+def replace_node_step(state: ClusterState, broker_id: int) -> Step:
     """Return the operator's step of starting a new node with the id of a stopped broker."""
     text = f"start a node with node.id={broker_id} on an empty disk"
     is_needed = any(
@@ -403,7 +403,7 @@ def _deactivate_broker(state: ClusterState, broker: BrokerRegistration) -> Decis
     electorate = ElectionBrokers.of(state, broker)
     broker_id = broker.broker_id
     records: list[Record] = [broker]
-    records += partition_changes(
+    records += change_matching_partitions(
         state,
         lambda p: broker_id in p.isr,
         lambda partition, rules: elect(partition, electorate, rules),
@@ -430,7 +430,7 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
         live = replace(live, marked_epoch=broker.broker_epoch)
     electorate = ElectionBrokers.of(state, live)
     records: list[Record] = [live]
-    records += partition_changes(
+    records += change_matching_partitions(
         state,
         lambda p: p.leader_id is None and live.broker_id in p.replicas,
         lambda partition, rules: elect(partition, electorate, rules),
@@ -443,6 +443,6 @@ def allocate_producer_ids(state: ClusterState, command: pb.AllocateProducerIds) 
     current_registration(state, command.broker_id, command.broker_epoch)
     first = state.next_producer_id
     return Decision(
-        pb.Result(first_producer_id=first, producer_id_count=PRODUCER_ID_BLOCK),
-        [ProducerIdsAllocated(first + PRODUCER_ID_BLOCK)],
+        pb.Result(first_producer_id=first, producer_id_count=PRODUCER_ID_BLOCK_SIZE),
+        [ProducerIdsAllocated(first + PRODUCER_ID_BLOCK_SIZE)],
     )

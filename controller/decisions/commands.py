@@ -54,10 +54,10 @@ from controller.decisions.additions import (
 from controller.decisions.bounds import (
     check_configs,
     check_new_topics,
-    check_quotas,
-    check_registration,
+    check_quota_counts,
+    check_registration_size,
     check_restored_topics,
-    check_token,
+    check_token_command_size,
     make_count_check,
 )
 from controller.decisions.decision import CommandPosition, Decision, error_result
@@ -68,7 +68,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 Message = TypeVar("Message")
 
 
-class Sender(Enum):
+class AllowedSender(Enum):
     """Who may send a command."""
 
     BROKER = "any broker, through the service Control"
@@ -76,10 +76,10 @@ class Sender(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class CommandKind(Generic[Message]):
+class CommandSpec(Generic[Message]):
     """One entry of COMMANDS. `Message` is the type of the command's field."""
 
-    sender: Sender
+    sender: AllowedSender
     decide: Callable[..., Decision]
     """Returns the decision. It receives (state, message), or (state, position, message) if
     `depends_on_log_position` is true.
@@ -92,122 +92,125 @@ class CommandKind(Generic[Message]):
     """Whether the decision depends on the command's position in the metadata log."""
 
 
-BROKER, CONTROLLER = Sender.BROKER, Sender.CONTROLLER
-COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
+BROKER, CONTROLLER = AllowedSender.BROKER, AllowedSender.CONTROLLER
+COMMANDS: Final[Mapping[str, CommandSpec[Any]]] = {
     # the active controller and the brokers
-    "activate_controller": CommandKind(
+    "activate_controller": CommandSpec(
         CONTROLLER, broker_commands.activate_controller, depends_on_log_position=True
     ),
-    "register_broker": CommandKind(
+    "register_broker": CommandSpec(
         BROKER,
         broker_commands.register_broker,
-        check_registration,
+        check_registration_size,
         clear_unsupported_registration_fields,
         depends_on_log_position=True,
     ),
-    "fence_broker": CommandKind(CONTROLLER, broker_commands.fence_broker),
-    "unfence_broker": CommandKind(CONTROLLER, broker_commands.unfence_broker),
-    "shut_down_broker": CommandKind(BROKER, broker_commands.shut_down_broker),
-    "unregister_broker": CommandKind(BROKER, broker_commands.unregister_broker),
-    "allocate_producer_ids": CommandKind(BROKER, broker_commands.allocate_producer_ids),
+    "fence_broker": CommandSpec(CONTROLLER, broker_commands.fence_broker),
+    "unfence_broker": CommandSpec(CONTROLLER, broker_commands.unfence_broker),
+    "shut_down_broker": CommandSpec(BROKER, broker_commands.shut_down_broker),
+    "unregister_broker": CommandSpec(BROKER, broker_commands.unregister_broker),
+    "allocate_producer_ids": CommandSpec(BROKER, broker_commands.allocate_producer_ids),
     # replicas and leaders of partitions
-    "alter_partitions": CommandKind(BROKER, partition_commands.alter_partitions),
-    "report_log_ends": CommandKind(BROKER, partition_commands.report_log_ends),
-    "report_replicas": CommandKind(BROKER, partition_commands.report_replicas),
-    "report_directories": CommandKind(
+    "alter_partitions": CommandSpec(BROKER, partition_commands.alter_partitions),
+    "report_log_ends": CommandSpec(BROKER, partition_commands.report_log_ends),
+    "report_replicas": CommandSpec(BROKER, partition_commands.report_replicas),
+    "report_directories": CommandSpec(
         BROKER, directory_commands.report_directories, make_count_check("partitions")
     ),
-    "elect_preferred_leaders": CommandKind(BROKER, election_commands.elect_preferred_leaders),
-    "elect_leaders": CommandKind(
+    "elect_preferred_leaders": CommandSpec(BROKER, election_commands.elect_preferred_leaders),
+    "elect_leaders": CommandSpec(
         BROKER, election_commands.elect_leaders, make_count_check("partitions")
     ),
-    "reassign_partitions": CommandKind(
+    "reassign_partitions": CommandSpec(
         BROKER, reassignment_commands.reassign_partitions, make_count_check("partitions")
     ),
-    "pursue_goals": CommandKind(CONTROLLER, goal_commands.pursue_goals),
-    "release_replicas": CommandKind(
+    "pursue_goals": CommandSpec(CONTROLLER, goal_commands.pursue_goals),
+    "release_replicas": CommandSpec(
         BROKER, removal_commands.release_replicas, make_count_check("partitions")
     ),
-    "give_up_replicas": CommandKind(
+    "give_up_replicas": CommandSpec(
         CONTROLLER, removal_commands.give_up_replicas, make_count_check("partitions")
     ),
-    "give_up_folders": CommandKind(CONTROLLER, set_aside_commands.give_up_folders),
+    "give_up_folders": CommandSpec(CONTROLLER, set_aside_commands.give_up_folders),
     # what users create and configure
-    "create_topics": CommandKind(
+    "create_topics": CommandSpec(
         BROKER, topic_commands.create_topics, check_new_topics, fill_in_create_topics
     ),
-    "delete_topics": CommandKind(
+    "delete_topics": CommandSpec(
         BROKER, deletion_commands.delete_topics, make_count_check("topics"), fill_in_delete_topics
     ),
-    "note_missed_markers": CommandKind(
+    "note_missed_markers": CommandSpec(
         BROKER, deletion_commands.note_missed_markers, make_count_check("markers")
     ),
-    "undelete_topic": CommandKind(BROKER, deletion_commands.undelete_topic),
-    "purge_expired_topics": CommandKind(CONTROLLER, deletion_commands.purge_expired_topics),
-    "create_partitions": CommandKind(
+    "undelete_topic": CommandSpec(BROKER, deletion_commands.undelete_topic),
+    "purge_expired_topics": CommandSpec(CONTROLLER, deletion_commands.purge_expired_topics),
+    "create_partitions": CommandSpec(
         BROKER, topic_commands.create_partitions, make_count_check("topics"), add_placement_inputs
     ),
-    "alter_configs": CommandKind(BROKER, config_commands.alter_configs, check_configs),
-    "alter_quotas": CommandKind(BROKER, quota_commands.alter_quotas, check_quotas),
-    "alter_scram_credentials": CommandKind(
+    "alter_configs": CommandSpec(BROKER, config_commands.alter_configs, check_configs),
+    "alter_quotas": CommandSpec(BROKER, quota_commands.alter_quotas, check_quota_counts),
+    "alter_scram_credentials": CommandSpec(
         BROKER,
         user_commands.alter_scram_credentials,
-        user_commands.check_alteration,
+        user_commands.check_credential_change_count,
     ),
-    "alter_account": CommandKind(
-        BROKER, account_commands.alter_account, account_commands.check_change, add_account_timestamp
+    "alter_account": CommandSpec(
+        BROKER,
+        account_commands.alter_account,
+        account_commands.validate_account_change,
+        add_account_timestamp,
     ),
-    "create_acls": CommandKind(
+    "create_acls": CommandSpec(
         BROKER, acl_commands.create_acls, make_count_check("acls", "access control entries")
     ),
-    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, make_count_check("filters")),
-    "create_delegation_token": CommandKind(
-        BROKER, token_commands.create_delegation_token, check_token, add_token_times
+    "delete_acls": CommandSpec(BROKER, acl_commands.delete_acls, make_count_check("filters")),
+    "create_delegation_token": CommandSpec(
+        BROKER, token_commands.create_delegation_token, check_token_command_size, add_token_times
     ),
-    "renew_delegation_token": CommandKind(
+    "renew_delegation_token": CommandSpec(
         BROKER, token_commands.renew_delegation_token, add=add_token_times
     ),
-    "expire_delegation_token": CommandKind(
+    "expire_delegation_token": CommandSpec(
         BROKER, token_commands.expire_delegation_token, add=add_token_times
     ),
-    "remove_expired_tokens": CommandKind(CONTROLLER, token_commands.remove_expired_tokens),
-    "update_features": CommandKind(
+    "remove_expired_tokens": CommandSpec(CONTROLLER, token_commands.remove_expired_tokens),
+    "update_features": CommandSpec(
         BROKER,
         features.update_features,
         make_count_check("updates", "features"),
         add_feature_level_support,
     ),
     # the archive
-    "commit_manifest": CommandKind(BROKER, archive_commands.commit_manifest),
-    "raise_archive_floors": CommandKind(
+    "commit_manifest": CommandSpec(BROKER, archive_commands.commit_manifest),
+    "raise_archive_floors": CommandSpec(
         BROKER, archive_commands.raise_archive_floors, make_count_check("floors")
     ),
-    "restore_topics": CommandKind(
+    "restore_topics": CommandSpec(
         BROKER, archive_commands.restore_topics, check_restored_topics, fill_in_restore_topics
     ),
-    "finish_restores": CommandKind(
+    "finish_restores": CommandSpec(
         BROKER, archive_commands.finish_restores, make_count_check("topic_ids", "topics")
     ),
-    "release_restores": CommandKind(
+    "release_restores": CommandSpec(
         BROKER, archive_commands.release_restores, make_count_check("topic_ids", "topics")
     ),
     # mirrors
-    "change_mirror": CommandKind(
+    "change_mirror": CommandSpec(
         BROKER,
         mirror_commands.change_mirror,
-        mirror_commands.check_change,
+        mirror_commands.check_mirror_change_size,
         add_mirror_change_timestamp,
         depends_on_log_position=True,
     ),
-    "delete_mirror_link": CommandKind(BROKER, mirror_commands.delete_link),
-    "create_mirrored_topics": CommandKind(
+    "delete_mirror_link": CommandSpec(BROKER, mirror_commands.delete_link),
+    "create_mirrored_topics": CommandSpec(
         BROKER,
         mirror_commands.create_mirrored_topics,
-        mirror_commands.check_creation,
+        mirror_commands.check_mirror_creation_size,
         fill_in_create_mirrored_topics,
         depends_on_log_position=True,
     ),
-    "follow_topics": CommandKind(
+    "follow_topics": CommandSpec(
         BROKER,
         mirror_commands.follow_topics,
         mirror_commands.check_follow_topics,

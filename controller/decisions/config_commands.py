@@ -17,8 +17,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from controller.decisions.decision import Decision, partition_changes, topic_changes
-from controller.decisions.expressions import ClientMatch
+from controller.decisions.decision import (
+    Decision,
+    change_matching_partitions,
+    change_topic_partitions,
+)
+from controller.decisions.expressions import SubscriptionMatcher
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import is_followed
 from controller.metadata.rules import finalized_level, newer_settings_fault
@@ -111,7 +115,9 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
         if command.resource_name == ALL_BROKERS:
             fault = f"{CORDONED_LOG_DIRS.name} is set for one broker, not as the default of all"
         else:
-            fault = cordons.setting_fault(state.brokers[int(command.resource_name)], before, after)
+            fault = cordons.cordon_setting_fault(
+                state.brokers[int(command.resource_name)], before, after
+            )
         if fault is not None:
             raise ProtocolError(resource.fault_code, fault)
     if command.resource_type == TOPIC:
@@ -119,7 +125,7 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
             # A mirrored topic copies ("follows") some settings from its source, so users cannot
             # change them.
             if before.get(name) != after.get(name) and is_followed(name):
-                state.check_writable(state.topic_ids[command.resource_name], name)
+                state.check_not_mirrored(state.topic_ids[command.resource_name], name)
     if after == before or command.validate_only:
         return Decision(pb.Result())
     records: list[Record] = [ConfigsChanged(*key, after)]
@@ -134,7 +140,7 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
     return Decision(pb.Result(), records)
 
 
-def check_change(kind: str, key: str, value: str, operation: ConfigOperation) -> None:
+def validate_config_change(kind: str, key: str, value: str, operation: ConfigOperation) -> None:
     """Raise the error of `alter_configs` for a change that is invalid in every cluster.
 
     A broker calls this before it sends the command. The metadata log also stores refused commands,
@@ -145,7 +151,7 @@ def check_change(kind: str, key: str, value: str, operation: ConfigOperation) ->
         return
     spec = resource.specs.get(key)
     if spec is not None and operation is not ConfigOperation.SET:
-        _check_list(spec)
+        _check_is_list_setting(spec)
         if operation is ConfigOperation.SUBTRACT or not split_list(value):
             return
     if spec is None or spec.fault(value) is not None:
@@ -158,7 +164,7 @@ def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Recor
     # `state` does not contain the change yet, so toggle this broker's demotion.
     electorate = replace(before, demoted=before.demoted ^ {broker_id})
     demoted = electorate.demoted
-    return partition_changes(
+    return change_matching_partitions(
         state,
         lambda p: (
             broker_id in p.isr
@@ -192,7 +198,7 @@ def elections_after_config_change(
         values = (topic_configs or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
         rules = _election_rules(state, {**defaults, **cluster_configs, **values})
         if rules != ElectionRules.of(state, topic.name):
-            records += topic_changes(
+            records += change_topic_partitions(
                 state,
                 topic,
                 lambda p: bool(p.elr or p.last_known_elr),
@@ -225,7 +231,7 @@ def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules
             return replace(_RESOURCE_RULES[kind], find_fault=partial(topic_change_fault, before))
         case "broker":
             if name != ALL_BROKERS:
-                _check_broker(state, name)
+                _check_broker_registered(state, name)
             find_fault = partial(broker_configs_fault, of_one_broker=name != ALL_BROKERS)
             return replace(_RESOURCE_RULES[kind], find_fault=find_fault)
         case "group":
@@ -233,7 +239,7 @@ def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the name of a group may not be empty"
                 )
-            _check_count(
+            _check_resource_count(
                 state,
                 GROUP,
                 name,
@@ -246,7 +252,7 @@ def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the name of a subscription may not be empty"
                 )
-            _check_count(
+            _check_resource_count(
                 state,
                 CLIENT_METRICS,
                 name,
@@ -261,7 +267,9 @@ def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules
             )
 
 
-def _check_count(state: ClusterState, kind: str, name: str, count_max: int, message: str) -> None:
+def _check_resource_count(
+    state: ClusterState, kind: str, name: str, count_max: int, message: str
+) -> None:
     """Raise POLICY_VIOLATION if the resource has no settings yet, and `count_max` others of its
     kind have some.
     """
@@ -282,7 +290,7 @@ def _subscription_fault(values: ConfigValues) -> str | None:
     fault = CLIENT_METRICS_CONFIGS[MATCH].fault(match)
     try:
         if fault is None:
-            ClientMatch(match)
+            SubscriptionMatcher(match)
     except ValueError as error:
         fault = str(error)
     if fault is not None:
@@ -305,7 +313,7 @@ _RESOURCE_RULES: Final = {
 """The rules that hold for every resource of a kind, in every state."""
 
 
-def _check_broker(state: ClusterState, name: str) -> None:
+def _check_broker_registered(state: ClusterState, name: str) -> None:
     if not (name.isascii() and name.isdecimal()):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"the name of a broker is its id, not '{name[:40]}'"
@@ -334,7 +342,7 @@ def _apply_changes(
     return after
 
 
-def _check_list(spec: ConfigSpec) -> None:
+def _check_is_list_setting(spec: ConfigSpec) -> None:
     if spec.config_type is not ConfigType.LIST:
         raise ProtocolError(
             ErrorCode.INVALID_CONFIG,
@@ -350,7 +358,7 @@ def _apply_list_change(
     """
     spec = resource.specs.get(change.key)
     if spec is not None:
-        _check_list(spec)
+        _check_is_list_setting(spec)
     cluster_configs = state.configs.get((BROKER, ALL_BROKERS), {})
     default = change.list_default
     if spec is not None:

@@ -113,7 +113,7 @@ class _MemoizedChange:
         )
 
 
-def partition_changes(
+def change_matching_partitions(
     state: ClusterState,
     concerns: Callable[[PartitionMetadata], bool],
     change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata],
@@ -130,7 +130,7 @@ def partition_changes(
     change = _MemoizedChange(change) if group_of is None else _memoize_per_group(change, group_of)
     records: list[Record] = []
     for topic in state.topics.values():
-        records += topic_changes(state, topic, concerns, change)
+        records += change_topic_partitions(state, topic, concerns, change)
     return records
 
 
@@ -142,7 +142,7 @@ def _memoize_per_group(
     return lambda partition, rules: groups[group_of(partition)](partition, rules)
 
 
-def topic_changes(
+def change_topic_partitions(
     state: ClusterState,
     topic: TopicMetadata,
     concerns: Callable[[PartitionMetadata], bool],

@@ -32,7 +32,7 @@ from controller.metadata.codec import missed_marker_from_message
 from controller.metadata.mirror_state import (
     MirroredTopicRemoved,
 )
-from controller.metadata.rules import finalized_level, is_internal_topic, level_fault
+from controller.metadata.rules import finalized_level, is_internal_topic, level_too_low_message
 from controller.metadata.state import (
     INTERNAL_TOPICS,
     MIN_INSYNC_REPLICAS,
@@ -47,7 +47,7 @@ from controller.metadata.state import (
     TopicCreated,
     TopicMetadata,
     TopicRemoved,
-    Undeletion,
+    UndeletionInfo,
     partition_records,
 )
 from controller.partitions.elections import (
@@ -157,7 +157,7 @@ def _deletion_records(
         return
     until_ms = min(command.timestamp_ms + command.undelete_ms, _TIMESTAMP_MAX)
     configs = state.configs.get((TOPIC, topic.name), {})
-    yield replace(deleted, undeletion=Undeletion(command.timestamp_ms, until_ms, configs))
+    yield replace(deleted, undeletion=UndeletionInfo(command.timestamp_ms, until_ms, configs))
     for part in partition_records(topic.topic_id, topic.partitions):
         yield DeletedPartitions(topic.topic_id, part.partitions)
 
@@ -231,7 +231,9 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
 
     Raises UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or INVALID_TOPIC_EXCEPTION.
     """
-    if (fault := level_fault(state, Level.DELETED_TOPICS, "undeleting a topic needs")) is not None:
+    if (
+        fault := level_too_low_message(state, Level.DELETED_TOPICS, "undeleting a topic needs")
+    ) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     name, topic_id = command.name, command.topic_id
     existing = state.topics.get(topic_id)
@@ -240,7 +242,7 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     deleted = state.deleted_topics.get(topic_id)
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
         raise not_undeletable_error(topic_id)
-    _check_name(state, deleted, name)
+    _check_name_available(state, deleted, name)
     first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
     partitions = [
         replace(partition, leader_epoch=max(partition.leader_epoch, first_epoch))
@@ -271,7 +273,7 @@ def not_undeletable_error(topic_id: Uuid) -> ProtocolError:
     )
 
 
-def _check_name(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
+def _check_name_available(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
     """Raise ProtocolError if the deleted topic cannot return under `name`."""
     if name != deleted.name and not INTERNAL_TOPICS.isdisjoint((name, deleted.name)):
         raise ProtocolError(
@@ -291,7 +293,7 @@ def _with_elected_leaders(
     state: ClusterState,
     name: str,
     partitions: Sequence[PartitionMetadata],
-    undeletion: Undeletion,
+    undeletion: UndeletionInfo,
 ) -> Iterator[PartitionMetadata]:
     """Yield the partitions with leaders among the brokers that are live now. Unclean elections are
     not used, even if the topic allows them, so that an undeletion never truncates a log.

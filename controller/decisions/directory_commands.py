@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from controller.decisions.decision import Decision, current_registration
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import finalized_level, level_fault
+from controller.metadata.rules import finalized_level, level_too_low_message
 from controller.metadata.state import ClusterState, PartitionMetadata, Record, ReplicaDirectory
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -24,7 +24,7 @@ def report_directories(state: ClusterState, command: pb.ReportDirectories) -> De
     Each entry contains the directory that the broker expects to be stored. If another directory is
     stored, the entry is outdated and is ignored.
     """
-    if fault := level_fault(state, Level.DIRECTORIES, "a report of directories needs"):
+    if fault := level_too_low_message(state, Level.DIRECTORIES, "a report of directories needs"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     broker = current_registration(state, command.broker_id, command.broker_epoch)
     records: list[Record] = []
@@ -41,7 +41,7 @@ def report_directories(state: ClusterState, command: pb.ReportDirectories) -> De
     return Decision(pb.Result(), records)
 
 
-def planned_directories(
+def planned_directory_records(
     state: ClusterState,
     before: PartitionMetadata,
     after: PartitionMetadata,

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from controller.decisions.decision import Decision, partition_changes
+from controller.decisions.decision import Decision, change_matching_partitions
 from controller.decisions.reassignment_commands import named_partition
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata, PartitionsChanged
-from controller.partitions.demotion import is_imbalanced, preferred_leader
+from controller.partitions.demotion import preferred_leader, preferred_leader_could_lead
 from controller.partitions.elections import (
     ElectionBrokers,
     ElectionRules,
@@ -26,9 +26,9 @@ from ottla.core.levels import Level
 def elect_preferred_leaders(state: ClusterState, command: pb.ElectPreferredLeaders) -> Decision:
     """Elect the preferred leader of every partition in which it is live and in sync."""
     electorate = ElectionBrokers.of(state)
-    records = partition_changes(
+    records = change_matching_partitions(
         state,
-        lambda p: is_imbalanced(p, electorate.demoted),
+        lambda p: preferred_leader_could_lead(p, electorate.demoted),
         lambda partition, rules: elect(partition, electorate, rules, prefer_first=True),
     )
     return Decision(pb.Result(), records)

@@ -12,17 +12,17 @@ import re2
 
 from ottla.core.configs.client_metrics_configs import match_entries
 
-_OPTIONS: Final = re2.Options()
-_OPTIONS.max_mem = 1 << 20
-_OPTIONS.log_errors = False
+_RE2_OPTIONS: Final = re2.Options()
+_RE2_OPTIONS.max_mem = 1 << 20
+_RE2_OPTIONS.log_errors = False
 
 
-def compile_expression(text: str) -> Any:
+def compile_regex(text: str) -> Any:
     """Compile `text` to an object with `fullmatch`. Raises ValueError with the reason if it is
     invalid.
     """
     try:
-        return re2.compile(text, options=_OPTIONS)
+        return re2.compile(text, options=_RE2_OPTIONS)
     except re2.error as error:
         reason = error.args[0] if error.args else b""
         message = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
@@ -36,7 +36,7 @@ def compile_expression(text: str) -> Any:
 # expressions here, because its administrators write them.
 
 
-class ClientMatch:
+class SubscriptionMatcher:
     """Tests whether a subscription to client metrics (KIP-714) applies to a client."""
 
     def __init__(self, value: str) -> None:
@@ -48,7 +48,7 @@ class ClientMatch:
         self._patterns: dict[str, Any] = {}
         for selector, expression in match_entries(value):
             try:
-                self._patterns[selector] = compile_expression(expression)
+                self._patterns[selector] = compile_regex(expression)
             except ValueError as error:
                 raise ValueError(
                     f"match: {expression!r} of {selector} is not an RE2 expression: {error}"

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from controller.decisions.decision import Decision, partition_changes
+from controller.decisions.decision import Decision, change_matching_partitions
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE
 from controller.metadata.state import ClusterState, FeatureChanged, PartitionMetadata, Record
@@ -26,7 +26,7 @@ from ottla.core.levels import Level
 
 
 @dataclass(frozen=True, slots=True)
-class Feature:
+class FeatureLevelRange:
     """The inclusive range of a feature's levels, as clients receive it."""
 
     level_min: int
@@ -37,18 +37,18 @@ class Feature:
     """Whether the level cannot be changed, because it only reports which protocol applies."""
 
 
-FEATURES: Final[Mapping[str, Feature]] = {
+FEATURES: Final[Mapping[str, FeatureLevelRange]] = {
     # The range begins at Kafka's 3.3-IV3, the first version for clusters without ZooKeeper, and
     # ends at 4.4-IV0. The level tells clients that KIP-896 and later protocol rules apply.
-    METADATA_VERSION_FEATURE: Feature(LEVEL_MIN, Level.LATEST, Level.FIRST),
+    METADATA_VERSION_FEATURE: FeatureLevelRange(LEVEL_MIN, Level.LATEST, Level.FIRST),
     # 1: groups of the consumer protocol (KIP-848).
-    "group.version": Feature(0, 1, 1, fixed=True),
+    "group.version": FeatureLevelRange(0, 1, 1, fixed=True),
     # 1: flexible records; 2: an epoch for each transaction, and batches that add their partition
     # themselves (KIP-890).
-    "transaction.version": Feature(0, 2, 2),
+    "transaction.version": FeatureLevelRange(0, 2, 2),
 }
 
-IMPLIED_LEVELS: Final[Mapping[str, int]] = {
+CONSTANT_FEATURE_LEVELS: Final[Mapping[str, int]] = {
     "kraft.version": 1,  # voters are added and removed by command (KIP-853)
     "eligible.leader.replicas.version": 1,  # KIP-966
 }
@@ -127,7 +127,9 @@ def _complete_waiting_moves(state: ClusterState) -> list[Record]:
         after = maybe_complete_reassignment(before, electorate, replace(rules, moves_in_steps=True))
         return before if after is before else bump_epochs(before, after)
 
-    return partition_changes(state, lambda p: p.is_reassigning and not p.removing_replicas, change)
+    return change_matching_partitions(
+        state, lambda p: p.is_reassigning and not p.removing_replicas, change
+    )
 
 
 def _check_update(

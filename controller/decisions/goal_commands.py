@@ -15,9 +15,9 @@ from dataclasses import replace
 
 from controller.decisions.broker_commands import unregister_broker
 from controller.decisions.decision import Decision, changed_partition_records
-from controller.decisions.directory_commands import planned_directories
+from controller.decisions.directory_commands import planned_directory_records
 from controller.decisions.reassignment_commands import with_reassignment
-from controller.decisions.set_aside_commands import folders_not_given_up
+from controller.decisions.set_aside_commands import folders_with_unaccepted_loss
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_from_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
@@ -90,7 +90,7 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
     if (
         goal.state is GoalState.REACHED
         and goal.drains
-        and folders_not_given_up(state, goal.broker_id)
+        and folders_with_unaccepted_loss(state, goal.broker_id)
     ):
         return ()
     broker = None if goal.broker_id is None else state.brokers.get(goal.broker_id)
@@ -140,10 +140,12 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
         with contextlib.suppress(ProtocolError):
             after = with_reassignment(before, target, electorate, rules, reason, move.rate or None)
             changed.setdefault(move.topic_id, {})[move.index] = after
-            directories += planned_directories(state, before, after, move.directories)
+            directories += planned_directory_records(state, before, after, move.directories)
             result.partitions.add(topic=name, index=move.index)
             if reason is MoveReason.REPLACE:
-                awaits_fill |= {b: True for b in after.replaced_replicas if b not in after.isr}
+                awaits_fill |= {
+                    b: True for b in after.outgoing_original_replicas if b not in after.isr
+                }
     brokers = [
         replace(broker, awaits_fill=value)
         for broker_id, value in sorted(awaits_fill.items())

@@ -22,11 +22,11 @@ from dataclasses import replace
 from typing import Final
 
 from controller.decisions.archive_commands import LEADER_EPOCH_MAX, unfinished_restore_error
-from controller.decisions.bounds import check_config_sizes, check_count, check_new_topics
+from controller.decisions.bounds import check_config_sizes, check_item_count, check_new_topics
 from controller.decisions.decision import CommandPosition, Decision
 from controller.decisions.deletion_commands import delete_topics, undelete_topic
 from controller.decisions.topic_commands import (
-    PARTITIONS_MAX,
+    PARTITIONS_PER_COMMAND_MAX,
     added_partition_records,
     create_topics,
 )
@@ -40,7 +40,7 @@ from controller.metadata.mirror_state import (
     MirrorState,
     is_followed,
 )
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import (
     INTERNAL_TOPICS,
     TOPIC,
@@ -58,7 +58,7 @@ from ottla.core.identifiers import Uuid, topic_name_fault
 from ottla.core.levels import Level
 
 LINKS_MAX: Final = 32
-RECORD_BYTES_MAX: Final = 512 << 10
+MIRROR_RECORD_BYTES_MAX: Final = 512 << 10
 """The largest encoded size of a link or a mirrored topic, including its `notes` field."""
 COMMAND_BYTES_MAX: Final = 8 << 20
 _RETAIN_ALL_CONFIGS: Final = {
@@ -69,9 +69,9 @@ _RETAIN_ALL_CONFIGS: Final = {
 """The settings that keep retention and compaction from removing records of a renamed topic."""
 
 
-def check_level(state: ClusterState) -> None:
+def check_mirrors_supported(state: ClusterState) -> None:
     """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for mirrors."""
-    if (fault := level_fault(state, Level.MIRRORS, "a mirror needs")) is not None:
+    if (fault := level_too_low_message(state, Level.MIRRORS, "a mirror needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
@@ -95,7 +95,7 @@ def change_mirror(
 
     Raises INVALID_UPDATE_VERSION if the link or a topic is stored with another revision.
     """
-    check_level(state)
+    check_mirrors_supported(state)
     _check_leader_epoch(command.leader_epoch_min)
     records: list[Record] = []
     if command.HasField("link"):
@@ -204,7 +204,7 @@ def delete_link(state: ClusterState, command: pb.DeleteMirrorLink) -> Decision:
     Raises POLICY_VIOLATION while the link has a read-only topic, because that topic may contain
     open transactions copied from the source, which only a promotion ends.
     """
-    check_level(state)
+    check_mirrors_supported(state)
     name = link_named(state, command.name).name
     if count := sum(state.is_mirrored(topic.topic_id) for topic in state.topics_of_link(name)):
         raise ProtocolError(
@@ -228,7 +228,7 @@ def create_mirrored_topics(
     A command that replaces an existing topic of the same name must create exactly one topic. If the
     creation fails, the existing topic is kept.
     """
-    check_level(state)
+    check_mirrors_supported(state)
     if link_named(state, command.link).is_promoted:
         raise _invalid_request(
             f"the mirror '{command.link}' is promoted, and copies no more topics"
@@ -312,12 +312,12 @@ def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
 
     Partitions are added even if the settings are refused.
     """
-    check_level(state)
+    check_mirrors_supported(state)
     _check_distinct([wanted.topic_id for wanted in command.topics])
     result = pb.Result()
     records: list[Record] = []
     # How many more partitions this command may create.
-    budget = PARTITIONS_MAX
+    budget = PARTITIONS_PER_COMMAND_MAX
     for seed, wanted in enumerate(command.topics, command.placement_seed):
         response = result.topics.add(topic_id=wanted.topic_id)
         try:
@@ -406,26 +406,26 @@ def _concurrent_change_error(what: str) -> ProtocolError:
 # ---- size limits (bounds.py)
 
 
-def check_change(command: pb.ChangeMirror) -> None:
-    check_count(command.topics, "topics")
+def check_mirror_change_size(command: pb.ChangeMirror) -> None:
+    check_item_count(command.topics, "topics")
     _check_sizes([command.link.ByteSize(), *(topic.ByteSize() for topic in command.topics)])
 
 
-def check_creation(command: pb.CreateMirroredTopics) -> None:
+def check_mirror_creation_size(command: pb.CreateMirroredTopics) -> None:
     check_new_topics(command.creation)
     _check_sizes([source.ByteSize() for source in command.sources])
 
 
 def check_follow_topics(command: pb.FollowTopics) -> None:
-    check_count(command.topics, "topics")
+    check_item_count(command.topics, "topics")
     for topic in command.topics:
         check_config_sizes(topic.configs)
 
 
 def _check_sizes(sizes: Sequence[int]) -> None:
-    if max(sizes, default=0) > RECORD_BYTES_MAX or sum(sizes) > COMMAND_BYTES_MAX:
+    if max(sizes, default=0) > MIRROR_RECORD_BYTES_MAX or sum(sizes) > COMMAND_BYTES_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"a mirror stores at most {RECORD_BYTES_MAX} bytes for itself and for each topic, and "
+            f"a mirror stores at most {MIRROR_RECORD_BYTES_MAX} bytes for itself and for each topic, and "
             f"{COMMAND_BYTES_MAX} at once: choose fewer topics",
         )

@@ -34,13 +34,15 @@ from ottla.core.security.quota_types import CLIENT_ID, IP, QUOTA_TYPES, USER
 ENTITIES_MAX: Final = 10_000
 """Limit for entities with quotas. Every controller and every broker stores all of them."""
 NAME_CHARACTERS_MAX: Final = 255
-USER_CHARACTERS_MAX: Final = 2_000
+USER_NAME_CHARACTERS_MAX: Final = 2_000
 """The longest user name. The user of a certificate is its whole distinguished name, unless a rule
 shortens it.
 """
-CONNECTION_RATE: Final = "connection_creation_rate"
-_INTEGER_QUOTAS: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE})
-QUOTAS: Final = frozenset(
+CONNECTION_RATE_QUOTA_KEY: Final = "connection_creation_rate"
+_INTEGER_QUOTAS: Final = frozenset(
+    {"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE_QUOTA_KEY}
+)
+CLIENT_QUOTA_KEYS: Final = frozenset(
     {
         "producer_byte_rate",
         "consumer_byte_rate",
@@ -49,7 +51,7 @@ QUOTAS: Final = frozenset(
     }
 )
 """The quotas of users and clients."""
-QUOTAS_OF_ADDRESSES: Final = frozenset({CONNECTION_RATE})
+IP_QUOTA_KEYS: Final = frozenset({CONNECTION_RATE_QUOTA_KEY})
 
 
 def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
@@ -69,7 +71,7 @@ def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
                 raise _invalid_request("the request names the entity more than once")
             handled_entities.add(entity)
             before = state.quotas.get(entity, {})
-            quotas = QUOTAS_OF_ADDRESSES if entity[0][0] == IP else QUOTAS
+            quotas = IP_QUOTA_KEYS if entity[0][0] == IP else CLIENT_QUOTA_KEYS
             after = _apply_changes(dict(before), wanted, quotas)
             entity_count += bool(after) - bool(before)
             if entity_count > ENTITIES_MAX and not before:
@@ -100,7 +102,7 @@ def _validated_entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaE
                 f"there are no quotas of the type '{kind[:40]}'; there are: {', '.join(types)}"
             )
         longest = (
-            USER_CHARACTERS_MAX
+            USER_NAME_CHARACTERS_MAX
             if kind == USER and level >= Level.ADDRESS_QUOTAS
             else NAME_CHARACTERS_MAX
         )
@@ -149,7 +151,7 @@ def _apply_changes(
             raise _invalid_request(f"{change.key} must be greater than 0")
         if change.key in _INTEGER_QUOTAS and not change.value.is_integer():
             raise _invalid_request(f"{change.key} must be a whole number")
-        if change.key == CONNECTION_RATE and change.value > INT_MAX:
+        if change.key == CONNECTION_RATE_QUOTA_KEY and change.value > INT_MAX:
             raise _invalid_request(f"{change.key} must be at most {INT_MAX}")
         values[change.key] = change.value
     return values

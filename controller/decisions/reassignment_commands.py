@@ -23,7 +23,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from controller.decisions.decision import Decision, changed_partition_records, format_ids
-from controller.decisions.directory_commands import planned_directories
+from controller.decisions.directory_commands import planned_directory_records
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import (
@@ -33,7 +33,7 @@ from controller.metadata.state import (
     PartitionMetadata,
     ReplicaDirectory,
 )
-from controller.partitions.cordons import assignment_fault
+from controller.partitions.cordons import cordoned_broker_fault
 from controller.partitions.elections import (
     ElectionBrokers,
     ElectionRules,
@@ -72,7 +72,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
                 target = tuple(wanted.target.replicas)
                 _check_target(state, target)
                 # A broker whose log directories are all cordoned accepts no new replica.
-                if fault := assignment_fault(state, sorted({*target} - {*before.replicas})):
+                if fault := cordoned_broker_fault(state, sorted({*target} - {*before.replicas})):
                     raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
                 if not command.replication_factor_may_change:
                     _check_replication_factor(before, target)
@@ -94,12 +94,12 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
         else:
             if after is not before:
                 changed.setdefault(after.topic_id, {})[after.index] = after
-                directories += planned_directories(state, before, after, wanted.directories)
-    brokers, goals = _emptied_brokers(state, changed), _withdrawn_goals(state, changed)
+                directories += planned_directory_records(state, before, after, wanted.directories)
+    brokers, goals = _emptied_brokers(state, changed), _withdraw_conflicting_goals(state, changed)
     return Decision(result, [*brokers, *goals, *changed_partition_records(changed), *directories])
 
 
-def _withdrawn_goals(
+def _withdraw_conflicting_goals(
     state: ClusterState, changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]
 ) -> list[Goal]:
     """Withdraw and return the operators' goals that would undo a reassignment.
@@ -111,7 +111,7 @@ def _withdrawn_goals(
     for goal in state.active_goals():
         topic_ids = changed if goal.topic_id is None else changed.keys() & {goal.topic_id}
         if any(
-            _would_undo(goal, state.topics[topic_id].partitions[index], after)
+            _would_undo_reassignment(goal, state.topics[topic_id].partitions[index], after)
             for topic_id in topic_ids
             for index, after in changed[topic_id].items()
         ):
@@ -119,7 +119,9 @@ def _withdrawn_goals(
     return withdrawn
 
 
-def _would_undo(goal: Goal, before: PartitionMetadata, after: PartitionMetadata) -> bool:
+def _would_undo_reassignment(
+    goal: Goal, before: PartitionMetadata, after: PartitionMetadata
+) -> bool:
     old, new = before.target_replicas, after.target_replicas
     match goal.kind:
         case GoalKind.DRAIN | GoalKind.REMOVE:

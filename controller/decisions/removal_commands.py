@@ -44,13 +44,13 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
 
-def leaving_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
+def replicas_awaiting_removal(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
     """Return the replicas that only wait for the proof, in the order in which they leave."""
     if not partition.removing_replicas:
         return ()
     if finalized_level(state) < Level.MOVES_IN_STEPS:
         is_ready = partition.is_target_in_sync
-        return partition.removing_replicas if is_ready else partition.abandoned_replicas
+        return partition.removing_replicas if is_ready else partition.cancelled_move_replicas
     min_insync_replicas = state.min_insync_replicas(state.topics[partition.topic_id].name)
     if partition.joining_replicas:
         old = _replaced_by_added(state, partition)
@@ -80,14 +80,14 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
             replica == partition.leader_id,
         )
 
-    return tuple(sorted(partition.replaced_replicas, key=usefulness)[: len(added)])
+    return tuple(sorted(partition.outgoing_original_replicas, key=usefulness)[: len(added)])
 
 
 def _surplus_replicas(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
     """Return the old replicas that are removed without a replacement, because the replication
     factor is lowered. Returns none while too few target replicas are in sync.
     """
-    target, surplus = partition.target_replicas, partition.replaced_replicas
+    target, surplus = partition.target_replicas, partition.outgoing_original_replicas
     in_sync_count = sum(r in partition.isr for r in target)
     shrinks_isr = any(r in partition.isr for r in surplus)
     required_count = min(min_insync_replicas, len(target)) if shrinks_isr else 1
@@ -103,26 +103,26 @@ def _removable_abandoned_replicas(
     """
     staying = [r for r in partition.isr if r not in old]
     spare_count = max(0, len(staying) - partition.required_in_sync(min_insync_replicas))
-    in_sync = [r for r in partition.abandoned_replicas if r in staying]
-    return tuple(r for r in partition.abandoned_replicas if r not in in_sync[spare_count:])
+    in_sync = [r for r in partition.cancelled_move_replicas if r in staying]
+    return tuple(r for r in partition.cancelled_move_replicas if r not in in_sync[spare_count:])
 
 
 def releasable_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
     """Return the leaving replicas that the verifier may release."""
     unreleasable = set(partition.unmatched_replicas)
     is_last_step = finalized_level(state) >= Level.MOVES_IN_STEPS and not partition.joining_replicas
-    if is_last_step and unreleasable.intersection(partition.replaced_replicas):
-        unreleasable.update(partition.replaced_replicas)
-    return tuple(r for r in leaving_replicas(state, partition) if r not in unreleasable)
+    if is_last_step and unreleasable.intersection(partition.outgoing_original_replicas):
+        unreleasable.update(partition.outgoing_original_replicas)
+    return tuple(r for r in replicas_awaiting_removal(state, partition) if r not in unreleasable)
 
 
-def verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None:
+def removal_verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None:
     """Return the replica that verifies the removal.
 
     Returns None if no replica is leaving, or no other replica is in sync. An added replica is
     preferred, since nothing has read its disk yet.
     """
-    leaving = leaving_replicas(state, partition)
+    leaving = replicas_awaiting_removal(state, partition)
     if not leaving:
         return None
     candidates = (*partition.joining_replicas, *partition.replicas)
@@ -137,7 +137,7 @@ def release_replicas(state: ClusterState, command: pb.ReleaseReplicas) -> Decisi
     current_registration(state, command.broker_id, command.broker_epoch)
 
     def permitted(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
-        is_verifier = verifier_of(state, partition) == command.broker_id
+        is_verifier = removal_verifier_of(state, partition) == command.broker_id
         return releasable_replicas(state, partition) if is_verifier else ()
 
     return _remove_replicas(state, command.partitions, permitted, is_proven=True)
@@ -145,7 +145,7 @@ def release_replicas(state: ClusterState, command: pb.ReleaseReplicas) -> Decisi
 
 def give_up_replicas(state: ClusterState, command: pb.GiveUpReplicas) -> Decision:
     """Remove leaving replicas without a proof, because an operator accepts the loss."""
-    return _remove_replicas(state, command.partitions, leaving_replicas, is_proven=False)
+    return _remove_replicas(state, command.partitions, replicas_awaiting_removal, is_proven=False)
 
 
 def _remove_replicas(
@@ -167,7 +167,7 @@ def _remove_replicas(
         if before is None or before.partition_epoch != removal.partition_epoch:
             continue
         removed = [r for r in permitted(state, before) if r in removal.replicas]
-        verifier_id = verifier_of(state, before)
+        verifier_id = removal_verifier_of(state, before)
         if not removed or verifier_id is None:
             continue
         name = state.topics[removal.topic_id].name
@@ -193,10 +193,10 @@ def _without_replicas(
     If the verifier is an added replica, its proof covers only itself. So only the first old replica
     is removed, and the verifier takes its place among the original replicas.
     """
-    old = [r for r in removed if r in before.replaced_replicas]
+    old = [r for r in removed if r in before.outgoing_original_replicas]
     adding, order = before.adding_replicas, before.original_order
     if old and not rules.moves_in_steps:
-        adding = before.abandoned_replicas  # a cancellation must keep all new replicas
+        adding = before.cancelled_move_replicas  # a cancellation must keep all new replicas
     elif old and verifier_id in before.joining_replicas:
         removed = [r for r in removed if r not in old[1:]]
         adding = tuple(r for r in adding if r != verifier_id)
@@ -221,7 +221,7 @@ def may_have_only_copy(state: ClusterState, partition: PartitionMetadata, broker
     committed records, according to the metadata.
     """
     if partition.leader_id is not None:
-        return broker_id in leaving_replicas(state, partition)
+        return broker_id in replicas_awaiting_removal(state, partition)
     if partition.elr:
         return partition.elr == (broker_id,)
     return broker_id in partition.last_known_elr

@@ -18,10 +18,10 @@ from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import folder_from_message
 from controller.metadata.state import BrokerRegistration, ClusterState, SetAsideFolder
-from ottla.core.health.remedies import salvage_steps, start_step
+from ottla.core.health.remedies import salvage_steps, start_brokers_step
 from ottla.core.health.steps import command_step
 from ottla.protocol.calls.healing import Obstacle
-from storage.names import parse_set_aside
+from storage.names import parse_set_aside_folder_name
 
 FOLDERS_SHOWN_MAX: Final = 3
 
@@ -61,7 +61,9 @@ def give_up_folders(state: ClusterState, command: pb.GiveUpFolders) -> Decision:
     return Decision(pb.Result(), [replace(broker, set_aside=tuple(folders))])
 
 
-def folders_not_given_up(state: ClusterState, broker_id: int | None) -> list[SetAsideFolder]:
+def folders_with_unaccepted_loss(
+    state: ClusterState, broker_id: int | None
+) -> list[SetAsideFolder]:
     """Return a broker's set-aside folders whose loss no operator has accepted."""
     broker = None if broker_id is None else state.brokers.get(broker_id)
     return (
@@ -74,18 +76,18 @@ def folder_text(folder: SetAsideFolder) -> str:
     return f"{folder.path} and {count} unlisted beside it" if count else folder.path
 
 
-def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | None:
+def set_aside_folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | None:
     """Return why a broker without replicas is not empty, or None if it is empty."""
-    if not (folders := folders_not_given_up(state, broker_id)):
+    if not (folders := folders_with_unaccepted_loss(state, broker_id)):
         return None
     paths = ", ".join(map(folder_text, folders[:FOLDERS_SHOWN_MAX]))
     if more := sum(1 + folder.unlisted_count for folder in folders[FOLDERS_SHOWN_MAX:]):
         paths += f" and {more} more"
     path, node_ids = folders[0].path, () if broker_id is None else (broker_id,)
-    topic, _ = parse_set_aside(os.path.basename(path)) or ("records", 0)
+    topic, _ = parse_set_aside_folder_name(os.path.basename(path)) or ("records", 0)
     steps = salvage_steps(path, topic, node_ids)
     if not all(map(state.is_active, node_ids)):  # only a running broker reports the deletion
-        steps.insert(0, start_step(node_ids))
+        steps.insert(0, start_brokers_step(node_ids))
     words = ("reassign", "give-up", str(broker_id), "--execute")
     give_up = command_step("accept the loss with {}", *words, loses_records=True)
     return Obstacle.with_steps(

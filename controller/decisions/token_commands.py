@@ -13,7 +13,7 @@ from typing import Final
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import token_message
-from controller.metadata.rules import check_level_for_access_control, level_fault
+from controller.metadata.rules import check_level_for_access_control, level_too_low_message
 from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -35,7 +35,7 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
             ErrorCode.INVALID_REQUEST, "a delegation token needs an id, an owner and a requester"
         )
     if command.groups and (
-        fault := level_fault(state, Level.USER_GROUPS, "tokens of users with groups need")
+        fault := level_too_low_message(state, Level.USER_GROUPS, "tokens of users with groups need")
     ):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     for principal in (command.owner, command.requester):

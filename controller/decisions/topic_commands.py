@@ -27,13 +27,13 @@ from controller.metadata.state import (
     TopicMetadata,
     partition_records,
 )
-from controller.partitions.cordons import assignment_fault, cordoned_brokers
+from controller.partitions.cordons import cordoned_broker_fault, cordoned_brokers
 from controller.partitions.demotion import demoted_brokers, drained_brokers, possible_leaders
 from controller.partitions.placement import (
     UsableBroker,
     place_evenly,
     place_replicas,
-    with_even_first_replicas,
+    with_even_preferred_leaders,
 )
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import topic_configs_fault
@@ -41,9 +41,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, topic_name_fault
 from ottla.core.levels import Level
 
-PARTITIONS_MAX: Final = 10_000
+PARTITIONS_PER_COMMAND_MAX: Final = 10_000
 """Limit for the new partitions of one command, as in Kafka. It bounds the work of one decision."""
-REPLICAS_MAX: Final = 32_767
+REPLICATION_FACTOR_MAX: Final = 32_767
 """The highest replication factor. Kafka's protocol stores it in 16 bits."""
 
 
@@ -71,7 +71,7 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     names = TopicNames(state.topic_ids)
     topic_ids: set[Uuid] = set()
     first_epochs = first_leader_epochs(state)
-    budget = PARTITIONS_MAX
+    budget = PARTITIONS_PER_COMMAND_MAX
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
         existing = state.topics.get(wanted.topic_id)
@@ -203,7 +203,7 @@ def _new_topic_assignment(
                 ErrorCode.INVALID_REQUEST,
                 "give either an assignment of replicas, or numbers of partitions and replicas",
             )
-        _check_budget(len(wanted.assignments), budget)
+        _check_new_partition_limit(len(wanted.assignments), budget)
         return _Assignment(_validated_assignment(state, wanted.assignments, None))
     count = wanted.partition_count
     if count == -1:
@@ -214,11 +214,11 @@ def _new_topic_assignment(
             "Number of partitions was set to an invalid non-positive value. Ask for at least 1, or "
             "for -1 to use the default value.",
         )
-    _check_budget(count, budget)
+    _check_new_partition_limit(count, budget)
     factor = wanted.replication_factor
     if factor == -1:
         factor = command.default_replication_factor
-    if not 1 <= factor <= REPLICAS_MAX:
+    if not 1 <= factor <= REPLICATION_FACTOR_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             "Replication factor must be larger than 0, or -1 to use the default value.",
@@ -234,15 +234,15 @@ def _new_topic_assignment(
         # Some replicas are on brokers that are down or full. Spread the preferred leaders over
         # those brokers too. Otherwise a broker that is down when the internal topic is created
         # would never become a coordinator.
-        layout = with_even_first_replicas(layout)
+        layout = with_even_preferred_leaders(layout)
     return _Assignment(layout)
 
 
-def _check_budget(count: int, budget: int) -> None:
+def _check_new_partition_limit(count: int, budget: int) -> None:
     if count > budget:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"one request makes at most {PARTITIONS_MAX} partitions; make fewer, and add more "
+            f"one request makes at most {PARTITIONS_PER_COMMAND_MAX} partitions; make fewer, and add more "
             "later",
         )
 
@@ -324,7 +324,7 @@ def _validated_assignment(
             fault = f"broker {unknown[0]} is not registered"
         elif not any(state.is_active(broker_id) for broker_id in replicas):
             fault = f"none of the brokers {format_ids(replicas)} is live"
-        elif (cordon_fault := assignment_fault(state, replicas)) is not None:
+        elif (cordon_fault := cordoned_broker_fault(state, replicas)) is not None:
             fault = cordon_fault
         else:
             layout.append(replicas)
@@ -358,14 +358,14 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request names a topic twice")
     result = pb.Result()
     records: list[Record] = []
-    budget = PARTITIONS_MAX
+    budget = PARTITIONS_PER_COMMAND_MAX
     first_epochs = first_leader_epochs(state) if names else {}
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name)
         try:
             topic = _topic_to_grow(state, wanted)
             old_count = len(topic.partitions)
-            _check_budget(wanted.count - old_count, budget)
+            _check_new_partition_limit(wanted.count - old_count, budget)
             layout = _assign_added_partitions(
                 state, topic, wanted, command.placement_seed + number, command.full_broker_ids
             )
@@ -396,7 +396,7 @@ def added_partition_records(
     """Return the records that add `count` partitions. Raises POLICY_VIOLATION if `count` exceeds
     `budget`.
     """
-    _check_budget(count, budget)
+    _check_new_partition_limit(count, budget)
     old_count = len(topic.partitions)
     layout = _assign_added_partitions(
         state, topic, pb.NewPartitions(count=old_count + count), seed, full_ids
@@ -431,7 +431,7 @@ def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetada
             "not be an increase. A topic cannot shrink.",
         )
     # A mirrored topic is read-only.
-    state.check_writable(topic.topic_id, "its partitions")
+    state.check_not_mirrored(topic.topic_id, "its partitions")
     return topic
 
 

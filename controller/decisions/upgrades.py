@@ -24,7 +24,7 @@ from ottla.core.levels import Level
 
 
 @dataclass(frozen=True, slots=True)
-class Software:
+class NodeRelease:
     """The release of a node, and the range of levels that it supports, inclusive."""
 
     version: str
@@ -32,7 +32,7 @@ class Software:
     level_max: int
 
     @classmethod
-    def of(cls, message: pb.Software) -> Software:
+    def of(cls, message: pb.Software) -> NodeRelease:
         """Return the release that a node reported. A node without a range of levels runs the first
         release.
         """
@@ -62,15 +62,15 @@ class Software:
         return None
 
 
-FIRST_RELEASE: Final = Software("0.1.0", LEVEL_MIN, Level.FIRST)
-THIS_RELEASE: Final = Software(__version__, LEVEL_MIN, Level.LATEST)
+FIRST_RELEASE: Final = NodeRelease("0.1.0", LEVEL_MIN, Level.FIRST)
+THIS_RELEASE: Final = NodeRelease(__version__, LEVEL_MIN, Level.LATEST)
 
 
 def finalize_fault(
     level: int,
     voters: Mapping[int, int | None],
     brokers: Iterable[int],
-    sessions: Mapping[int, Software],
+    sessions: Mapping[int, NodeRelease],
 ) -> str | None:
     """Return which nodes prevent the cluster from finalizing `level`, and what to do.
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import scram_credential_from_message
@@ -66,9 +66,9 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     return Decision(result, records)
 
 
-def check_alteration(command: pb.AlterScramCredentials) -> None:
+def check_credential_change_count(command: pb.AlterScramCredentials) -> None:
     """Raise POLICY_VIOLATION for more changes than one command may contain."""
-    check_count((*command.upsertions, *command.deletions), "credentials")
+    check_item_count((*command.upsertions, *command.deletions), "credentials")
 
 
 def _credential_changes(

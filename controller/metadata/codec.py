@@ -19,7 +19,7 @@ from controller.metadata.mirror_state import (
     MirroredTopicRemoved,
     MirrorLink,
     MirrorLinkRemoved,
-    MirrorSecurity,
+    MirrorSourceCredentials,
     MirrorState,
 )
 from controller.metadata.staging import RECORDS_PER_STEP, split_into_steps
@@ -27,7 +27,6 @@ from controller.metadata.state import (
     Account,
     AclAdded,
     AclRemoved,
-    ArchiveFloor,
     ArchiveHead,
     BrokerRegistration,
     BrokerUnregistered,
@@ -54,14 +53,15 @@ from controller.metadata.state import (
     QuotasChanged,
     Record,
     ReplicaDirectory,
-    Restore,
     RestoreReleased,
     ScramCredentialChanged,
     ScramCredentialRemoved,
     SetAsideFolder,
+    TieredLogStartOffset,
     TopicCreated,
     TopicRemoved,
-    Undeletion,
+    TopicRestore,
+    UndeletionInfo,
 )
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
@@ -75,9 +75,9 @@ from ottla.core.security.acls import (
 )
 from ottla.core.security.scram import ScramCredential, ScramMechanism
 from storage.errors import NewerFormat
-from storage.process.slicing import Steps, run_all_steps, steps_for_each
+from storage.process.slicing import Steps, run_steps_without_pausing, steps_for_each
 
-FORMAT_VERSION: Final = 1
+SNAPSHOT_FORMAT_VERSION: Final = 1
 """The version of the snapshot's metadata. If you raise it, also raise the version in
 controller/quorum/snapshot.py, which is checked first.
 """
@@ -329,7 +329,7 @@ def mirror_link_from_message(message: pb.MirrorLink) -> MirrorLink:
     values = _field_values(MirrorLink, message)
     for name in ("bootstrap", "topics", "excluded_topics", "groups", "excluded_groups"):
         values[name] = tuple(values[name])
-    security = MirrorSecurity(**_field_values(MirrorSecurity, message.security))
+    security = MirrorSourceCredentials(**_field_values(MirrorSourceCredentials, message.security))
     values.update(security=security, notes=dict(message.notes))
     return MirrorLink(**values)
 
@@ -433,11 +433,11 @@ def record_message(record: Record) -> pb.Record:
             return pb.Record(producer_ids=pb.ProducerIdsRecord(next_producer_id=next_producer_id))
         case ArchiveHead():
             return pb.Record(archive_head=pb.ArchiveHead(**asdict(record)))
-        case ArchiveFloor(topic_id, index, offset):
+        case TieredLogStartOffset(topic_id, index, offset):
             return pb.Record(
                 archive_floor=pb.ArchiveFloor(topic_id=topic_id, index=index, offset=offset)
             )
-        case Restore():
+        case TopicRestore():
             return pb.Record(restore=pb.Restore(**asdict(record)))
         case RestoreReleased(topic_id):
             return pb.Record(release_restore=pb.RemoveTopicRecord(topic_id=topic_id))
@@ -476,7 +476,9 @@ def record_from_message(message: pb.Record) -> Record:
     """
     match message.WhichOneof("kind"):
         case "partitions":
-            return PartitionsChanged(*run_all_steps(_decode_partitions(message.partitions)))
+            return PartitionsChanged(
+                *run_steps_without_pausing(_decode_partitions(message.partitions))
+            )
         case "broker":
             return _broker_from_message(message.broker)
         case "remove_broker":
@@ -489,7 +491,9 @@ def record_from_message(message: pb.Record) -> Record:
         case "deleted_topic":
             return _deleted_topic_from_message(message.deleted_topic)
         case "deleted_partitions":
-            return DeletedPartitions(*run_all_steps(_decode_partitions(message.deleted_partitions)))
+            return DeletedPartitions(
+                *run_steps_without_pausing(_decode_partitions(message.deleted_partitions))
+            )
         case "missed_marker":
             return missed_marker_from_message(message.missed_marker)
         case "forget_deleted_topic":
@@ -539,9 +543,11 @@ def record_from_message(message: pb.Record) -> Record:
             return ArchiveHead(message.archive_head.generation, message.archive_head.manifest_key)
         case "archive_floor":
             floor = message.archive_floor
-            return ArchiveFloor(floor.topic_id, floor.index, floor.offset)
+            return TieredLogStartOffset(floor.topic_id, floor.index, floor.offset)
         case "restore":
-            return Restore(*(getattr(message.restore, field.name) for field in fields(Restore)))
+            return TopicRestore(
+                *(getattr(message.restore, field.name) for field in fields(TopicRestore))
+            )
         case "release_restore":
             return RestoreReleased(message.release_restore.topic_id)
         case "mirror_link":
@@ -598,7 +604,7 @@ def encode_snapshot(state: ClusterState, offset: int) -> bytes:
     parts = [pb.Snapshot(offset=offset).SerializeToString()]
     for records in split_into_steps(state.to_records()):
         parts.append(pb.Snapshot(records=map(record_message, records)).SerializeToString())
-    parts.append(pb.Snapshot(format_version=FORMAT_VERSION).SerializeToString())
+    parts.append(pb.Snapshot(format_version=SNAPSHOT_FORMAT_VERSION).SerializeToString())
     return b"".join(parts)
 
 
@@ -612,9 +618,11 @@ def decode_snapshot(data: bytes) -> tuple[ClusterState, int]:
         message = pb.Snapshot.FromString(data)
     except ProtobufError as error:
         raise DecodeError(f"not a snapshot of the metadata: {error}") from error
-    if message.format_version > FORMAT_VERSION:
-        raise NewerFormat("the metadata in the snapshot", message.format_version, FORMAT_VERSION)
-    if message.format_version != FORMAT_VERSION:
+    if message.format_version > SNAPSHOT_FORMAT_VERSION:
+        raise NewerFormat(
+            "the metadata in the snapshot", message.format_version, SNAPSHOT_FORMAT_VERSION
+        )
+    if message.format_version != SNAPSHOT_FORMAT_VERSION:
         raise DecodeError(f"a snapshot has no format version {message.format_version}")
     state = ClusterState()
     for record in message.records:
@@ -632,7 +640,7 @@ def _decode_partitions(
 ) -> Steps[tuple[Uuid, tuple[PartitionMetadata, ...]]]:
     """Decode a topic's partitions in steps, and return (topic id, partitions).
 
-    `run_all_steps` runs this generator without a pause.
+    `run_steps_without_pausing` runs this generator without a pause.
     """
     topic_id = message.topic_id
     partitions: list[PartitionMetadata] = []
@@ -662,7 +670,7 @@ def _deleted_topic_message(topic: DeletedTopic) -> pb.DeletedTopicRecord:
 def _deleted_topic_from_message(message: pb.DeletedTopicRecord) -> DeletedTopic:
     undeletion = None
     if message.HasField("undeletion"):
-        undeletion = Undeletion(
+        undeletion = UndeletionInfo(
             message.undeletion.deleted_timestamp_ms,
             message.undeletion.until_timestamp_ms,
             dict(message.undeletion.configs),
@@ -677,7 +685,7 @@ def _deleted_topic_from_message(message: pb.DeletedTopicRecord) -> DeletedTopic:
     )
 
 
-def folder_message(folder: SetAsideFolder) -> pb.SetAsideFolder:
+def set_aside_folder_message(folder: SetAsideFolder) -> pb.SetAsideFolder:
     return pb.SetAsideFolder(
         directory_id=folder.directory_id,
         path=folder.path,
@@ -716,7 +724,7 @@ def _broker_message(broker: BrokerRegistration) -> pb.BrokerRecord:
         directory_ids=broker.directory_ids,
         marked_epoch=broker.marked_epoch,
         awaits_fill=broker.awaits_fill,
-        set_aside=map(folder_message, broker.set_aside),
+        set_aside=map(set_aside_folder_message, broker.set_aside),
         mounts=map(_mount_message, broker.mounts),
         offline_mounts=map(_mount_message, broker.offline_mounts),
     )

@@ -18,7 +18,7 @@ from ottla.core.identifiers import Uuid
 
 
 @dataclass(frozen=True, slots=True)
-class MirrorSecurity:
+class MirrorSourceCredentials:
     """How brokers connect to a source. An empty string means that a value is not set. Certificates
     and keys are stored as their contents, never as file paths.
     """
@@ -33,7 +33,7 @@ class MirrorSecurity:
     token: str = field(default="", repr=False)
     checks_hostname: bool = True
 
-    def without_secrets(self) -> MirrorSecurity:
+    def without_secrets(self) -> MirrorSourceCredentials:
         return replace(self, key_pem="", password="", token="")
 
     @property
@@ -54,7 +54,7 @@ class MirrorLink:
     bootstrap: tuple[str, ...]
     """The bootstrap servers of the source cluster."""
     source_cluster_id: str
-    security: MirrorSecurity = field(default_factory=MirrorSecurity)
+    security: MirrorSourceCredentials = field(default_factory=MirrorSourceCredentials)
     topics: tuple[str, ...] = ()
     """Shell patterns of the topics to copy. If there are none, all topics are included. The next
     three fields are shell patterns too.

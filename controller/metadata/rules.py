@@ -37,13 +37,13 @@ from controller.metadata.state import (
     ClusterState,
 )
 from ottla.core.configs.broker_configs import (
-    ASSIGNMENT_INTERVALS,
+    ASSIGNMENT_INTERVAL_CONFIGS,
     CORDONED_LOG_DIRS,
     DEFAULT_ONLY_BROKER_CONFIGS,
     DEMOTED,
     DRAINED,
     HEALING_CONFIGS,
-    THROTTLES,
+    THROTTLE_RATE_CONFIGS,
 )
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.group_configs import (
@@ -69,7 +69,7 @@ _LEVEL_BY_TOPIC_SETTING: Final[Mapping[tuple[str, str], int]] = {
 }
 """The levels of topic settings and of their defaults. The tables below have all other settings."""
 _PER_IP_OVERRIDES_SETTING: Final = "max.connections.per.ip.overrides"
-_KAFKA_SETTINGS: Final[Mapping[str, frozenset[str]]] = {
+_KAFKA_SETTINGS_LEVEL_KEYS: Final[Mapping[str, frozenset[str]]] = {
     BROKER: frozenset(
         {
             "errors.deadletterqueue.auto.create.topics.enable",
@@ -85,7 +85,7 @@ _LEVEL_BY_RUN_TIME_SETTING: Final[Mapping[str, int]] = {
     DEMOTED.name: Level.DEMOTED_BROKERS,
     CORDONED_LOG_DIRS.name: Level.CORDONED_DIRECTORIES,
     **{config.name: Level.HEALING for config in (DRAINED, *HEALING_CONFIGS)},
-    **{config.name: Level.ASSIGNMENT_INTERVALS for config in ASSIGNMENT_INTERVALS.values()},
+    **{config.name: Level.ASSIGNMENT_INTERVALS for config in ASSIGNMENT_INTERVAL_CONFIGS.values()},
 }
 """The level that each broker setting needs, for the run-time settings that were added after the
 first release.
@@ -108,7 +108,7 @@ def is_internal_topic(state: ClusterState, name: str) -> bool:
     )
 
 
-def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
+def level_too_low_message(state: ClusterState, level: int, subject: str) -> str | None:
     """Return an error message if the cluster is below `level`, or else None.
 
     `subject` begins the message, and ends with "needs" or "need".
@@ -126,7 +126,7 @@ def check_level_for_access_control(state: ClusterState) -> None:
     and tokens.
     """
     subject = "users, access control entries and tokens need"
-    if fault := level_fault(state, Level.ACCESS_CONTROL, subject):
+    if fault := level_too_low_message(state, Level.ACCESS_CONTROL, subject):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
@@ -136,31 +136,33 @@ def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, st
     Returns None if there is no such setting.
     """
     for name, value in values.items():
-        fault = level_fault(state, _level_of(kind, name, value), f"{name} = '{value}' needs")
+        fault = level_too_low_message(
+            state, _required_level_of_setting(kind, name, value), f"{name} = '{value}' needs"
+        )
         if fault is not None:
             return fault
     return None
 
 
-def _level_of(kind: str, name: str, value: str) -> int:
+def _required_level_of_setting(kind: str, name: str, value: str) -> int:
     """Return the first level that accepts this value of a setting."""
-    return max(_level_of_name(kind, name), _level_of_value(name, value))
+    return max(_required_level_of_name(kind, name), _required_level_of_value(name, value))
 
 
-def _level_of_name(kind: str, name: str) -> int:
+def _required_level_of_name(kind: str, name: str) -> int:
     """Return the first level that knows a setting."""
     if name in _LEVEL_BY_RUN_TIME_SETTING:
         return _LEVEL_BY_RUN_TIME_SETTING[name]
-    if name in _KAFKA_SETTINGS.get(kind, ()):
+    if name in _KAFKA_SETTINGS_LEVEL_KEYS.get(kind, ()):
         return Level.KAFKA_SETTINGS
     return _LEVEL_BY_TOPIC_SETTING.get((kind, name), Level.FIRST)
 
 
-def _level_of_value(name: str, value: str) -> int:
+def _required_level_of_value(name: str, value: str) -> int:
     """Return the level that this value needs, which can be later than the level of its setting."""
     if name in _ASSIGNMENT_INTERVAL_SETTINGS and value.strip() != GROUP_CONFIGS[name].default:
         return Level.ASSIGNMENT_INTERVALS
-    if any(name == rate.name and rate.canonical(value) == "0" for rate in THROTTLES):
+    if any(name == rate.name and rate.canonical(value) == "0" for rate in THROTTLE_RATE_CONFIGS):
         return Level.PAUSING_THROTTLES
     if is_tiered({name: value}):
         return Level.ARCHIVE

@@ -19,7 +19,7 @@ from controller.metadata.state import (
     Record,
     TopicRemoved,
 )
-from storage.process.slicing import Steps, run_all_steps
+from storage.process.slicing import Steps, run_steps_without_pausing
 
 RECORDS_PER_STEP: Final = 250
 PARTITIONS_PER_COST_UNIT: Final = 4
@@ -28,7 +28,7 @@ OBJECTS_PER_STEP: Final = 4_000
 """The size of a step for work that only copies, tests or frees each object."""
 
 
-def record_cost(record: Record) -> int:
+def record_replay_cost(record: Record) -> int:
     """Return the cost of a record. A record without partitions costs 1."""
     if isinstance(record, PartitionsChanged | DeletedPartitions):
         return 1 + len(record.partitions) // PARTITIONS_PER_COST_UNIT
@@ -41,7 +41,7 @@ def split_into_steps(records: Iterable[Record]) -> Iterator[list[Record]]:
     total = 0
     for record in records:
         part.append(record)
-        total += record_cost(record)
+        total += record_replay_cost(record)
         if total >= RECORDS_PER_STEP:
             yield part
             part, total = [], 0
@@ -71,8 +71,8 @@ def replay_atomically(
     """Replay records in steps, so that readers of `state` see all of the change at once, in the
     last step.
     """
-    if _is_small(state, records):
-        run_all_steps(replay(state, records, note))
+    if _fits_in_one_step(state, records):
+        run_steps_without_pausing(replay(state, records, note))
         return
     staged = state.copy()
     yield
@@ -80,7 +80,7 @@ def replay_atomically(
     state.adopt(staged)
 
 
-def _is_small(state: ClusterState, records: Sequence[Record]) -> bool:
+def _fits_in_one_step(state: ClusterState, records: Sequence[Record]) -> bool:
     """Return whether the records are few enough, and free few enough partitions, to be replayed in
     one step.
     """

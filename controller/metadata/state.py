@@ -50,7 +50,7 @@ from controller.metadata.mirror_state import (
     MirrorState,
 )
 from ottla.core.checks import check
-from ottla.core.health.definitions import required_in_sync
+from ottla.core.health.definitions import effective_min_isr
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from ottla.core.security.acls import Acl
@@ -329,12 +329,12 @@ class PartitionMetadata(_GcUntracked):
         return set(self.target_replicas).issubset(self.isr)
 
     @property
-    def replaced_replicas(self) -> tuple[int, ...]:
+    def outgoing_original_replicas(self) -> tuple[int, ...]:
         """The original replicas that the reassignment removes."""
         return tuple(r for r in self.removing_replicas if r not in self.adding_replicas)
 
     @property
-    def abandoned_replicas(self) -> tuple[int, ...]:
+    def cancelled_move_replicas(self) -> tuple[int, ...]:
         """The replicas that a cancelled move has added. They count as added and as removed."""
         return tuple(r for r in self.removing_replicas if r in self.adding_replicas)
 
@@ -354,7 +354,7 @@ class PartitionMetadata(_GcUntracked):
         During a reassignment the old replication factor counts, so that a topic with one replica
         stays writable while it gets more.
         """
-        return required_in_sync(self, min_insync_replicas)
+        return effective_min_isr(self, min_insync_replicas)
 
 
 @dataclass(frozen=True, slots=True)
@@ -432,7 +432,7 @@ class TopicRemoved(_GcUntracked):
 
 
 @dataclass(frozen=True, slots=True)
-class Undeletion:
+class UndeletionInfo:
     """What an undeletion needs besides the partitions. Times are wall time."""
 
     deleted_timestamp_ms: int
@@ -453,7 +453,7 @@ class DeletedTopic:
     name: str
     broker_ids: tuple[int, ...]
     """The brokers that had replicas."""
-    undeletion: Undeletion | None = None
+    undeletion: UndeletionInfo | None = None
     """What an undeletion needs, or None if the topic cannot be undeleted. Brokers then remove its
     folders.
     """
@@ -676,7 +676,7 @@ class ArchiveHead:
 
 
 @dataclass(frozen=True, slots=True)
-class ArchiveFloor:
+class TieredLogStartOffset:
     """Record: DeleteRecords has deleted the records of a tiered partition below `offset`."""
 
     topic_id: Uuid
@@ -685,7 +685,7 @@ class ArchiveFloor:
 
 
 @dataclass(frozen=True, slots=True)
-class Restore:
+class TopicRestore:
     """The source of a restored topic, and the metadata record that stores it.
 
     The topic's retention is suspended while the restore exists.
@@ -735,8 +735,8 @@ Record: TypeAlias = (
     | DelegationToken
     | DelegationTokenRemoved
     | ArchiveHead
-    | ArchiveFloor
-    | Restore
+    | TieredLogStartOffset
+    | TopicRestore
     | RestoreReleased
     | MirrorLink
     | MirrorLinkRemoved
@@ -828,7 +828,7 @@ class ClusterState:
         self.archive_head: ArchiveHead | None = None
         self.archive_floors: dict[tuple[Uuid, int], int] = {}
         """The archive floors, by topic id and partition. They stay until the topic is purged."""
-        self.restores: dict[Uuid, Restore] = {}
+        self.restores: dict[Uuid, TopicRestore] = {}
         """The restores, by topic id. They stay until they are released, or the topic is purged."""
         self.mirror_links: dict[str, MirrorLink] = {}
         self.mirrored_topics: dict[Uuid, MirroredTopic] = {}
@@ -879,7 +879,7 @@ class ClusterState:
         """
         return [goal for goal in self.goals.values() if goal.state is GoalState.ACTIVE]
 
-    def undeletable_topics(self) -> Iterator[tuple[DeletedTopic, Undeletion]]:
+    def undeletable_topics(self) -> Iterator[tuple[DeletedTopic, UndeletionInfo]]:
         """Yield the deleted topics that can be undeleted, in the order of their deletion."""
         for topic_id in self.deleted_partitions:
             topic = self.deleted_topics[topic_id]
@@ -902,7 +902,7 @@ class ClusterState:
         mirrored = self.mirrored_topics.get(topic_id)
         return mirrored is not None and mirrored.state is not MirrorState.PROMOTED
 
-    def check_writable(self, topic_id: Uuid, what: str = "it") -> None:
+    def check_not_mirrored(self, topic_id: Uuid, what: str = "it") -> None:
         """Raise POLICY_VIOLATION if the topic is mirrored.
 
         `what` names the part that would change.
@@ -1059,7 +1059,7 @@ class ClusterState:
             case DeletedTopic():
                 self.deleted_topics[record.topic_id] = record
                 if record.undeletion is None:
-                    self._purge(record.topic_id)
+                    self._purge_deleted_topic(record.topic_id)
             case MissedMarker():
                 topic_markers = self.missed_markers.setdefault(record.topic_id, {})
                 topic_markers.setdefault(record.index, {})[record.key] = record
@@ -1100,9 +1100,9 @@ class ClusterState:
                 self.next_producer_id = record.next_producer_id
             case ArchiveHead():
                 self.archive_head = record
-            case ArchiveFloor():
+            case TieredLogStartOffset():
                 self.archive_floors[record.topic_id, record.index] = record.offset
-            case Restore():
+            case TopicRestore():
                 self.restores[record.topic_id] = record
             case RestoreReleased():
                 del self.restores[record.topic_id]
@@ -1142,7 +1142,7 @@ class ClusterState:
             if spellings:
                 self.cut_off_addresses[key] = spellings
 
-    def _purge(self, topic_id: Uuid) -> None:
+    def _purge_deleted_topic(self, topic_id: Uuid) -> None:
         """Remove what a deleted topic keeps for its undeletion."""
         self.deleted_partitions.pop(topic_id, None)
         self.missed_markers.pop(topic_id, None)
@@ -1229,7 +1229,7 @@ class ClusterState:
         if self.archive_head is not None:
             yield self.archive_head
         for (topic_id, index), offset in self.archive_floors.items():
-            yield ArchiveFloor(topic_id, index, offset)
+            yield TieredLogStartOffset(topic_id, index, offset)
         yield from self.restores.values()
         yield from self.mirror_links.values()
         yield from self.mirrored_topics.values()

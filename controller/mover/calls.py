@@ -19,7 +19,7 @@ from controller.metadata.goals import GoalState
 from controller.metadata.state import ClusterState
 from controller.mover import requests
 from controller.mover.disks import DiskReports
-from controller.mover.mover import PLANNING_FAILED, Mover
+from controller.mover.mover import PLANNING_FAILED_OBSTACLE, Mover
 from controller.mover.rounds import RoundOutcome
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
@@ -42,7 +42,7 @@ T = TypeVar("T")
 
 async def call_mover(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
     """Run an action of the mover, and return its result as JSON. If `commits` is false, the action
-    is a dry run that changes nothing. Raises ProtocolError or ProposalLost.
+    is a dry run that changes nothing. Raises ProtocolError or ProposalOutcomeUnknown.
     """
     arguments = await compute_in_thread(lambda: from_json(Arguments, json.loads(arguments_json)))
     result: object
@@ -58,7 +58,7 @@ async def call_mover(mover: Mover, action: str, arguments_json: str, *, commits:
                 mover, requests.reassignment_command, arguments, commits
             )
         case Action.GIVE_UP:
-            result = await _give_up(mover, arguments, commits)
+            result = await _accept_broker_data_loss(mover, arguments, commits)
         case _:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "the mover does not know the action")
     return await compute_in_thread(partial(json.dumps, result, default=as_json))
@@ -74,7 +74,7 @@ def _move_status(
     """
     progress_by_goal = {} if outcome is None else outcome.goals
     default_progress = (
-        Progress(obstacles=(PLANNING_FAILED,), is_blocked=True) if has_failed else None
+        Progress(obstacles=(PLANNING_FAILED_OBSTACLE,), is_blocked=True) if has_failed else None
     )
     goals = tuple(
         GoalStatus(
@@ -93,7 +93,7 @@ def _move_status(
 
 async def _set_goals(mover: Mover, arguments: Arguments, commits: bool) -> Sequence[Change]:
     """Plan a round with the operator's goals, and return the moves that they need."""
-    await mover.refresh_reports()
+    await mover.refresh_disk_reports()
     goals = await compute_in_thread(partial(requests.goals_of, mover.state.copy(), arguments))
     outcome = await mover.run_round(goals, commits=commits)
     if commits:
@@ -102,14 +102,14 @@ async def _set_goals(mover: Mover, arguments: Arguments, commits: bool) -> Seque
 
 
 async def _withdraw_goals(mover: Mover, arguments: Arguments, commits: bool) -> list[Goal]:
-    command, goals = requests.withdrawal_command(mover.state, arguments.topics)
+    command, goals = requests.goal_withdrawal_command(mover.state, arguments.topics)
     if commits and goals:
         await mover.commit(command, mover.state)
         logger.info("an operator withdraws the goal to %s", ", ".join(map(str, goals)))
     return goals
 
 
-async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Loss]:
+async def _accept_broker_data_loss(mover: Mover, arguments: Arguments, commits: bool) -> list[Loss]:
     """Remove a broker's leaving replicas and release its set-aside folders, because an operator
     accepts the loss of their records. Returns what may be lost.
     """
@@ -144,7 +144,7 @@ async def _plan_and_commit(
 
     Returns the second result of `request`, which describes the command's effects.
     """
-    await mover.refresh_reports()
+    await mover.refresh_disk_reports()
     state, reports = mover.state.copy(), mover.reports()
     command, result = await compute_in_thread(
         lambda: request(state, DiskReports(reports), arguments)

@@ -17,13 +17,13 @@ from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from controller.decisions.removal_commands import leaving_replicas, verifier_of
+from controller.decisions.removal_commands import removal_verifier_of, replicas_awaiting_removal
 from controller.metadata.goals import GoalKind
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.disks import DiskReports
 from controller.mover.planning import PlanningRound, is_user_reassignment
-from controller.partitions.paused_moves import pausing_throttle
+from controller.partitions.paused_moves import describe_zero_throttle
 from controller.partitions.remedies import (
     if_gone_for_good_text,
     leaderless_steps,
@@ -32,16 +32,16 @@ from ottla.core.health.problems import named
 from ottla.core.health.remedies import (
     PARTITIONS_MAX,
     TOPICS_MAX,
-    brokers_text,
+    broker_list_text,
     restart_step,
-    start_step,
+    start_brokers_step,
 )
 from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 from ottla.core.levels import Level
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import Obstacle
 
-STALLED_MS: Final = 600_000
+MOVE_STALLED_AFTER_MS: Final = 600_000
 """A copy or a proof without progress for this time is reported as an obstacle."""
 REPORTED_DELAYS_MAX: Final = 10
 """The most waiting texts, and the most obstacles, that are reported. All problems of a node must
@@ -55,7 +55,7 @@ _STALLED_OBSTACLE: Final = Obstacle.with_steps(
         Action.CHANGE_SETTINGS, "raise the throttle or ottla.healing.bytes.per.second"
     ).only_if("if producers write faster than that"),
 )
-CANCEL_STEP: Final = command_step("run {}", "reassign", "cancel")
+CANCEL_REASSIGNMENT_STEP: Final = command_step("run {}", "reassign", "cancel")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class NoLeaderObstacle:
         """Return the cause and the remedy for these partitions."""
         cause, repair = "no live replica is known to have all records of {}", []
         if unable := sorted(self.unable):
-            cause += f", and a disk or log of {brokers_text(unable)} has failed or is missing"
+            cause += f", and a disk or log of {broker_list_text(unable)} has failed or is missing"
             text = "repair or mount that disk"
             repair = [manual_step(Action.REPAIR_DISK, text, node_ids=unable), restart_step(*unable)]
         failed = {
@@ -93,10 +93,10 @@ class NoLeaderObstacle:
         return Obstacle.with_steps(cause, *steps)
 
 
-Delay: TypeAlias = str | Obstacle | NoLeaderObstacle
+MoveWaitReason: TypeAlias = str | Obstacle | NoLeaderObstacle
 
 
-class MoveDelays:
+class MoveWaitReasons:
     """Collects what moves wait for. A plain text is a delay that ends by itself, and an `Obstacle`
     needs an operator.
     """
@@ -105,9 +105,9 @@ class MoveDelays:
         self.is_copying = False
         """Whether at least one move passed to `explain` is making progress, without a delay."""
         self._round = current
-        self._partitions: dict[Delay, set[PartitionMetadata]] = {}
+        self._partitions: dict[MoveWaitReason, set[PartitionMetadata]] = {}
 
-    def add(self, delay: Delay, *partitions: PartitionMetadata) -> None:
+    def add(self, delay: MoveWaitReason, *partitions: PartitionMetadata) -> None:
         self._partitions.setdefault(delay, set()).update(partitions)
 
     def explain(self, moving: Iterable[PartitionMetadata]) -> None:
@@ -118,7 +118,7 @@ class MoveDelays:
             else:
                 self.is_copying = True
 
-    def add_earlier_move(self, text: str, partition: PartitionMetadata) -> None:
+    def add_wait_for_earlier_move(self, text: str, partition: PartitionMetadata) -> None:
         """Record that another move has to end first.
 
         If that move is blocked, its obstacle is recorded instead, because waiting does not help.
@@ -132,7 +132,7 @@ class MoveDelays:
         If so, record that as a delay.
         """
         silent = self._round.silent
-        cause = f"the sizes of the logs of {brokers_text(silent)} are unknown"
+        cause = f"the sizes of the logs of {broker_list_text(silent)} are unknown"
         if silent and self._round.awaits_missing_reports:
             self.add(cause)
         elif silent:
@@ -140,7 +140,7 @@ class MoveDelays:
             self.add(Obstacle.with_steps(cause, step))
         return bool(silent)
 
-    def note_rejections(self) -> None:
+    def add_full_disk_delays(self) -> None:
         """Record a delay for each broker and disk that recently failed to store a new replica, and
         therefore receives none for a while.
         """
@@ -180,16 +180,16 @@ class MoveDelays:
         steps = (
             limited
             for step in obstacle.steps
-            for limited in _limit_to_partitions(self._round, step, partitions)
+            for limited in _limit_command_to_topics(self._round, step, partitions)
         )
         return Obstacle.with_steps(self._with_names(obstacle.cause, delay), *steps)
 
-    def _with_names(self, text: str, delay: Delay) -> str:
+    def _with_names(self, text: str, delay: MoveWaitReason) -> str:
         names = sorted(map(self._round.name, self._partitions[delay]))
         return text.format(named("partition", [f"{topic}-{index}" for topic, index in names]))
 
 
-def _limit_to_partitions(
+def _limit_command_to_topics(
     current: PlanningRound, step: Step, partitions: Collection[PartitionMetadata]
 ) -> list[Step]:
     """Restrict a suggested `ottla reassign` command to the affected topics (at most TOPICS_MAX), so
@@ -203,12 +203,16 @@ def _limit_to_partitions(
     names = {*map(current.name, partitions)}
     topics = sorted({topic for topic, _ in names})[:TOPICS_MAX]
     others = {*map(current.name, current.moving)} - names
-    if step.command != CANCEL_STEP.command or not any(topic in topics for topic, _ in others):
+    if step.command != CANCEL_REASSIGNMENT_STEP.command or not any(
+        topic in topics for topic, _ in others
+    ):
         return [_step_with_cli_option(step, "--topic", topics)]
     steps: list[Step] = []
     for topic in topics:
         indexes = sorted(index for name, index in names if name == topic)
-        cancel = _step_with_cli_option(CANCEL_STEP if steps else step, "--topic", [topic])
+        cancel = _step_with_cli_option(
+            CANCEL_REASSIGNMENT_STEP if steps else step, "--topic", [topic]
+        )
         steps.append(_step_with_cli_option(cancel, "--partition", indexes[:PARTITIONS_MAX]))
     return steps
 
@@ -229,35 +233,37 @@ def escape_braces(text: str) -> str:
     return text.replace("{", "{{").replace("}", "}}")
 
 
-def records_at_risk(
+def describe_records_at_risk(
     state: ClusterState, disks: DiskReports, partition: PartitionMetadata, broker_id: int
 ) -> str | None:
     """Describe the records that only this leaving replica may have.
 
     Returns None if the replica is not about to be removed, or is not known to have such records.
     """
-    verifier = verifier_of(state, partition)
-    if verifier is None or broker_id not in leaving_replicas(state, partition):
+    verifier = removal_verifier_of(state, partition)
+    if verifier is None or broker_id not in replicas_awaiting_removal(state, partition):
         return None
     # An unmatched replica has not been in sync since an unclean election.
     if broker_id in partition.unmatched_replicas:
         return "records from before an unclean election"
-    needed = disks.needed_replicas(partition, verifier)
+    needed = disks.verifier_needed_replicas(partition, verifier)
     if broker_id not in needed.replicas:
         return None
     kind = "damaged" if needed.is_damage else "missing"
     return f"the {kind} offsets {needed.base_offset} to {needed.end_offset - 1}"
 
 
-def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | None:
+def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> MoveWaitReason | None:
     """Return why the partition's move is delayed, or None if it is making progress."""
     if partition.leader_id is None:
         return NoLeaderObstacle.of(current, partition)
     state = current.state
-    for broker_id in leaving_replicas(state, partition):
-        if (records := records_at_risk(state, current.disks, partition, broker_id)) is not None:
+    for broker_id in replicas_awaiting_removal(state, partition):
+        if (
+            records := describe_records_at_risk(state, current.disks, partition, broker_id)
+        ) is not None:
             return _needed_replica_delay(current, partition, broker_id, records)
-    if (verifier := verifier_of(state, partition)) is not None:
+    if (verifier := removal_verifier_of(state, partition)) is not None:
         return _verification_delay(current, partition, verifier)
     # From this `metadata.version` on, a move waits only for the replicas that it adds.
     moves_in_steps = finalized_level(state) >= Level.MOVES_IN_STEPS
@@ -268,9 +274,9 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | N
             delay := _unavailable_replica_delay(current, partition, broker_id)
         ):
             return delay
-    if (throttle := pausing_throttle(state, partition)) is not None:
+    if (throttle := describe_zero_throttle(state, partition)) is not None:
         return f"the move of {{}} is paused, because {throttle}"
-    is_stalled = current.history.now_ms - current.history.progress_ms >= STALLED_MS
+    is_stalled = current.history.now_ms - current.history.progress_ms >= MOVE_STALLED_AFTER_MS
     return _STALLED_OBSTACLE if is_stalled and partition.copying_replicas else None
 
 
@@ -284,8 +290,8 @@ def proof_progress_by_verifier(current: PlanningRound) -> dict[int, set[Hashable
     for partition in (
         current.moving if finalized_level(current.state) >= Level.MOVES_IN_STEPS else ()
     ):
-        if (verifier := verifier_of(current.state, partition)) is not None:
-            offset = current.disks.needed_replicas(partition, verifier).checked_offset
+        if (verifier := removal_verifier_of(current.state, partition)) is not None:
+            offset = current.disks.verifier_needed_replicas(partition, verifier).checked_offset
             proofs.setdefault(verifier, set()).add(
                 (current.name(partition), partition.replicas, offset)
             )
@@ -300,10 +306,13 @@ def _verification_delay(
     A failed or stalled proof is an obstacle.
     """
     history = current.history
-    if failure := current.disks.needed_replicas(partition, verifier_id).failure:
+    if failure := current.disks.verifier_needed_replicas(partition, verifier_id).failure:
         why = escape_braces(failure)
-    elif history.now_ms - history.proof_progress_ms.get(verifier_id, history.now_ms) >= STALLED_MS:
-        why = f"no progress for {time_text(STALLED_MS / 1000)}"
+    elif (
+        history.now_ms - history.proof_progress_ms.get(verifier_id, history.now_ms)
+        >= MOVE_STALLED_AFTER_MS
+    ):
+        why = f"no progress for {time_text(MOVE_STALLED_AFTER_MS / 1000)}"
     else:
         return f"broker {verifier_id} checks its copy of {{}} before another replica leaves"
     text = f"repair what the log of broker {verifier_id} reports"
@@ -321,8 +330,8 @@ def _min_isr_delay(current: PlanningRound, partition: PartitionMetadata) -> str 
     out_of_sync = [b for b in partition.target_replicas if b not in partition.isr]
     cause = (
         f"the ISR of {{}} would fall below its minimum without "
-        f"{brokers_text({*partition.removing_replicas} & {*partition.isr})}, "
-        f"until {brokers_text(out_of_sync)} {'is' if len(out_of_sync) == 1 else 'are'} in sync"
+        f"{broker_list_text({*partition.removing_replicas} & {*partition.isr})}, "
+        f"until {broker_list_text(out_of_sync)} {'is' if len(out_of_sync) == 1 else 'are'} in sync"
     )
     if not all(
         isinstance(_unavailable_replica_delay(current, partition, b), Obstacle) for b in out_of_sync
@@ -344,7 +353,9 @@ def _needed_replica_delay(
     text = f"resolve the other findings of the doctor about broker {broker_id}"
     return Obstacle.with_steps(
         f"broker {broker_id} may have the only intact copy of {records} in {{}}",
-        manual_step(Action.WAIT, text) if broker_id in current.live else start_step([broker_id]),
+        manual_step(Action.WAIT, text)
+        if broker_id in current.live
+        else start_brokers_step([broker_id]),
         give_up.only_if("only if that is impossible"),
     )
 
@@ -366,8 +377,8 @@ def _unavailable_replica_delay(
     return Obstacle.with_steps(cause, *_unavailable_replica_steps(current, partition, [broker_id]))
 
 
-def repair_step(broker_ids: Collection[int]) -> Step:
-    text = f"mend the disk of {brokers_text(broker_ids)} as the doctor advises"
+def repair_disk_step(broker_ids: Collection[int]) -> Step:
+    text = f"mend the disk of {broker_list_text(broker_ids)} as the doctor advises"
     return manual_step(Action.REPAIR_DISK, text, node_ids=broker_ids)
 
 
@@ -382,14 +393,14 @@ def _unavailable_replica_steps(
     healing, cancelling is not suggested, because healing would start the move again.
     """
     down, live = {*broker_ids} - current.live, {*broker_ids} & current.live
-    steps = [start_step(down)] if down else []
-    steps += [repair_step(live)] if live else []
+    steps = [start_brokers_step(down)] if down else []
+    steps += [repair_disk_step(live)] if live else []
     condition = "if that is impossible" if live else if_gone_for_good_text(down)
     if is_user_reassignment(partition):
-        return [*steps, CANCEL_STEP.only_if(condition)]
+        return [*steps, CANCEL_REASSIGNMENT_STEP.only_if(condition)]
     is_emptied = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
     if not is_emptied:
-        steps += current.emptying_steps(broker_ids, "drain" if live else "remove", condition)
-    if partition.replaced_replicas and not partition.move_reason.is_from_healing:
-        steps.append(CANCEL_STEP.only_if("to give up the move"))
+        steps += current.broker_emptying_steps(broker_ids, "drain" if live else "remove", condition)
+    if partition.outgoing_original_replicas and not partition.move_reason.is_from_healing:
+        steps.append(CANCEL_REASSIGNMENT_STEP.only_if("to give up the move"))
     return steps

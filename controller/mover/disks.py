@@ -69,7 +69,9 @@ class DiskReports:
             return self.size_bytes(partition)
         return 0 if log.is_in_sync else max(0, self.size_bytes(partition) - log.size_bytes)
 
-    def needed_replicas(self, partition: PartitionMetadata, verifier_id: int) -> pb.NeededReplicas:
+    def verifier_needed_replicas(
+        self, partition: PartitionMetadata, verifier_id: int
+    ) -> pb.NeededReplicas:
         """Return the verifier's report on which replicas it still needs.
 
         The verifier is the remaining replica that checks its log before other replicas are removed.

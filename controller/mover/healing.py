@@ -21,26 +21,26 @@ from typing import Final
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import MoveReason, PartitionMetadata
-from controller.mover.delays import CANCEL_STEP, MoveDelays, NoLeaderObstacle
+from controller.mover.delays import CANCEL_REASSIGNMENT_STEP, MoveWaitReasons, NoLeaderObstacle
 from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
-from controller.mover.space import percent_limit
+from controller.mover.space import disk_percent_space_limit
 from controller.partitions.healing_policy import is_paused
 from controller.partitions.remedies import if_gone_for_good_text
-from ottla.core.health.remedies import brokers_text, start_step
+from ottla.core.health.remedies import broker_list_text, start_brokers_step
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Change, Wishes
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import HealingMove, HealingStatus, Obstacle
 
-COPIES_MAX: Final = 50
-COPY_BYTES_MAX: Final = 1 << 30
-"""A broker receives no further replica while it has COPIES_MAX replicas, or COPY_BYTES_MAX bytes,
-left to copy.
+COPIES_PER_BROKER_MAX: Final = 50
+COPY_BYTES_PER_BROKER_MAX: Final = 1 << 30
+"""A broker receives no further replica while it has COPIES_PER_BROKER_MAX replicas, or
+COPY_BYTES_PER_BROKER_MAX bytes, left to copy.
 """
 
 
-class Healing:
+class HealingPlanner:
     """Plans the self-healing moves of one planning round.
 
     `current` is that round (planning.py). A *delay* is a reason why healing waits, and an
@@ -50,7 +50,7 @@ class Healing:
 
     def __init__(self, current: PlanningRound) -> None:
         # Whether the brokers should be asked for reports of their disks and log sizes.
-        self.needs_reports = False
+        self.needs_disk_reports = False
         self._round = current
         self._state = current.state
         self._policy = current.policy
@@ -67,8 +67,8 @@ class Healing:
         ]
         self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_from_healing]
         # A function that returns how many bytes healing may add to a disk.
-        self._limit = percent_limit(current.policy.disk_percent_max)
-        self._delays = MoveDelays(current)
+        self._limit = disk_percent_space_limit(current.policy.disk_percent_max)
+        self._delays = MoveWaitReasons(current)
 
     def decide(self) -> HealingStatus:
         """Add healing's moves and goals to the round's command, and return healing's status."""
@@ -77,8 +77,8 @@ class Healing:
             return HealingStatus()
         self._note_countdowns()
         if not self._is_suspended():
-            self.needs_reports = bool(self._dead or self._brokers_to_fill)
-            self._add_goals()
+            self.needs_disk_reports = bool(self._dead or self._brokers_to_fill)
+            self._add_dead_broker_goals()
             for step in (self._cancel_moves, self._replace, self._fill_new_brokers):
                 if not self._round.command.moves:
                     step()
@@ -87,7 +87,7 @@ class Healing:
         )
         return self._status()
 
-    def _add_goals(self) -> None:
+    def _add_dead_broker_goals(self) -> None:
         """Store a goal in the metadata for each dead broker.
 
         A new active controller restarts its timers, and would otherwise wait the whole healing
@@ -119,7 +119,7 @@ class Healing:
             time_left = time_text((self._policy.delay_ms - self._round.absent_ms[broker_id]) / 1000)
             self._delays.add(f"broker {broker_id} is down, and counts as dead in {time_left}")
         if self._dead or self._brokers_to_fill:
-            self._delays.note_rejections()
+            self._delays.add_full_disk_delays()
 
     def _is_suspended(self) -> bool:
         """Return whether healing must not change anything: an operator has paused it, or so many
@@ -127,14 +127,14 @@ class Healing:
         """
         outage_ms, now_ms = self._history.last_outage_ms, self._history.now_ms
         if is_paused(self._state):
-            cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
+            cause = f"it is paused, and the replicas of {broker_list_text(self._dead)} are missing"
             steps = [command_step("run {}", "healing", "resume")]
         # The outage was seen in this very round, so it is still going on.
         elif outage_ms == now_ms:
-            absent = brokers_text(self._round.absent_ms)
+            absent = broker_list_text(self._round.absent_ms)
             cause = f"{absent} are down together, which looks like an outage"
             steps = self._round.start_or_remove_steps(self._round.absent_ms)
-        elif outage_ms is not None and now_ms - outage_ms < self._policy.settle_ms:
+        elif outage_ms is not None and now_ms - outage_ms < self._policy.wait_for_more_brokers_ms:
             self._delays.add("an outage has just ended, and more brokers may return")
             return True
         else:
@@ -155,7 +155,9 @@ class Healing:
             if self._needs_dead_replica(partition):
                 current.cancel(partition, "the dead replica may have records that the others lack")
             elif self._has_dead_broker_returned(partition):
-                current.cancel(partition, f"{brokers_text(partition.replaced_replicas)} returned")
+                current.cancel(
+                    partition, f"{broker_list_text(partition.outgoing_original_replicas)} returned"
+                )
 
     def _replace(self) -> None:
         """Begin the moves that replace dead brokers' replicas, or record why none can begin."""
@@ -168,7 +170,7 @@ class Healing:
                 partition.target_replicas if partition.isr else partition.replicas
             ):
                 continue
-            if (obstacle := self._obstacle_of(partition)) is None:
+            if (obstacle := self._replacement_obstacle(partition)) is None:
                 movable.add(partition)
             else:
                 self._delays.add(obstacle, partition)
@@ -192,8 +194,8 @@ class Healing:
         text = f"free disk space: healing fills a disk up to {percent} %"
         freeing = manual_step(Action.ENLARGE_DISK, text, node_ids=current.live)
         obstacle = Obstacle.with_steps(
-            f"no broker can receive the replicas of {{}} from {brokers_text(self._dead)}",
-            start_step(self._dead),
+            f"no broker can receive the replicas of {{}} from {broker_list_text(self._dead)}",
+            start_brokers_step(self._dead),
             manual_step(Action.ADD_BROKER, "add a broker in the same rack").only_if(
                 if_gone_for_good_text(self._dead)
             ),
@@ -206,20 +208,20 @@ class Healing:
         current = self._round
         if not self._brokers_to_fill:
             return
-        if (why := self._fill_delay()) is not None:
-            self._delays.add(f"{brokers_text(self._brokers_to_fill)} will be filled once {why}")
+        if (why := self._fill_wait_reason()) is not None:
+            self._delays.add(f"{broker_list_text(self._brokers_to_fill)} will be filled once {why}")
             return
         if self._delays.note_missing_reports():
             return
         wishes = Wishes(fill=frozenset(self._brokers_to_fill), partial=True)
-        changes = current.plan(current.is_steady, current.brokers(self._limit), wishes)
+        changes = current.plan(current.is_movable_and_in_sync, current.brokers(self._limit), wishes)
         self._begin_moves(changes, MoveReason.FILL)
         if changes or self._copying:
             return
         if full := current.brokers_short_of_space(self._brokers_to_fill, self._limit):
             percent = self._policy.disk_percent_max
             obstacle = Obstacle.with_steps(
-                f"{brokers_text(full)} cannot be filled: a disk would be above {percent} %",
+                f"{broker_list_text(full)} cannot be filled: a disk would be above {percent} %",
                 manual_step(
                     Action.ENLARGE_DISK,
                     "free space, such as folders that end in -stray, or raise the setting "
@@ -230,21 +232,23 @@ class Healing:
             self._delays.add(obstacle)
         if gone := current.gone_brokers_blocking_fill(self._brokers_to_fill, self._limit):
             self._delays.add(
-                f"{brokers_text(self._brokers_to_fill)} will be filled once the replicas of "
-                f"{brokers_text(gone)} are replaced"
+                f"{broker_list_text(self._brokers_to_fill)} will be filled once the replicas of "
+                f"{broker_list_text(gone)} are replaced"
             )
         elif current.is_settled:
             filled = self._brokers_to_fill.difference(full, self._history.retry_at_ms)
             current.command.filled_broker_ids.extend(sorted(filled))
         else:
             self._delays.add(
-                f"{brokers_text(self._brokers_to_fill)} will be filled once all replicas are in "
+                f"{broker_list_text(self._brokers_to_fill)} will be filled once all replicas are in "
                 "sync"
             )
 
     # ---- conditions
 
-    def _obstacle_of(self, partition: PartitionMetadata) -> Obstacle | NoLeaderObstacle | None:
+    def _replacement_obstacle(
+        self, partition: PartitionMetadata
+    ) -> Obstacle | NoLeaderObstacle | None:
         """Return why the dead replica of a partition cannot be replaced, or None if it can."""
         if partition.leader_id is None:
             return NoLeaderObstacle.of(self._round, partition)
@@ -252,13 +256,15 @@ class Healing:
         if is_user_reassignment(partition):
             cause = "a user's reassignment of {} waits for a dead broker"
             return Obstacle.with_steps(
-                cause, start_step(dead), CANCEL_STEP.only_if(if_gone_for_good_text(dead))
+                cause,
+                start_brokers_step(dead),
+                CANCEL_REASSIGNMENT_STEP.only_if(if_gone_for_good_text(dead)),
             )
         if self._needs_dead_replica(partition):
-            steps = self._round.emptying_steps(dead, "drain", "to give the copy up")
+            steps = self._round.broker_emptying_steps(dead, "drain", "to give the copy up")
             return Obstacle.with_steps(
                 "a dead broker may have the only copy of some records of {}",
-                start_step(dead),
+                start_brokers_step(dead),
                 *(replace(step, loses_records=bool(step.command)) for step in steps),
             )
         return None
@@ -283,20 +289,23 @@ class Healing:
         return (
             partition.move_reason is MoveReason.REPLACE
             and {*partition.original_replicas} <= {*partition.isr}
-            and self._round.drained.isdisjoint(partition.replaced_replicas)
+            and self._round.drained.isdisjoint(partition.outgoing_original_replicas)
         )
 
     def _is_replacing(self) -> bool:
         return any(partition.move_reason is MoveReason.REPLACE for partition, _ in self._copying)
 
-    def _fill_delay(self) -> str | None:
+    def _fill_wait_reason(self) -> str | None:
         """Return the condition for which filling brokers must wait, as a text, or None if it can
         begin.
         """
         if self._down:
             return "all brokers are live"
-        if self._history.now_ms - self._history.last_broker_start_ms < self._policy.settle_ms:
-            return f"no broker has started for {time_text(self._policy.settle_ms / 1000)}"
+        if (
+            self._history.now_ms - self._history.last_broker_start_ms
+            < self._policy.wait_for_more_brokers_ms
+        ):
+            return f"no broker has started for {time_text(self._policy.wait_for_more_brokers_ms / 1000)}"
         if self._is_replacing():
             return "the dead replicas are replaced"
         if len(self._round.moving) > len(self._moving):
@@ -336,13 +345,16 @@ class Healing:
         for partition, change in sorted(
             self._round.choose_disks(changes, self._limit), key=urgency
         ):
-            if all(copies[b] < COPIES_MAX and bytes_left[b] < COPY_BYTES_MAX for b in change.added):
+            if all(
+                copies[b] < COPIES_PER_BROKER_MAX and bytes_left[b] < COPY_BYTES_PER_BROKER_MAX
+                for b in change.added
+            ):
                 copies.update(change.added)
                 bytes_left.update(dict.fromkeys(change.added, change.size_bytes))
                 if reason is MoveReason.REPLACE:
-                    why = f"it replaces the dead {brokers_text(change.removed)}"
+                    why = f"it replaces the dead {broker_list_text(change.removed)}"
                 else:
-                    why = f"it fills {brokers_text(change.added or change.after[:1])}"
+                    why = f"it fills {broker_list_text(change.added or change.after[:1])}"
                 self._round.move(partition, change.after, reason, why)
 
     def _status(self) -> HealingStatus:

@@ -16,7 +16,7 @@ from typing import Final
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import Uuid
 
-OUTAGE_ABSENT_SHARE: Final = 0.4
+OUTAGE_ABSENT_BROKER_FRACTION: Final = 0.4
 RETRY_MS: Final = 300_000
 """How long a broker receives nothing after it could not store a new replica. The disk reports are
 not enough to avoid such a broker: it may have free space and still fail, for example if it lacks
@@ -131,13 +131,13 @@ def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:
     """Return whether the absence of these brokers looks like a failure of the network or the power,
     rather than of individual machines.
 
-    That is assumed if more than one broker and more than OUTAGE_ABSENT_SHARE of all brokers are
-    absent, or if a whole rack with several brokers is absent. An unregistered broker does not
-    count, because an operator has confirmed that it will not return.
+    That is assumed if more than one broker and more than OUTAGE_ABSENT_BROKER_FRACTION of all
+    brokers are absent, or if a whole rack with several brokers is absent. An unregistered broker
+    does not count, because an operator has confirmed that it will not return.
     """
     absent = [state.brokers[b] for b in absent_ids if b in state.brokers]
     live = [broker for broker in state.brokers.values() if broker.active]
     racks = {broker.rack for broker in live}
     in_lost_racks = [b.rack for b in absent if b.rack is not None and b.rack not in racks]
-    is_many = len(absent) > max(1, OUTAGE_ABSENT_SHARE * (len(absent) + len(live)))
+    is_many = len(absent) > max(1, OUTAGE_ABSENT_BROKER_FRACTION * (len(absent) + len(live)))
     return is_many or len(in_lost_racks) > len(set(in_lost_racks))

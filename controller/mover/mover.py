@@ -26,7 +26,7 @@ from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason
 from controller.mover.history import MoverHistory
 from controller.partitions.healing_policy import HealingPolicy, is_paused
-from controller.quorum.metadata_log import ProposalLost
+from controller.quorum.metadata_log import ProposalOutcomeUnknown
 from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -41,13 +41,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-PAUSE_MS_MAX: Final = 20_000
+ROUND_PAUSE_MS_MAX: Final = 20_000
 PAUSE_TO_WORK_RATIO: Final = 10
 """The pause after a planning round lasts this many times as long as the round."""
-REPORT_AGE_MS_MAX: Final = 60_000
-REPORT_WAIT_MS_MAX: Final = 5_000
+DISK_REPORT_AGE_MS_MAX: Final = 60_000
+DISK_REPORT_WAIT_MS_MAX: Final = 5_000
 PROBLEMS_MAX: Final = 10
-PLANNING_FAILED: Final = Obstacle.with_steps(
+PLANNING_FAILED_OBSTACLE: Final = Obstacle.with_steps(
     "the planning has failed",
     manual_step(Action.INVESTIGATE, "report the error in the controller's log"),
 )
@@ -99,7 +99,7 @@ class Mover:
         if not self._policy().is_enabled:
             return HealingStatus()
         if self.has_failed:
-            return HealingStatus("blocked", obstacles=(PLANNING_FAILED,))
+            return HealingStatus("blocked", obstacles=(PLANNING_FAILED_OBSTACLE,))
         if self.outcome is None or self.outcome.healing.state == "off":
             last = HealingStatus("waiting", waiting=("the controller examines the cluster",))
         else:
@@ -179,7 +179,9 @@ class Mover:
             ):
                 planned_offset = self._image.offset
                 await self._try_round()
-            pause_ms = min(PAUSE_TO_WORK_RATIO * (self._clock.now_ms() - began_ms), PAUSE_MS_MAX)
+            pause_ms = min(
+                PAUSE_TO_WORK_RATIO * (self._clock.now_ms() - began_ms), ROUND_PAUSE_MS_MAX
+            )
             pause_ms = max(pause_ms, self._settings.healing_round_ms)
             await asyncio.sleep(pause_ms / 1000)
             self._now_ms += pause_ms
@@ -195,14 +197,14 @@ class Mover:
         """
         try:
             await self.run_round()
-        except (ProtocolError, ProposalLost) as error:
+        except (ProtocolError, ProposalOutcomeUnknown) as error:
             logger.info("the moves continue later: %s", error)
         # Do not crash: the next active controller would hit the same planning bug, and crash too.
         except Exception:
             if not self.has_failed:
                 logger.exception("the moves cannot be planned")
             self.outcome, self.has_failed = None, True
-        if self.outcome is not None and self.outcome.needs_reports:
+        if self.outcome is not None and self.outcome.needs_disk_reports:
             for session in self._sessions.all():
                 session.request_disk_report()
 
@@ -210,7 +212,7 @@ class Mover:
         """Plan one round, and commit its changes if `commits` is true.
 
         `stated` contains the goals that an operator sets in this round. Raises ProtocolError or
-        ProposalLost.
+        ProposalOutcomeUnknown.
         """
         from controller.mover.rounds import decide_round
 
@@ -233,7 +235,7 @@ class Mover:
 
     async def commit(self, command: pb.Command, planned_on: ClusterState) -> pb.Result:
         """Propose a command, and return its result. Raises the command's ProtocolError, or
-        ProposalLost.
+        ProposalOutcomeUnknown.
 
         `planned_on` is the state from which the command was planned. The command carries that
         state's controller epoch.
@@ -265,8 +267,8 @@ class Mover:
         sooner.
         """
         now_ms = self._clock.now_ms()
-        is_asking = self.outcome is not None and self.outcome.needs_reports
-        age_ms_max = REPORT_AGE_MS_MAX if is_asking else 2 * REPORT_WAIT_MS_MAX
+        is_asking = self.outcome is not None and self.outcome.needs_disk_reports
+        age_ms_max = DISK_REPORT_AGE_MS_MAX if is_asking else 2 * DISK_REPORT_WAIT_MS_MAX
         return {
             session.broker_id: session.disks
             for session in self._sessions.all()
@@ -289,11 +291,11 @@ class Mover:
         from controller.mover.disks import DiskReports
         from controller.mover.requests import add_directories
 
-        await self.refresh_reports(min(timeout_ms // 4, REPORT_WAIT_MS_MAX))
+        await self.refresh_disk_reports(min(timeout_ms // 4, DISK_REPORT_WAIT_MS_MAX))
         state, reports = self.state.copy(), self.reports()
         await compute_in_thread(lambda: add_directories(state, DiskReports(reports), command))
 
-    async def refresh_reports(self, wait_ms_max: int = REPORT_WAIT_MS_MAX) -> None:
+    async def refresh_disk_reports(self, wait_ms_max: int = DISK_REPORT_WAIT_MS_MAX) -> None:
         """Ask all live brokers for disk reports, and wait at most `wait_ms_max` for them."""
         before = self.reports()
         with contextlib.suppress(TimeoutError):

@@ -21,23 +21,23 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from controller.decisions.broker_commands import replacement_step
+from controller.decisions.broker_commands import replace_node_step
 from controller.decisions.goal_commands import unfinished_partitions
-from controller.decisions.removal_commands import leaving_replicas
-from controller.decisions.set_aside_commands import folder_obstacle
+from controller.decisions.removal_commands import replicas_awaiting_removal
+from controller.decisions.set_aside_commands import set_aside_folder_obstacle
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import MoveReason, PartitionMetadata
 from controller.mover.delays import (
-    MoveDelays,
+    MoveWaitReasons,
     NoLeaderObstacle,
     down_broker_remedy,
     escape_braces,
-    repair_step,
+    repair_disk_step,
 )
 from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
-from controller.mover.space import most_of_free_space
+from controller.mover.space import operator_goal_space_limit
 from controller.partitions.cordons import uncordon_step
-from ottla.core.health.remedies import brokers_text, start_step
+from ottla.core.health.remedies import broker_list_text, start_brokers_step
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.reassignment.planner import Broker, Change, PlacementError, Wishes
 from ottla.protocol.calls.healing import Obstacle
@@ -63,7 +63,7 @@ class GoalPlan:
 
     goal: Goal
     unfinished: list[PartitionMetadata]
-    delays: MoveDelays
+    delays: MoveWaitReasons
     planned: PlannedMoves = field(default_factory=list)
     """All further moves that the goal needs and that are possible, whether they begin or not."""
     refusal: Obstacle | None = None
@@ -80,7 +80,7 @@ class GoalPlan:
 
 
 def progress_of(
-    current: PlanningRound, partitions: Sequence[PartitionMetadata], delays: MoveDelays
+    current: PlanningRound, partitions: Sequence[PartitionMetadata], delays: MoveWaitReasons
 ) -> Progress:
     """Return what these partitions still have to copy, and what they wait for."""
     bytes_left = sum(
@@ -94,13 +94,13 @@ def progress_of(
     return Progress(len(partitions), bytes_left, waiting, obstacles, is_blocked)
 
 
-class OperatorGoals:
+class OperatorGoalPlanner:
     """Plans the moves for all goals of operators in one planning round."""
 
     def __init__(self, current: PlanningRound) -> None:
         self._round = current
         self._goal_plans = [
-            GoalPlan(goal, unfinished_partitions(current.state, goal), MoveDelays(current))
+            GoalPlan(goal, unfinished_partitions(current.state, goal), MoveWaitReasons(current))
             for goal in current.goals
             if not goal.is_from_healing
         ]
@@ -129,7 +129,7 @@ class OperatorGoals:
         for goal_plan in self._plans_of_kind(GoalKind.REBALANCE):
             self._rebalance(goal_plan)
             self._rebalance_around_obstacles(goal_plan)
-        self._update_rates()
+        self._update_move_throttles()
         for goal_plan in self._goal_plans:
             goal_plan.delays.explain(
                 partition for partition in goal_plan.unfinished if partition.is_reassigning
@@ -145,7 +145,10 @@ class OperatorGoals:
         draining = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         filling = current.brokers_with_goal(GoalKind.FILL)
         for partition in self._moving:
-            sources, receivers = {*partition.replaced_replicas}, {*partition.copying_replicas}
+            sources, receivers = (
+                {*partition.outgoing_original_replicas},
+                {*partition.copying_replicas},
+            )
             if current.is_planned(partition) or partition.leader_id is None:
                 continue
             if _drops_needed_replica(current, partition) and not sources & draining:
@@ -158,7 +161,7 @@ class OperatorGoals:
                 continue  # `_place_replicas` chooses another receiver
             if partition.move_reason is MoveReason.DRAIN and sources and sources <= filling:
                 current.cancel(
-                    partition, f"a fill has replaced the drain of {brokers_text(sources)}"
+                    partition, f"a fill has replaced the drain of {broker_list_text(sources)}"
                 )
             else:
                 current.cancel_if_impossible(partition)
@@ -183,7 +186,7 @@ class OperatorGoals:
         if not misplaced:
             return
         emptied = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
-        brokers = current.brokers(most_of_free_space, emptied)
+        brokers = current.brokers(operator_goal_space_limit, emptied)
         partitions_to_move = {
             partition for partitions in misplaced.values() for partition in partitions
         }
@@ -200,7 +203,7 @@ class OperatorGoals:
             ):
                 obstacle = obstacle or self._placement_obstacle(partitions_to_move, brokers, wishes)
                 goal_plan.refuse(self._with_down_broker_remedies(obstacle, goal_plan.goal))
-                goal_plan.delays.note_rejections()
+                goal_plan.delays.add_full_disk_delays()
         self._begin_moves(goal_plans, planned)
 
     def _movable_partitions(self, goal_plan: GoalPlan) -> set[PartitionMetadata]:
@@ -214,7 +217,7 @@ class OperatorGoals:
                 continue
             topic, _ = current.name(partition)
             if is_user_reassignment(partition):
-                goal_plan.delays.add_earlier_move(
+                goal_plan.delays.add_wait_for_earlier_move(
                     "a user's reassignment of {} has to end first", partition
                 )
             elif partition.leader_id is None and current.state.unclean_election_allowed(topic):
@@ -224,7 +227,9 @@ class OperatorGoals:
             elif current.knows_directories and _has_records_only_on(
                 partition, draining & {*partition.joining_replicas}
             ):
-                goal_plan.delays.add_earlier_move("the move of {} has to end first", partition)
+                goal_plan.delays.add_wait_for_earlier_move(
+                    "the move of {} has to end first", partition
+                )
             else:
                 movable.add(partition)
         return movable
@@ -275,15 +280,15 @@ class OperatorGoals:
             obstacle.cause,
             first,
             *others,
-            start_step([broker_id]).only_if(f"if broker {broker_id} can return"),
-            replacement_step(state, broker_id).only_if("if a new node is to take its place"),
+            start_brokers_step([broker_id]).only_if(f"if broker {broker_id} can return"),
+            replace_node_step(state, broker_id).only_if("if a new node is to take its place"),
         )
 
     def _finish_goal(self, goal_plan: GoalPlan) -> None:
         """Mark a goal without unfinished partitions as reached, or record what it waits for."""
         goal = goal_plan.goal
         # The broker may still have logs that it renamed out of use after an unclean election.
-        if (obstacle := folder_obstacle(self._round.state, goal.broker_id)) is not None:
+        if (obstacle := set_aside_folder_obstacle(self._round.state, goal.broker_id)) is not None:
             goal_plan.delays.add(replace(obstacle, cause=escape_braces(obstacle.cause)))
         elif goal.kind is GoalKind.REMOVE and not self._has_stopped(goal.broker_id):
             goal_plan.delays.add(
@@ -324,7 +329,9 @@ class OperatorGoals:
             if any(goal_plan.planned for goal_plan in fillable_plans.values()):
                 return
         wishes = Wishes(fill=frozenset(fillable_plans), partial=True)
-        planned = current.plan(current.is_steady, current.brokers(most_of_free_space), wishes)
+        planned = current.plan(
+            current.is_movable_and_in_sync, current.brokers(operator_goal_space_limit), wishes
+        )
         self._begin_moves([*fillable_plans.values()], planned)
         receiving_ids = {
             broker_id for broker_id, goal_plan in fillable_plans.items() if goal_plan.unfinished
@@ -335,7 +342,7 @@ class OperatorGoals:
             or (receiving_ids and not current.knows_directories)
         ):
             return
-        full = current.brokers_short_of_space(fillable_plans.keys(), most_of_free_space)
+        full = current.brokers_short_of_space(fillable_plans.keys(), operator_goal_space_limit)
         for broker_id, goal_plan in fillable_plans.items():
             if receiving_ids:
                 # Called only to record the running moves for which this fill waits.
@@ -343,15 +350,15 @@ class OperatorGoals:
             elif broker_id in full:
                 goal_plan.refuse(_no_space_obstacle(broker_id))
                 if current.history.barred_until_ms:
-                    goal_plan.delays.note_rejections()
+                    goal_plan.delays.add_full_disk_delays()
             elif broker_id in current.history.retry_at_ms:
-                goal_plan.delays.note_rejections()
+                goal_plan.delays.add_full_disk_delays()
             elif not self._check_cluster_steady(goal_plan):
                 continue
-            elif gone := current.gone_brokers_blocking_fill({broker_id}, most_of_free_space):
+            elif gone := current.gone_brokers_blocking_fill({broker_id}, operator_goal_space_limit):
                 cause = (
                     f"broker {broker_id} lacks its share of the partitions that wait for "
-                    f"{brokers_text(gone)}"
+                    f"{broker_list_text(gone)}"
                 )
                 goal_plan.delays.add(
                     Obstacle.with_steps(cause, *current.start_or_remove_steps(gone))
@@ -368,7 +375,7 @@ class OperatorGoals:
             return []
         brokers = [
             replace(broker, is_drained=broker.broker_id not in filled)
-            for broker in current.brokers(most_of_free_space, gone)
+            for broker in current.brokers(operator_goal_space_limit, gone)
         ]
         planned = current.plan(
             lambda partition: partition.leader_id is not None and current.is_movable(partition),
@@ -397,7 +404,9 @@ class OperatorGoals:
             start = manual_step(Action.START_NODE, "start it first", node_ids=[broker_id])
             steps = [start]
             if any(goal.key == goal_plan.goal.key for goal in self._round.state.active_goals()):
-                steps += self._round.emptying_steps([broker_id], "remove", "if it is gone for good")
+                steps += self._round.broker_emptying_steps(
+                    [broker_id], "remove", "if it is gone for good"
+                )
             goal_plan.refuse(Obstacle.with_steps(f"broker {broker_id} is not live", *steps))
         elif broker_id in self._round.cordoned:
             cause = f"all log directories of broker {broker_id} are cordoned"
@@ -415,7 +424,7 @@ class OperatorGoals:
         """
         current = self._round
         if current.absent_ms:
-            cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
+            cause = f"the replicas of {broker_list_text(current.absent_ms)} are down"
             goal_plan.refuse(
                 Obstacle.with_steps(cause, *current.start_or_remove_steps(current.absent_ms))
             )
@@ -426,12 +435,12 @@ class OperatorGoals:
             or not self._check_cluster_steady(goal_plan)
         ):
             return
-        limit, wishes = most_of_free_space, Wishes(partial=True)
-        if planned := current.plan(current.is_steady, current.brokers(limit), wishes):
+        limit, wishes = operator_goal_space_limit, Wishes(partial=True)
+        if planned := current.plan(current.is_movable_and_in_sync, current.brokers(limit), wishes):
             self._begin_moves([goal_plan], planned)
         # A broker or disk recently failed to store a replica, and receives none for a while.
         elif current.history.retry_at_ms or current.history.barred_until_ms:
-            goal_plan.delays.note_rejections()
+            goal_plan.delays.add_full_disk_delays()
         elif full := current.receivers_if_disks_cleared(current.live, limit, wishes):
             for broker_id in sorted(full):
                 goal_plan.refuse(_no_space_obstacle(broker_id))
@@ -449,8 +458,8 @@ class OperatorGoals:
             and not current.silent
             and goal_plan.progress(current).is_blocked
         ):
-            brokers = current.brokers(most_of_free_space)
-            wishes = Wishes(partial=True, topics_only=True)
+            brokers = current.brokers(operator_goal_space_limit)
+            wishes = Wishes(partial=True, balances_within_topics=True)
             self._begin_moves([goal_plan], current.plan(current.is_movable, brokers, wishes))
 
     def _check_cluster_steady(self, goal_plan: GoalPlan) -> bool:
@@ -463,17 +472,19 @@ class OperatorGoals:
             return True
         for partition in current.partitions:
             if partition.is_reassigning or current.is_planned(partition):
-                goal_plan.delays.add_earlier_move("the move of {} has to end first", partition)
+                goal_plan.delays.add_wait_for_earlier_move(
+                    "the move of {} has to end first", partition
+                )
             elif offline := current.live.intersection(partition.offline_replicas):
-                drain = current.emptying_steps(offline, "drain", "if that is impossible")
+                drain = current.broker_emptying_steps(offline, "drain", "if that is impossible")
                 cause = "a replica of {} is offline"
                 goal_plan.delays.add(
-                    Obstacle.with_steps(cause, repair_step(offline), *drain), partition
+                    Obstacle.with_steps(cause, repair_disk_step(offline), *drain), partition
                 )
             elif down := current.absent_ms.keys() & partition.replicas:
                 text = f"broker {min(down)} is down, and has replicas of {{}}"
                 goal_plan.delays.add(f"{text}; {down_broker_remedy(current, min(down))}", partition)
-            elif not current.is_steady(partition):
+            elif not current.is_movable_and_in_sync(partition):
                 goal_plan.delays.add("all replicas of {} have to be in sync first", partition)
         goal_plan.delays.explain(current.moving)
         return False
@@ -485,7 +496,7 @@ class OperatorGoals:
 
         The other moves only reserve their space. Partitions with the smallest ISR come first.
         """
-        planned = self._round.choose_disks(planned, most_of_free_space)
+        planned = self._round.choose_disks(planned, operator_goal_space_limit)
         for partition, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
             advanced_plans = [
                 goal_plan
@@ -508,7 +519,7 @@ class OperatorGoals:
                 _lowest_rate(advanced_plans),
             )
 
-    def _update_rates(self) -> None:
+    def _update_move_throttles(self) -> None:
         """Update the rates of running moves, since an operator may have set a goal again with
         another rate.
         """
@@ -538,7 +549,7 @@ def _drops_needed_replica(current: PlanningRound, partition: PartitionMetadata) 
         and bool(partition.original_order)
         and not partition.adding_replicas
         and not current.should_wait_for_space(partition)
-        and not leaving_replicas(current.state, partition)
+        and not replicas_awaiting_removal(current.state, partition)
     )
 
 

@@ -29,12 +29,12 @@ from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
 from controller.mover.disks import DiskReports
 from controller.mover.history import MoverHistory
-from controller.mover.space import ClusterSpace, Disk, SpaceLimit, all_free_space
+from controller.mover.space import ClusterDiskSpace, Disk, SpaceLimit, all_free_space
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from controller.partitions.healing_policy import HealingPolicy
-from controller.partitions.remedies import emptying_steps, if_gone_for_good_text
-from ottla.core.health.remedies import brokers_text, start_step
+from controller.partitions.remedies import broker_emptying_steps, if_gone_for_good_text
+from ottla.core.health.remedies import broker_list_text, start_brokers_step
 from ottla.core.health.steps import Action, Step, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
@@ -43,7 +43,7 @@ from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wish
 MOVES_MAX: Final = 1_000
 """The most moves in one command, and the most moves of operators' goals that copy at the same time.
 """
-REPORT_WAIT_MS_MAX: Final = 30_000
+MISSING_REPORT_WAIT_MS_MAX: Final = 30_000
 """After this time, replicas are replaced without the reports that are missing."""
 SPACE_WAIT_MS_MAX: Final = 600_000
 """How long lowering a replication factor waits for disk space (`should_wait_for_space`).
@@ -87,7 +87,7 @@ class PlanningRound:
         history.on_brokers(
             state, {b for partition in self.partitions for b in partition.replicas}, now_ms
         )
-        self._note_rejections()
+        self._record_full_disks()
 
         active = state.active_goals()
         self.goals = [*{goal.key: goal for goal in (*active, *stated)}.values()]
@@ -113,7 +113,7 @@ class PlanningRound:
         self._chosen_disks: dict[tuple[PartitionMetadata, int], Disk] = {}
         """The disk of each replica that a plan of this round adds."""
 
-    def _note_rejections(self) -> None:
+    def _record_full_disks(self) -> None:
         """Record in `history` the brokers and directories that were too full for a replica that a
         goal added.
         """
@@ -157,7 +157,7 @@ class PlanningRound:
             return True
         return (
             history.now_ms - max(history.reports_requested_since_ms, history.last_broker_start_ms)
-            < REPORT_WAIT_MS_MAX
+            < MISSING_REPORT_WAIT_MS_MAX
         )
 
     def should_wait_for_space(self, partition: PartitionMetadata) -> bool:
@@ -195,7 +195,7 @@ class PlanningRound:
             partition.is_reassigning or partition.unmatched_replicas
         ) and self.disks.is_known(partition)
 
-    def is_steady(self, partition: PartitionMetadata) -> bool:
+    def is_movable_and_in_sync(self, partition: PartitionMetadata) -> bool:
         """Return whether a partition is movable and all its replicas are in sync.
 
         A replica that is out of sync only because its disk is full or has failed is tolerated,
@@ -213,22 +213,22 @@ class PlanningRound:
         )
 
     @cached_property
-    def space(self) -> ClusterSpace:
+    def space(self) -> ClusterDiskSpace:
         """The space on the brokers' disks. It also counts the replicas that this round has planned
         so far.
         """
         barred = {directory_id for _, directory_id in self.history.barred_until_ms}
-        return ClusterSpace(self.state, self.disks, self.partitions, barred)
+        return ClusterDiskSpace(self.state, self.disks, self.partitions, barred)
 
     @cached_property
-    def _overfilling_copies(self) -> set[tuple[PartitionMetadata, int]]:
+    def _copies_to_cancel_for_space(self) -> set[tuple[PartitionMetadata, int]]:
         """The (partition, broker id) copies to cancel, because their disk has filled up since they
         were planned. The largest copies are chosen, until the remaining ones fit.
         """
         sized_partitions = [
             partition for partition in self.partitions if self.disks.is_known(partition)
         ]
-        space, overfilling = ClusterSpace(self.state, self.disks, sized_partitions), set()
+        space, overfilling = ClusterDiskSpace(self.state, self.disks, sized_partitions), set()
         for partition, broker_id in sorted(
             self.copying, key=lambda pair: -self.disks.bytes_left(*pair)
         ):
@@ -264,7 +264,7 @@ class PlanningRound:
         disk = self.space.disk_of(partition, broker_id)
         bytes_left = (
             self.disks.bytes_left(partition, broker_id)
-            if broker_id in partition.abandoned_replicas
+            if broker_id in partition.cancelled_move_replicas
             else 0
         )
         return disk is not None and bytes_left <= disk.free_bytes(all_free_space)
@@ -273,7 +273,7 @@ class PlanningRound:
     def is_settled(self) -> bool:
         """Whether all partitions are steady, except those that wait for a broker that is gone."""
         return not self._targets and all(
-            self.is_steady(partition) or any(map(self.is_gone, partition.replicas))
+            self.is_movable_and_in_sync(partition) or any(map(self.is_gone, partition.replicas))
             for partition in self.partitions
         )
 
@@ -326,7 +326,9 @@ class PlanningRound:
             )
             for name, partition in by_name.items()
         ]
-        changes = plan(places, brokers, replace(wishes, may_keep_racks=self.knows_directories))
+        changes = plan(
+            places, brokers, replace(wishes, may_keep_rack_spread=self.knows_directories)
+        )
         return [(by_name[change.topic, change.index], change) for change in changes]
 
     def choose_disks(self, planned: PlannedMoves, limit: SpaceLimit) -> PlannedMoves:
@@ -355,7 +357,9 @@ class PlanningRound:
         if not (gone := set(filter(self.is_gone, self.absent_ms))):
             return set()
         changes = self.plan(
-            lambda partition: self.is_steady(partition) or not gone.isdisjoint(partition.replicas),
+            lambda partition: (
+                self.is_movable_and_in_sync(partition) or not gone.isdisjoint(partition.replicas)
+            ),
             self.brokers(limit),
             Wishes(fill=frozenset(filled), partial=True),
         )
@@ -386,31 +390,37 @@ class PlanningRound:
             if broker.broker_id in cleared and broker.broker_id not in self.history.retry_at_ms:
                 disks = self.space.free_without_other_files(broker.broker_id, limit)
                 brokers[index] = replace(broker, disks=disks)
-        changes = self.plan(self.is_steady, brokers, wishes)
+        changes = self.plan(self.is_movable_and_in_sync, brokers, wishes)
         return {b for _, change in changes for b in change.added}
 
     # ---- remedies
 
-    def emptying_steps(self, broker_ids: Iterable[int], verb: str, condition: str) -> list[Step]:
-        """Return the result of `remedies.emptying_steps`, cached for this round because it scans
-        all partitions.
+    def broker_emptying_steps(
+        self, broker_ids: Iterable[int], verb: str, condition: str
+    ) -> list[Step]:
+        """Return the result of `remedies.broker_emptying_steps`, cached for this round because it
+        scans all partitions.
 
         These are the steps that tell an operator to run `ottla broker drain` or `ottla broker
         remove`, as `verb` says.
         """
         key = frozenset(broker_ids), verb, condition
         if key not in self._emptying_steps:
-            self._emptying_steps[key] = emptying_steps(self.state, *key)
+            self._emptying_steps[key] = broker_emptying_steps(self.state, *key)
         return self._emptying_steps[key]
 
     def start_or_remove_steps(self, broker_ids: Collection[int]) -> list[Step]:
         """Return the remedy for brokers that are down, except for those that are being drained."""
         undrained_ids = {*broker_ids} - self.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         if not undrained_ids:
-            return [manual_step(Action.WAIT, f"let the drain of {brokers_text(broker_ids)} end")]
+            return [
+                manual_step(Action.WAIT, f"let the drain of {broker_list_text(broker_ids)} end")
+            ]
         return [
-            start_step(undrained_ids),
-            *self.emptying_steps(undrained_ids, "remove", if_gone_for_good_text(undrained_ids)),
+            start_brokers_step(undrained_ids),
+            *self.broker_emptying_steps(
+                undrained_ids, "remove", if_gone_for_good_text(undrained_ids)
+            ),
         ]
 
     # ---- the command
@@ -432,7 +442,7 @@ class PlanningRound:
                 directories.append(
                     pb.PlannedDirectory(broker_id=broker_id, directory_id=directory_id)
                 )
-        for broker_id in {*target}.intersection(partition.abandoned_replicas):
+        for broker_id in {*target}.intersection(partition.cancelled_move_replicas):
             if (
                 self.knows_directories
                 and (disk := self.space.disk_of(partition, broker_id)) is not None
@@ -468,7 +478,7 @@ class PlanningRound:
 
         An added replica that is already in sync stays.
         """
-        returning = sorted(partition.replaced_replicas, key=lambda b: (b in self.dead, b))
+        returning = sorted(partition.outgoing_original_replicas, key=lambda b: (b in self.dead, b))
         target = []
         for broker_id in partition.target_replicas:
             if broker_id not in partition.copying_replicas:
@@ -491,14 +501,17 @@ class PlanningRound:
         ]
         if not unable or partition.leader_id is None:
             return False
-        self.cancel(partition, f"{brokers_text(unable)} cannot receive it")
+        self.cancel(partition, f"{broker_list_text(unable)} cannot receive it")
         return True
 
     def _cannot_store(self, partition: PartitionMetadata, broker_id: int) -> bool:
         return (
             broker_id in partition.full_replicas
             or self.disks.is_on_failed_disk(self.state, partition, broker_id)
-            or (self.knows_directories and (partition, broker_id) in self._overfilling_copies)
+            or (
+                self.knows_directories
+                and (partition, broker_id) in self._copies_to_cancel_for_space
+            )
         )
 
     def record(self, goal: Goal, state: GoalState) -> None:
@@ -511,5 +524,5 @@ def is_user_reassignment(partition: PartitionMetadata) -> bool:
     move.
     """
     return not partition.move_reason and bool(
-        partition.joining_replicas or partition.replaced_replicas
+        partition.joining_replicas or partition.outgoing_original_replicas
     )

@@ -16,18 +16,18 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from controller.decisions.goal_commands import unfinished_partitions
 from controller.decisions.reassignment_commands import named_partition, reassign_partitions
-from controller.decisions.set_aside_commands import folder_text, folders_not_given_up
+from controller.decisions.set_aside_commands import folder_text, folders_with_unaccepted_loss
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.codec import folder_message, goal_message
+from controller.metadata.codec import goal_message, set_aside_folder_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState
-from controller.mover.delays import records_at_risk
+from controller.mover.delays import describe_records_at_risk
 from controller.mover.disks import DiskReports
-from controller.mover.space import ClusterSpace, all_free_space
-from controller.partitions.cordons import assignment_fault
+from controller.mover.space import ClusterDiskSpace, all_free_space
+from controller.partitions.cordons import cordoned_broker_fault
 from ottla.core.configs.config_spec import LONG_MAX, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
@@ -49,8 +49,8 @@ def goals_of(state: ClusterState, arguments: moves.Arguments) -> list[Goal]:
 
     An active goal keeps its rate, unless the request sets a rate.
     """
-    check_count(arguments.goals, "goals")
-    _check_rate(arguments.rate)
+    check_item_count(arguments.goals, "goals")
+    _check_throttle_rate(arguments.rate)
     rates = {goal.key: goal.rate for goal in state.active_goals()}
     goals = [_goal_of(state, requested) for requested in arguments.goals]
     if len({goal.key for goal in goals}) < len(goals):
@@ -88,7 +88,7 @@ def _goal_of(state: ClusterState, requested: moves.Goal) -> Goal:
     return goal
 
 
-def withdrawal_command(
+def goal_withdrawal_command(
     state: ClusterState, topics: Sequence[str]
 ) -> tuple[pb.Command, list[moves.Goal]]:
     """Return the command that withdraws the operators' goals that move `topics`, and those goals.
@@ -114,8 +114,8 @@ def reassignment_command(
     state: ClusterState, disks: DiskReports, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[Change]]:
     """Return the command for a user's explicit reassignment, and the changes that it makes."""
-    check_count(arguments.partitions, "partitions")
-    _check_rate(arguments.rate)
+    check_item_count(arguments.partitions, "partitions")
+    _check_throttle_rate(arguments.rate)
     command = pb.ReassignPartitions(
         replication_factor_may_change=True, rate=arguments.rate or 0, is_atomic=True
     )
@@ -163,8 +163,8 @@ def add_directories(
             }:
                 added[broker_id].append((reassignment, disks.size_bytes(before)))
     space, refusal = (
-        ClusterSpace(state, disks, state.partitions()),
-        assignment_fault(state, sorted(added)),
+        ClusterDiskSpace(state, disks, state.partitions()),
+        cordoned_broker_fault(state, sorted(added)),
     )
     for broker_id, replicas in sorted(added.items()):
         sizes = [size for _, size in replicas]
@@ -177,7 +177,7 @@ def add_directories(
     return refusal
 
 
-def _no_space_message(broker_id: int, needed_bytes: int, space: ClusterSpace) -> str:
+def _no_space_message(broker_id: int, needed_bytes: int, space: ClusterDiskSpace) -> str:
     free = [
         bytes_text(max(free_bytes, 0))
         for free_bytes in space.free_bytes(broker_id, all_free_space) or (0,)
@@ -203,7 +203,7 @@ def give_up_replicas_command(
     command, losses = pb.GiveUpReplicas(), []
     for partition in state.partitions():
         name = (state.topics[partition.topic_id].name, partition.index)
-        records = records_at_risk(state, disks, partition, broker_id)
+        records = describe_records_at_risk(state, disks, partition, broker_id)
         if records is not None and (not chosen or name in chosen):
             losses.append(moves.Loss(*name, records))
             command.partitions.add(
@@ -225,12 +225,12 @@ def give_up_folders_command(
         raise _invalid_request("give-up needs a broker")
     chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpFolders(broker_id=arguments.broker_id), []
-    for folder in folders_not_given_up(state, arguments.broker_id):
-        name = names.parse_set_aside(os.path.basename(folder.path))
+    for folder in folders_with_unaccepted_loss(state, arguments.broker_id):
+        name = names.parse_set_aside_folder_name(os.path.basename(folder.path))
         if name is not None and (not chosen or name in chosen):
             records = f"the records that are only in {folder_text(folder)}"
             losses.append(moves.Loss(*name, records, folder.path))
-            command.folders.append(folder_message(folder))
+            command.folders.append(set_aside_folder_message(folder))
     return pb.Command(give_up_folders=command), losses
 
 
@@ -242,7 +242,7 @@ def _topic_id(state: ClusterState, name: str) -> bytes:
     return state.topic_ids[name]
 
 
-def _check_rate(rate: int | None) -> None:
+def _check_throttle_rate(rate: int | None) -> None:
     if rate is not None and not 1 <= rate <= LONG_MAX:
         raise _invalid_request(f"a throttle must be from 1 to {LONG_MAX} bytes per second")
 

@@ -19,11 +19,11 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal
 from controller.metadata.state import ClusterState
-from controller.mover.delays import MoveDelays, proof_progress_by_verifier
+from controller.mover.delays import MoveWaitReasons, proof_progress_by_verifier
 from controller.mover.disks import DiskReports
-from controller.mover.healing import Healing
+from controller.mover.healing import HealingPlanner
 from controller.mover.history import MoverHistory
-from controller.mover.operator_goals import GoalPlan, OperatorGoals, progress_of
+from controller.mover.operator_goals import GoalPlan, OperatorGoalPlanner, progress_of
 from controller.mover.planning import PlanningRound
 from controller.partitions.healing_policy import HealingPolicy
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -49,7 +49,7 @@ class RoundOutcome:
 
     A dry run prints them.
     """
-    needs_reports: bool
+    needs_disk_reports: bool
     """Whether the controller should keep asking the brokers for disk reports."""
 
     @property
@@ -60,7 +60,7 @@ class RoundOutcome:
     def is_idle(self) -> bool:
         """Whether another round is needless until the metadata changes."""
         is_healed = self.healing.state in ("off", "idle")
-        return is_healed and not (self.needs_reports or self.has_changes)
+        return is_healed and not (self.needs_disk_reports or self.has_changes)
 
 
 def decide_round(
@@ -83,16 +83,16 @@ def decide_round(
         {(p.topic_id, p.index, b): current.disks.bytes_left(p, b) for p, b in current.copying}
     )
     history.on_proof_progress(proof_progress_by_verifier(current))
-    healing = Healing(current)
+    healing = HealingPlanner(current)
     status = healing.decide()
-    goal_plans = OperatorGoals(current).decide()
-    needs_reports = bool(current.moving or goal_plans or healing.needs_reports)
+    goal_plans = OperatorGoalPlanner(current).decide()
+    needs_reports = bool(current.moving or goal_plans or healing.needs_disk_reports)
     history.on_reports_needed(is_asking=needs_reports)
 
     requested = [goal_plan for goal_plan in goal_plans if goal_plan.goal in stated]
     _check_new_goals(state, requested)
     changes = {change for goal_plan in requested for _, change in goal_plan.planned}
-    delays = MoveDelays(current)
+    delays = MoveWaitReasons(current)
     delays.explain(current.moving)
     return RoundOutcome(
         command=current.command,
@@ -101,7 +101,7 @@ def decide_round(
         goals={goal_plan.goal: goal_plan.progress(current) for goal_plan in goal_plans},
         moves=progress_of(current, current.moving, delays),
         plan=sorted(changes, key=lambda change: (change.topic, change.index)),
-        needs_reports=needs_reports,
+        needs_disk_reports=needs_reports,
     )
 
 

@@ -18,7 +18,7 @@ from controller.partitions.cordons import cordoned_directories
 from ottla.core.identifiers import Uuid
 
 USABLE_SHARE_OF_FREE_SPACE: Final = 0.9
-OVERHEAD_SHARE: Final = 0.1
+DISK_OVERHEAD_FRACTION: Final = 0.1
 """The share of a disk that is set aside for indexes and for the reserve of the file system."""
 
 SpaceLimit: TypeAlias = Callable[[Sequence[pb.DiskSpace]], int]
@@ -29,7 +29,7 @@ among them.
 """
 
 
-def percent_limit(percent_max: int) -> SpaceLimit:
+def disk_percent_space_limit(percent_max: int) -> SpaceLimit:
     """Return the limit for automatic healing, which fills a disk up to `percent_max` percent."""
 
     def limit(disks: Sequence[pb.DiskSpace]) -> int:
@@ -41,7 +41,7 @@ def percent_limit(percent_max: int) -> SpaceLimit:
     return limit
 
 
-def most_of_free_space(disks: Sequence[pb.DiskSpace]) -> int:
+def operator_goal_space_limit(disks: Sequence[pb.DiskSpace]) -> int:
     """Return how many bytes an operator's goals may add. Producers need the rest meanwhile."""
     return int(USABLE_SHARE_OF_FREE_SPACE * all_free_space(disks))
 
@@ -79,7 +79,7 @@ class Disk:
         return directory_id
 
 
-class ClusterSpace:
+class ClusterDiskSpace:
     """The free space on all brokers' disks, less what the replicas of `partitions` still have to
     copy.
 
@@ -102,7 +102,7 @@ class ClusterSpace:
         for broker_id, report in disks.reports.items():
             self._add_broker(broker_id, report, barred | cordoned_directories(state, broker_id))
         for partition in partitions:
-            for broker_id in {*partition.replicas}.difference(partition.abandoned_replicas):
+            for broker_id in {*partition.replicas}.difference(partition.cancelled_move_replicas):
                 left = disks.bytes_left(partition, broker_id)
                 if left and (disk := self.disk_of(partition, broker_id)) is not None:
                     disk.expected_bytes += left
@@ -147,7 +147,7 @@ class ClusterSpace:
             if total := sum(space.total_bytes for space in disk.spaces):
                 cleared = pb.DiskSpace(
                     total_bytes=total,
-                    free_bytes=total - disk.log_bytes - int(OVERHEAD_SHARE * total),
+                    free_bytes=total - disk.log_bytes - int(DISK_OVERHEAD_FRACTION * total),
                     reserve_bytes=disk.spaces[0].reserve_bytes,
                 )
                 free.append(limit([cleared]))

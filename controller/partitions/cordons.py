@@ -54,7 +54,7 @@ def uncordon_step(broker_id: int) -> Step:
     return command_step(f"uncordon broker {broker_id} with {{}}", *words)
 
 
-def assignment_fault(state: ClusterState, added_ids: Iterable[int]) -> str | None:
+def cordoned_broker_fault(state: ClusterState, added_ids: Iterable[int]) -> str | None:
     """Return why one of these brokers cannot receive a new replica, or None if all can."""
     for broker_id in added_ids:
         if is_cordoned(state, broker_id):
@@ -65,7 +65,7 @@ def assignment_fault(state: ClusterState, added_ids: Iterable[int]) -> str | Non
     return None
 
 
-def setting_fault(
+def cordon_setting_fault(
     broker: BrokerRegistration, before: Mapping[str, str], after: Mapping[str, str]
 ) -> str | None:
     """Return a message if a change of a broker's settings cordons an unknown path, or else None.

@@ -57,7 +57,7 @@ def possible_leaders(in_sync: tuple[int, ...], demoted: frozenset[int]) -> tuple
     return tuple(r for r in in_sync if r not in demoted) or in_sync
 
 
-def is_imbalanced(partition: PartitionMetadata, demoted: frozenset[int]) -> bool:
+def preferred_leader_could_lead(partition: PartitionMetadata, demoted: frozenset[int]) -> bool:
     """Return whether the preferred leader is in sync but does not lead."""
     preferred = preferred_leader(partition, demoted)
     return partition.leader_id != preferred and preferred in partition.isr

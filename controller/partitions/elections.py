@@ -331,7 +331,7 @@ def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
     if not reported.issuperset(partition.last_known_elr):
         return None
     without_log = partition.replicas_missing_directory | candidates.unreadable
-    if awaits_log_ends(partition) and _awaited_members(partition, without_log):
+    if awaits_log_ends(partition) and _awaited_last_known_elr(partition, without_log):
         return None
     longest = _replica_with_longest_log(candidates)
     is_sure = without_log.isdisjoint(partition.last_known_elr)
@@ -500,10 +500,10 @@ def awaited_directories(partition: PartitionMetadata) -> list[int]:
     """Return the brokers for whose missing log directories a partition without a leader waits."""
     if not partition.former_directories or not awaits_log_ends(partition):
         return []
-    return _awaited_members(partition, partition.replicas_missing_directory)
+    return _awaited_last_known_elr(partition, partition.replicas_missing_directory)
 
 
-def _awaited_members(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
+def _awaited_last_known_elr(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
     """Return the last-known members among `without_log`, unless election step 5 tolerates them."""
     missing = [r for r in partition.last_known_elr if r in without_log]
     # Step 5 tolerates exactly one missing log, if there are other last-known members.

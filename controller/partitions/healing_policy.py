@@ -20,7 +20,7 @@ from ottla.core.configs.broker_configs import (
 from ottla.core.configs.config_spec import ConfigSpec
 from ottla.core.levels import Level
 
-SETTLE_MS: Final = 60_000
+WAIT_FOR_MORE_BROKERS_MS: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class HealingPolicy:
         )
 
     @property
-    def settle_ms(self) -> int:
+    def wait_for_more_brokers_ms(self) -> int:
         """How long healing waits for further brokers after one has started."""
-        return min(SETTLE_MS, self.delay_ms)
+        return min(WAIT_FOR_MORE_BROKERS_MS, self.delay_ms)
 
 
 def is_paused(state: ClusterState) -> bool:

@@ -12,7 +12,7 @@ from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
 
 
-def pausing_throttle(state: ClusterState, partition: PartitionMetadata) -> str | None:
+def describe_zero_throttle(state: ClusterState, partition: PartitionMetadata) -> str | None:
     """Describe the throttle of 0 that keeps a partition's new replicas from copying.
 
     Returns None if there is none.

@@ -25,7 +25,7 @@ from typing import Final
 from ottla.core.errors import ErrorCode, ProtocolError
 
 _UINT64_MASK: Final = 2**64 - 1
-_PASSES_MAX: Final = 3
+_BALANCING_PASSES_MAX: Final = 3
 """The most passes that `_with_even_followers` makes over the new partitions.
 
 It bounds the time that one command takes.
@@ -96,7 +96,7 @@ def place_evenly(
     return _with_even_followers(layout, existing, live)
 
 
-def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[int, ...]]:
+def with_even_preferred_leaders(layout: Iterable[tuple[int, ...]]) -> list[tuple[int, ...]]:
     """Return the same replicas, in an order that makes each broker the preferred leader equally
     often.
 
@@ -173,11 +173,11 @@ def _with_even_followers(
         broker_id for replicas in (*existing, *layout) for broker_id in replicas
     )
     partitions = [list(replicas) for replicas in layout]
-    for _ in range(_PASSES_MAX):
+    for _ in range(_BALANCING_PASSES_MAX):
         is_settled = True
         for replicas in partitions:
             for place, follower in enumerate(replicas[1:], 1):
-                better = _emptier_broker(follower, replicas, racks, replica_counts)
+                better = _least_loaded_replacement(follower, replicas, racks, replica_counts)
                 if better is not None:
                     replicas[place] = better
                     replica_counts[follower] -= 1
@@ -188,7 +188,7 @@ def _with_even_followers(
     return [tuple(replicas) for replicas in partitions]
 
 
-def _emptier_broker(
+def _least_loaded_replacement(
     follower: int, replicas: list[int], racks: dict[int, str | None], replica_counts: Counter[int]
 ) -> int | None:
     """Return the broker with the fewest replicas that can replace `follower`, if that evens the

@@ -10,11 +10,11 @@ from collections.abc import Collection, Iterable
 
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions.demotion import drained_brokers
-from ottla.core.health.remedies import brokers_text, start_step, unclean_election_steps
+from ottla.core.health.remedies import broker_list_text, start_brokers_step, unclean_election_steps
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 
-def emptying_steps(
+def broker_emptying_steps(
     state: ClusterState, broker_ids: Collection[int], verb: str, condition: str
 ) -> list[Step]:
     """Return the steps of an alternative remedy, which applies under `condition`. They run `ottla
@@ -42,8 +42,8 @@ def if_gone_for_good_text(broker_ids: Collection[int]) -> str:
 
 def start_or_remove_steps(state: ClusterState, broker_ids: Collection[int]) -> list[Step]:
     """Return the remedy for brokers that are down, and have replicas."""
-    removal = emptying_steps(state, broker_ids, "remove", if_gone_for_good_text(broker_ids))
-    return [start_step(broker_ids), *removal]
+    removal = broker_emptying_steps(state, broker_ids, "remove", if_gone_for_good_text(broker_ids))
+    return [start_brokers_step(broker_ids), *removal]
 
 
 def leaderless_steps(
@@ -68,12 +68,12 @@ def leaderless_steps(
         down |= {*partition.replicas} - live
         if live.issubset(failed):
             without_candidate.add(min(live, default=partition.replicas[0]))
-    steps = [start_step(down)] if down else []
+    steps = [start_brokers_step(down)] if down else []
     if repair:
         steps += [repair[0].only_if("if that is impossible" if down else ""), *repair[1:]]
     condition = "only if that is impossible" if steps else "if no disk with the records returns"
     if without_candidate:
-        text = f"start {brokers_text(without_candidate)} with a new disk"
+        text = f"start {broker_list_text(without_candidate)} with a new disk"
         start = manual_step(
             Action.REPLACE_NODE, text, node_ids=without_candidate, loses_records=True
         )

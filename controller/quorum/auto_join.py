@@ -31,12 +31,12 @@ from typing import Final
 from controller.generated import raft_pb2
 from controller.quorum import library, remedies
 from controller.quorum.engine import RaftEngine
-from controller.quorum.inbox import AdmitVoter, CreateQuorum, Event
+from controller.quorum.inbox import CreateQuorum, Event, VoterJoinRequest
 from controller.quorum.mounts import VoterMounts
-from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, Statuses
-from controller.quorum.status_calls import StatusCalls
+from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, ControllerStatusesById
+from controller.quorum.status_calls import ControllerStatusClient
 from controller.quorum.voter_changes import REPLACE_SILENT_SECONDS
-from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode, founders
+from controller.quorum.voter_set import HOST_NAME_BYTES_MAX, VoterNode, initial_voter_set
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -60,7 +60,9 @@ class JoinPolicy:
     objection: str = ""
 
 
-def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> Problem | None:
+def obstacle_to_new_cluster(
+    voter_ids: tuple[int, ...], statuses: ControllerStatusesById
+) -> Problem | None:
     """Return why these controllers must not create a cluster, or None if they may. Pure.
 
     `statuses` includes the status of this controller.
@@ -98,7 +100,7 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
             ProblemKind.NO_QUORUM,
             ", and ".join(causes),
             remedies.start_controllers_step(silent or set(voter_ids).difference(survivors)),
-            *remedies.recovery_steps(survivors[0], remedies.DISKS_LOST_CONDITION),
+            *remedies.quorum_recovery_steps(survivors[0], remedies.DISKS_LOST_CONDITION),
         )
     for node_id, status in sorted(responding.items()):
         if status.objection:
@@ -112,7 +114,7 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
         ProblemKind.NO_QUORUM,
         f"this controller has no metadata, and {', and '.join(causes)}",
         manual_step(Action.START_NODE, text, node_ids=silent or voter_ids),
-        *remedies.recovery_steps(
+        *remedies.quorum_recovery_steps(
             None, "if the cluster has existed and all controllers have lost their disks"
         ),
     )
@@ -131,7 +133,7 @@ class AutoJoin:
         voters: Mapping[int, Address],
         policy: JoinPolicy | None,
         engine: RaftEngine,
-        calls: StatusCalls,
+        calls: ControllerStatusClient,
         post: Callable[[Event], None],
         mounts: VoterMounts,
     ) -> None:
@@ -180,7 +182,7 @@ class AutoJoin:
         self._obstacle = None
         logger.info("this controller is a voter of the quorum")
 
-    def query_other_controllers(self, join_at: Address | None = None) -> Statuses:
+    def query_other_controllers(self, join_at: Address | None = None) -> ControllerStatusesById:
         """Ask every other controller that the settings or the log name. Blocks.
 
         With `join_at`, the address of this node's Raft listener, the request also asks the leader
@@ -195,7 +197,7 @@ class AutoJoin:
 
         Returns the obstacle to creating one, if any.
         """
-        configured = founders(self._voters)
+        configured = initial_voter_set(self._voters)
         statuses = {
             **self.query_other_controllers(self._voters[self._node_id]),
             self._node_id: self._own_status(),
@@ -207,7 +209,7 @@ class AutoJoin:
                 for node_id, status in statuses.items()
                 if not isinstance(status, str)
             }
-            self._post(CreateQuorum(configured.with_directories(directories)))
+            self._post(CreateQuorum(configured.with_directory_ids(directories)))
         return obstacle
 
     # The controller that is asked
@@ -226,7 +228,7 @@ class AutoJoin:
         if status.missing_mount_point:
             status.waits_because = f"no disk is mounted at {status.missing_mount_point}"
         elif status.is_leader and request.HasField("join_at"):
-            status.waits_because = self._admit(
+            status.waits_because = self._advance_voter_admission(
                 hello, Address(request.join_at.host, request.join_at.port)
             )
         return status
@@ -266,7 +268,7 @@ class AutoJoin:
             has_joined=self._has_joined(),
         )
 
-    def _admit(self, hello: raft_pb2.Hello, raft: Address) -> str:
+    def _advance_voter_admission(self, hello: raft_pb2.Hello, raft: Address) -> str:
         """Begin the next step of making the caller a voter.
 
         Returns a text that explains what the caller must wait for, or an empty string.
@@ -302,7 +304,7 @@ class AutoJoin:
         if caller_status.has_joined:  # the request was delayed
             return "it has joined before, and was removed"
         node = VoterNode(directory_id, raft, internal if _is_valid_address(internal) else None)
-        self._post(AdmitVoter(node_id, node, voters_index))
+        self._post(VoterJoinRequest(node_id, node, voters_index))
         return "" if current_voter is None else f"voter {node_id} with another disk must stop first"
 
 
@@ -310,4 +312,4 @@ def _is_valid_address(address: Address) -> bool:
     """Return whether a set of voters can contain the address, and other nodes can dial it."""
     host, port = address
     is_wildcard = host in ("", "0.0.0.0", "::")
-    return not is_wildcard and len(host.encode()) <= HOST_BYTES_MAX and 1 <= port <= 65535
+    return not is_wildcard and len(host.encode()) <= HOST_NAME_BYTES_MAX and 1 <= port <= 65535

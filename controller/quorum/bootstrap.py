@@ -45,15 +45,15 @@ from controller.quorum.journal import (
     Journal,
 )
 from controller.quorum.journal_format import refuse_newer_file, refuse_newer_mark
-from controller.quorum.remedies import DamagedVoter
+from controller.quorum.remedies import DamagedVoterError
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid, random_uuid, uuid_from_text, uuid_text
 from ottla.core.levels import Level
 from storage.vfs import OsVfs, Vfs, read_file, replace_file
 
 MARK_FILE_NAME = "voter.mark"
-_FIRST_VERSION = "1"
-_VERSIONS = (_FIRST_VERSION, "2", "3", "4", "5", "6", "7")
+_FIRST_MARK_VERSION = "1"
+_MARK_VERSION_BY_LEVEL = (_FIRST_MARK_VERSION, "2", "3", "4", "5", "6", "7")
 """The version of the mark for each level, from Level.FIRST on."""
 
 
@@ -71,19 +71,19 @@ class VoterMark:
     voters: tuple[int, ...]
     directory_id: Uuid
     state: MarkState
-    version: str = _FIRST_VERSION
+    version: str = _FIRST_MARK_VERSION
 
     @property
-    def is_founder(self) -> bool:
+    def is_initial_voter(self) -> bool:
         return bool(self.voters)
 
     @property
     def level(self) -> int:
         """The level of metadata.version that a release must support to start this voter."""
-        return Level.FIRST + _VERSIONS.index(self.version)
+        return Level.FIRST + _MARK_VERSION_BY_LEVEL.index(self.version)
 
 
-def format_voter(
+def format_initial_voter(
     directory: str,
     cluster_id: str,
     node_id: int,
@@ -107,7 +107,7 @@ def format_voter(
     return _format_folder(directory, cluster_id, node_id, members, first_users, vfs, source)
 
 
-def format_joiner(
+def format_joining_voter(
     directory: str,
     cluster_id: str,
     node_id: int,
@@ -156,11 +156,11 @@ def read_mark(directory: str, vfs: Vfs) -> VoterMark | None:
     if not vfs.exists(path):
         return None
     content = read_file(vfs, path)
-    refuse_newer_mark(path, content, int(_VERSIONS[-1]))
+    refuse_newer_mark(path, content, int(_MARK_VERSION_BY_LEVEL[-1]))
     try:
         return decode_mark(content)
     except (ValueError, KeyError) as error:
-        raise DamagedVoter(f"{path} cannot be read ({error})") from error
+        raise DamagedVoterError(f"{path} cannot be read ({error})") from error
 
 
 def decode_mark(content: bytes) -> VoterMark:
@@ -169,7 +169,7 @@ def decode_mark(content: bytes) -> VoterMark:
     if int(checksum, 16) != crc32c.crc32c(text):
         raise ValueError("it fails its checksum")
     fields = dict(line.split("=", 1) for line in text.decode().splitlines())
-    if fields["version"] not in _VERSIONS:
+    if fields["version"] not in _MARK_VERSION_BY_LEVEL:
         raise ValueError(f"there is no format version {fields['version']}")
     return VoterMark(
         cluster_id=fields["cluster.id"],
@@ -188,7 +188,7 @@ def refuse_newer_folder(directory: str, vfs: Vfs) -> None:
         refuse_newer_file(vfs, f"{directory}/{name}", format_.MAGIC, format_.VERSION)
 
 
-def open_voter(
+def open_voter_files(
     directory: str,
     node_id: int,
     vfs: Vfs,
@@ -219,7 +219,7 @@ def open_voter(
             vfs, directory, node_id, mark.directory_id, preallocated_bytes=preallocated_bytes
         )
     else:
-        raise DamagedVoter(f"the journal of voter {node_id} is missing from {directory}")
+        raise DamagedVoterError(f"the journal of voter {node_id} is missing from {directory}")
     try:
         if vfs.exists(f"{directory}/{NEW_FILE_NAME}"):
             vfs.unlink(f"{directory}/{NEW_FILE_NAME}")  # left by a crash, never used
@@ -241,17 +241,17 @@ def block_earlier_releases(directory: str, level: int, vfs: Vfs) -> None:
 
 def mark_version(level: int) -> str:
     """Return the version of the mark in a cluster that has finalized `level`."""
-    return _VERSIONS[min(level, Level.LATEST) - Level.FIRST]
+    return _MARK_VERSION_BY_LEVEL[min(level, Level.LATEST) - Level.FIRST]
 
 
-def check_founders(directory: str, mark: VoterMark, voters: Iterable[int]) -> None:
+def check_initial_voters(directory: str, mark: VoterMark, voters: Iterable[int]) -> None:
     """Raise ConfigError if `voters`, from the settings, differ from the founders in the mark.
 
     This applies only while the log contains no set of voters. Once it does, that set is used,
     whatever the settings say.
     """
     members = tuple(sorted(set(voters)))
-    if mark.is_founder and mark.voters != members:
+    if mark.is_initial_voter and mark.voters != members:
         raise ConfigError(
             f"{directory} was formatted for the voters {_format_ids(mark.voters)}, but the "
             f"settings name {_format_ids(members)}: correct controller.quorum.voters"

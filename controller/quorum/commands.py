@@ -9,10 +9,10 @@ An entry's bytes, after the one byte that pysyncobj puts first (0 regular, 1 no-
               2 PART       u16 number (from 0), u16 count, rest: that part of the command
               4 VOTERS     the set of voters from this entry on (voter_set.py)
 
-All integers are little-endian. A command above `PART_BYTES_MAX` is split into consecutive entries
-of one term. The leader appends all of them without any other entry between them. If the leader
-fails, a new leader may find only the first parts. The new leader's entries have a higher term and
-cannot continue the command, so every voter discards the incomplete parts.
+All integers are little-endian. A command above `COMMAND_PART_BYTES_MAX` is split into consecutive
+entries of one term. The leader appends all of them without any other entry between them. If the
+leader fails, a new leader may find only the first parts. The new leader's entries have a higher
+term and cannot continue the command, so every voter discards the incomplete parts.
 
 Commands are split because of a bug in pysyncobj, which ends the transfer of an entry early if its
 pickle crosses a multiple of 64 KiB.
@@ -27,11 +27,11 @@ from enum import IntEnum
 from controller.quorum.voter_set import VoterSet
 from ottla.core.errors import DecodeError
 
-PART_BYTES_MAX = 48 * 1024 - 64  # the whole entry stays under 48 KiB
+COMMAND_PART_BYTES_MAX = 48 * 1024 - 64  # the whole entry stays under 48 KiB
 COMMAND_BYTES_MAX = 16 << 20
 """The largest command. A CreateTopics of 10,000 partitions needs about 1 MiB."""
 
-_PART_HEADER = struct.Struct("<HH")
+_PART_HEADER_STRUCT = struct.Struct("<HH")
 
 
 class EntryKind(IntEnum):
@@ -49,13 +49,13 @@ class Command:
 
 def encode_command(command: bytes) -> list[bytes]:
     """Return the entries that carry `command`, in log order."""
-    if len(command) <= PART_BYTES_MAX:
+    if len(command) <= COMMAND_PART_BYTES_MAX:
         return [bytes([EntryKind.WHOLE]) + command]
-    starts = range(0, len(command), PART_BYTES_MAX)
+    starts = range(0, len(command), COMMAND_PART_BYTES_MAX)
     return [
         bytes([EntryKind.PART])
-        + _PART_HEADER.pack(number, len(starts))
-        + command[start : start + PART_BYTES_MAX]
+        + _PART_HEADER_STRUCT.pack(number, len(starts))
+        + command[start : start + COMMAND_PART_BYTES_MAX]
         for number, start in enumerate(starts)
     ]
 
@@ -95,7 +95,7 @@ class CommandAssembler:
         if not entry:
             raise DecodeError("an entry of the metadata log is empty")
         kind = entry[0]
-        if kind == EntryKind.PART and len(entry) > 1 + _PART_HEADER.size:
+        if kind == EntryKind.PART and len(entry) > 1 + _PART_HEADER_STRUCT.size:
             return self._feed_part(index, term, entry)
         self.reset()
         if kind == EntryKind.WHOLE:
@@ -105,7 +105,7 @@ class CommandAssembler:
         raise DecodeError(f"an entry of the metadata log has the unknown kind {kind}")
 
     def _feed_part(self, index: int, term: int, entry: bytes) -> Command | None:
-        number, count = _PART_HEADER.unpack_from(entry, 1)
+        number, count = _PART_HEADER_STRUCT.unpack_from(entry, 1)
         if number == 0:
             self.reset()
             self.term, self.part_count = term, count
@@ -117,7 +117,7 @@ class CommandAssembler:
         ):
             self.reset()
             return None
-        self.parts += entry[1 + _PART_HEADER.size :]
+        self.parts += entry[1 + _PART_HEADER_STRUCT.size :]
         self.received_count = number + 1
         self.next_index = index + 1
         if self.received_count < self.part_count:

@@ -35,7 +35,7 @@ class MajorityContactTracker:
         self._echoed_stamps: dict[int, tuple[int, int]] = {}
         """The latest term and stamp that each follower has echoed."""
 
-    def stamp_message(self, message: Message, now_ms: int) -> Message:
+    def with_send_timestamp(self, message: Message, now_ms: int) -> Message:
         """Return the message with the stamp that it carries when it is sent."""
         if isinstance(message, (AppendEntries, InstallSnapshot)):
             return replace(message, sent_ms=now_ms)

@@ -1,9 +1,10 @@
 """The outgoing connection from this controller to one other voter of the Raft quorum.
 
-A *call* is one long-lived gRPC stream, which carries Raft messages in one direction. Each `Peer`
-has a thread that opens a call, and opens a new one whenever the call ends. A call begins with a
-handshake: this voter sends a `Hello`, and the other voter responds with a `Welcome` or refuses the
-call. Messages are dropped while no call is open. listening.py is the receiving side.
+A *call* is one long-lived gRPC stream, which carries Raft messages in one direction. Each
+`OutgoingVoterConnection` has a thread that opens a call, and opens a new one whenever the call
+ends. A call begins with a handshake: this voter sends a `Hello`, and the other voter responds with
+a `Welcome` or refuses the call. Messages are dropped while no call is open. listening.py is the
+receiving side.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ import grpc
 from controller import distance
 from controller.channels import channel_options
 from controller.generated import raft_pb2, raft_pb2_grpc
-from controller.quorum.fragments import FRAGMENT_BYTES, FragmentReceipts, FragmentSender
+from controller.quorum.fragments import FRAGMENT_BYTES, FragmentAckQueue, FragmentSender
 from controller.quorum.keepalives import KEEPALIVE_SECONDS, KEEPALIVES_LEVEL_MIN
 from controller.quorum.messages import (
     HELLO_METADATA_KEY,
@@ -136,20 +137,20 @@ class _CallAttempt:
     def __init__(self, address: Address, outgoing: OutgoingQueue) -> None:
         self.address = address
         self.outgoing = outgoing
-        self.receipts = FragmentReceipts()
+        self.receipts = FragmentAckQueue()
         # set once either side has ended the call, and the reason is reported
         self.ended = threading.Event()
         self.connected = False
         self.is_over = False  # once set, the attempt reports no more events
 
 
-class Peer:
+class OutgoingVoterConnection:
     """The outgoing connection to one other voter. It rotates through `addresses`, which must not be
     empty.
 
     A voter accepts a call only if its number is higher than that of the previous call. All peers of
     a transport share the counter `call_numbers`, so the numbers keep rising if a voter is removed,
-    added again, and gets a new `Peer`.
+    added again, and gets a new `OutgoingVoterConnection`.
     """
 
     def __init__(
@@ -325,7 +326,7 @@ class Peer:
         attempt.receipts.close()
         if attempt.connected:
             self._emit(lambda: self._events.disconnected(self._peer_id))
-            if self._is_gone(address):
+            if self._is_connection_refused(address):
                 self._emit(lambda: self._events.gone(self._peer_id))
 
     def _try_measure_round_trip(self, address: Address) -> bool:
@@ -336,12 +337,12 @@ class Peer:
         """
         try:
             with socket.create_connection(address, _POLL_SECONDS) as probe:
-                distance.measure(self, probe)
+                distance.record_round_trip(self, probe)
         except OSError:
             return False
         return True
 
-    def _is_gone(self, address: Address) -> bool:
+    def _is_connection_refused(self, address: Address) -> bool:
         """Return whether no process listens at that address. The kernel then refuses connections at
         once. A time-out or a missing route proves nothing.
         """
@@ -361,7 +362,7 @@ class Peer:
         try:
             if self._closing.is_set():
                 return
-            welcome = self._read_welcome(call)
+            welcome = self._read_handshake_response(call)
             timer.cancel()
             if welcome is None:
                 return
@@ -394,7 +395,7 @@ class Peer:
             if not self._closing.is_set():
                 event()
 
-    def _read_welcome(self, call: Any) -> raft_pb2.Welcome | None:
+    def _read_handshake_response(self, call: Any) -> raft_pb2.Welcome | None:
         """Return the response to the handshake, or None if it is not from the expected voter and
         disk.
         """
@@ -422,7 +423,7 @@ class Peer:
         """Record why the call was refused or has ended, and any problem for an operator."""
         code, details = error.code(), error.details() or ""
         if code == grpc.StatusCode.ALREADY_EXISTS:
-            self._report_duplicate(details)
+            self._report_duplicate_node_id(details)
             return
         self.problem = self._duplicate_since = None
         if code == grpc.StatusCode.PERMISSION_DENIED:
@@ -447,7 +448,7 @@ class Peer:
             self.fault = ""
             _log.debug("the call to voter %d ended: %s %s", self._peer_id, code, details)
 
-    def _report_duplicate(self, details: str) -> None:
+    def _report_duplicate_node_id(self, details: str) -> None:
         """Handle a refusal as a duplicate. It becomes a problem after DUPLICATE_REPORT_SECONDS."""
         now = time.monotonic()
         if self._duplicate_since is None:

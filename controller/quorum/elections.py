@@ -20,7 +20,7 @@ from controller.quorum.voter_set import VoterSet
 from controller.timeouts import DELAY_MARGIN_FACTOR, PeerDelayEstimator
 
 BACKOFF_FACTOR_MAX = 4  # the most that failed elections multiply the timeout by
-DELAY_FACTOR_MAX = 10  # the most that late heartbeats multiply the timeout by
+TIMEOUT_FACTOR_MAX = 10  # the most that late heartbeats multiply the timeout by
 
 
 class Elections:
@@ -49,7 +49,7 @@ class Elections:
 
     # Waiting for a leader
 
-    def note_delay(self, seconds: float, now: float) -> None:
+    def record_heartbeat_delay(self, seconds: float, now: float) -> None:
         """Record that a heartbeat, or the response to one, was `seconds` late. A short delay
         extends no wait.
         """
@@ -71,7 +71,7 @@ class Elections:
         return silence_ms_min > before
 
     def timeout_factor(self, now: float) -> float:
-        """Return the factor by which timeouts are extended, from 1 to DELAY_FACTOR_MAX.
+        """Return the factor by which timeouts are extended, from 1 to TIMEOUT_FACTOR_MAX.
 
         The factor is 1 if the leader's process is known to have ended, so that the failover is not
         delayed.
@@ -80,9 +80,9 @@ class Elections:
             return 1.0
         min_ms = 1000 * self._seconds_min
         network_ms = max(min_ms, self._silence_ms_min)
-        return self._delay.timeout_ms(1000 * now, network_ms, DELAY_FACTOR_MAX * min_ms) / min_ms
+        return self._delay.timeout_ms(1000 * now, network_ms, TIMEOUT_FACTOR_MAX * min_ms) / min_ms
 
-    def seconds_since_leader(self, now: float) -> float:
+    def seconds_since_leader_contact(self, now: float) -> float:
         """Return the time since this voter heard from a leader."""
         return now - self._leader_contact_at
 
@@ -115,7 +115,9 @@ class Elections:
 
     def may_grant_pre_vote(self, now: float) -> bool:
         """Return whether this voter has heard from no leader for the minimum election timeout."""
-        return self.seconds_since_leader(now) >= self._seconds_min * self.timeout_factor(now)
+        return self.seconds_since_leader_contact(now) >= self._seconds_min * self.timeout_factor(
+            now
+        )
 
     # Pre-votes
 

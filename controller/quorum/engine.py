@@ -38,7 +38,7 @@ from controller.quorum.journal import Journal
 from controller.quorum.library import Node
 from controller.quorum.members import Members, voter_set_in_entry
 from controller.quorum.messages import (
-    SENT_AFTER_SYNC,
+    MESSAGE_TYPES_SENT_AFTER_SYNC,
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
@@ -49,7 +49,7 @@ from controller.quorum.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from controller.quorum.outcomes import Applied, Lost, Outcome, Refused
+from controller.quorum.outcomes import Applied, NotAppended, Outcome, OutcomeUnknown
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.syncobj_adapter import Callbacks, RaftCore, Role
 from controller.quorum.timings import Timings
@@ -60,8 +60,8 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 
 _log = logging.getLogger(__name__)
 
-APPLY_SECONDS_MAX = 0.02  # per turn, so that a long backlog does not delay heartbeats
-IDLE_SECONDS_MAX = 0.5
+APPLY_SECONDS_PER_TURN_MAX = 0.02  # per turn, so that a long backlog does not delay heartbeats
+IDLE_WAIT_SECONDS_MAX = 0.5
 
 
 class ConflictingLeader(InvariantError):
@@ -166,12 +166,12 @@ class RaftEngine:
     def _dispatch(self, sender: Node, message: Message) -> None:
         match message:
             case AppendEntries():
-                if self._accept_leader(sender, message):
+                if self._follow_unless_stale(sender, message):
                     self._on_append_entries(sender, message)
             case AppendEntriesResponse():
                 self._on_append_entries_response(sender, message)
             case InstallSnapshot():
-                if self._accept_leader(sender, message):
+                if self._follow_unless_stale(sender, message):
                     self._on_install_snapshot(sender, message)
             case PreVote():
                 self._on_pre_vote(sender, message)
@@ -207,7 +207,7 @@ class RaftEngine:
         self.raft.connected_nodes.discard(Node(peer_id))
         self._snapshots.cancel_sending(Node(peer_id))
 
-    def peer_gone(self, peer_id: int) -> None:
+    def peer_process_ended(self, peer_id: int) -> None:
         """Handle a peer at whose address no process listens.
 
         If that peer was the leader, this voter requests pre-votes soon, without waiting for the
@@ -217,7 +217,8 @@ class RaftEngine:
             # If the leader is alive after all, no other voter grants a pre-vote.
             timings = self._timings
             soon = library.now() + self._elections.on_leader_gone(
-                timings.gone_election_min_ms / 1000, timings.gone_election_max_ms / 1000
+                timings.dead_leader_election_min_ms / 1000,
+                timings.dead_leader_election_max_ms / 1000,
             )
             self.raft.election_deadline = min(self.raft.election_deadline, soon)
 
@@ -256,9 +257,9 @@ class RaftEngine:
         """Report an outcome for every waiting command, because this voter ends."""
         self.changes.abandon()
         for _, done in self._awaiting_commit.values():
-            _report_outcome(done, Lost())
+            _report_outcome(done, OutcomeUnknown())
         for _, done in self._submitted:
-            _report_outcome(done, Refused(None))
+            _report_outcome(done, NotAppended(None))
         self._awaiting_commit.clear()
         self._submitted.clear()
 
@@ -318,7 +319,7 @@ class RaftEngine:
     def _tick(self) -> None:
         # Check the network's latency in every tick, not only when a message arrives. A burst of
         # traffic that saturates the network link also drops the messages that follow.
-        if self._elections.note_network_silence(distance.silence_ms_min()):
+        if self._elections.note_network_silence(distance.peer_timeout_ms_min()):
             self._update_check_quorum_timeout(library.now())
         self._maybe_request_pre_votes()
         self.raft.tick()
@@ -341,7 +342,7 @@ class RaftEngine:
         """
         messages, self._outbox = self._outbox, []
         if not self._journal.is_durable and any(
-            isinstance(message, SENT_AFTER_SYNC) for _, message in messages
+            isinstance(message, MESSAGE_TYPES_SENT_AFTER_SYNC) for _, message in messages
         ):
             self._journal.sync()
         for peer_id, message in messages:
@@ -352,7 +353,7 @@ class RaftEngine:
         if self._has_apply_backlog or self._submitted:
             return 0.0
         now = library.now()
-        next_turn_at = min(now + IDLE_SECONDS_MAX, self.changes.next_deadline())
+        next_turn_at = min(now + IDLE_WAIT_SECONDS_MAX, self.changes.next_deadline())
         if self.is_leading():
             if self.raft.other_voters:
                 next_turn_at = min(next_turn_at, self.raft.heartbeat_deadline)
@@ -367,7 +368,7 @@ class RaftEngine:
 
     # Replication: the follower
 
-    def _accept_leader(self, leader: Node, request: AppendEntries | InstallSnapshot) -> bool:
+    def _follow_unless_stale(self, leader: Node, request: AppendEntries | InstallSnapshot) -> bool:
         """Follow the sender of `request` unless its term is stale, and return whether it leads."""
         raft = self.raft
         if request.term < raft.current_term:
@@ -382,7 +383,9 @@ class RaftEngine:
             raft.set_term(request.term, voted_for=None)
         now = library.now()
         if raft.leader == leader:
-            self._note_heartbeat_gap(self._elections.seconds_since_leader(now), now, heartbeats=1)
+            self._note_heartbeat_gap(
+                self._elections.seconds_since_leader_contact(now), now, heartbeats=1
+            )
         # A transfer target has been asked by the leader to hold an election at once.
         if not raft.is_transfer_target:
             raft.election_deadline = now + self._random_election_timeout()
@@ -440,7 +443,7 @@ class RaftEngine:
             self._update_other_voters()
             for index in [index for index in self._awaiting_commit if index <= snapshot_index]:
                 _, done = self._awaiting_commit.pop(index)
-                _report_outcome(done, Lost())
+                _report_outcome(done, OutcomeUnknown())
         self._advance_commit_index(snapshot_index)
         self._respond_to_leader(leader, snapshot_index + 1, success=True)
 
@@ -532,13 +535,13 @@ class RaftEngine:
         responded_at = self.last_response_at(node_id)
         return int(1000 * (library.now() - responded_at))
 
-    def _track_progress(self, node: Node) -> None:
+    def _start_tracking_follower(self, node: Node) -> None:
         """Begin to track where the log of a node ends. Nothing is known at first."""
         self.raft.next_index.setdefault(node, self.last_log_index() + 1)
         self.raft.match_index.setdefault(node, 0)
         self.raft.last_response_at.setdefault(node, library.now())
 
-    def _forget_progress(self, node: Node) -> None:
+    def _stop_tracking_follower(self, node: Node) -> None:
         self.raft.next_index.pop(node, None)
         self.raft.match_index.pop(node, None)
         self.raft.last_response_at.pop(node, None)
@@ -640,7 +643,9 @@ class RaftEngine:
 
         The expected time is `heartbeats` heartbeat intervals.
         """
-        self._elections.note_delay(seconds - heartbeats * self._timings.heartbeat_ms / 1000, now)
+        self._elections.record_heartbeat_delay(
+            seconds - heartbeats * self._timings.heartbeat_ms / 1000, now
+        )
         self._update_check_quorum_timeout(now)
 
     def _update_check_quorum_timeout(self, now: float) -> None:
@@ -648,7 +653,7 @@ class RaftEngine:
         election timeout is scaled.
         """
         factor = self._elections.timeout_factor(now)
-        self.raft.check_quorum_seconds = factor * self._timings.leader_fallback_ms / 1000
+        self.raft.check_quorum_seconds = factor * self._timings.check_quorum_timeout_ms / 1000
 
     # Changes of the voters (voter_changes.Leader)
 
@@ -670,8 +675,8 @@ class RaftEngine:
         """Send the log to a node that is not a voter."""
         self.members.set_learner((node_id, node))
         learner = Node(node_id)
-        self._forget_progress(learner)
-        self._track_progress(learner)
+        self._stop_tracking_follower(learner)
+        self._start_tracking_follower(learner)
         self.raft.learners.add(learner)
 
     def drop_learner(self) -> None:
@@ -681,7 +686,7 @@ class RaftEngine:
         learner = Node(self.members.learner[0])
         if learner in self.raft.learners:
             self.raft.learners.discard(learner)
-            self._forget_progress(learner)
+            self._stop_tracking_follower(learner)
         self.members.set_learner(None)
 
     def connected_directories(self) -> dict[int, Uuid]:
@@ -693,10 +698,10 @@ class RaftEngine:
         other_voters = self.raft.other_voters
         current = {Node(node_id) for node_id in self.members.voters.ids if node_id != self._node_id}
         for removed in other_voters - current:
-            self._forget_progress(removed)
+            self._stop_tracking_follower(removed)
         for added in current - other_voters:
             self.raft.learners.discard(added)
-            self._track_progress(added)
+            self._start_tracking_follower(added)
         other_voters.clear()
         other_voters.update(current)
 
@@ -712,7 +717,7 @@ class RaftEngine:
             if is_leading:
                 self._append_as_leader(entries, done)
             else:
-                _report_outcome(done, Refused(self.leader_id()))
+                _report_outcome(done, NotAppended(self.leader_id()))
         if is_leading:
             self.raft.send_append_entries()
 
@@ -728,7 +733,7 @@ class RaftEngine:
 
         Returns whether there was an entry to apply.
         """
-        deadline = library.now() + APPLY_SECONDS_MAX
+        deadline = library.now() + APPLY_SECONDS_PER_TURN_MAX
         first_index, commit_index = self.raft.last_applied + 1, self.raft.commit_index
         self._has_apply_backlog = False
         if first_index > commit_index:
@@ -743,7 +748,7 @@ class RaftEngine:
                 if appended_in_term == term:
                     _report_outcome(done, Applied(index, term, result))
                 else:  # the entry of another leader replaced the command
-                    _report_outcome(done, Refused(self.leader_id()))
+                    _report_outcome(done, NotAppended(self.leader_id()))
             if library.now() > deadline and index < commit_index:
                 self._has_apply_backlog = True
                 break

@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 FILE_NAME: Final = "first.users"
 VERSION: Final = 1
 
-FirstUsers: TypeAlias = Callable[[], Sequence[pb.ScramCredentialRecord]]
+FirstUsersLoader: TypeAlias = Callable[[], Sequence[pb.ScramCredentialRecord]]
 """Returns the users of a new cluster. It may read files, and raise ConfigError."""
 
 

@@ -27,14 +27,12 @@ from ottla.core.errors import DecodeError
 
 FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
 WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
-SLOW_RECEIPT_AFTER_MS = (
-    350  # A later receipt shrinks the window. This is a third of a ping's time-out.
-)
+SLOW_ACK_AFTER_MS = 350  # A later receipt shrinks the window. This is a third of a ping's time-out.
 HEARTBEAT_INTERVAL_MS_MIN = 30
 """The receiver drops a fragment's heartbeat if it delivered one less than this long ago."""
 
 
-class FragmentReceipts:
+class FragmentAckQueue:
     """Passes the receipts of one call from the thread that reads it to the thread that sends.
 
     Each receipt must be read even if no fragment follows: gRPC may not report the end of a call
@@ -115,7 +113,7 @@ class FragmentSender:
         """
         while len(self._sent_ms) >= self._window:
             next(self._receipts)
-            if self._clock.now_ms() - self._sent_ms.popleft() <= SLOW_RECEIPT_AFTER_MS:
+            if self._clock.now_ms() - self._sent_ms.popleft() <= SLOW_ACK_AFTER_MS:
                 self._window = min(self._window + 0.5, WINDOW_MAX)
             else:
                 self._window = max(self._window - 1, WINDOW_MIN)

@@ -42,7 +42,7 @@ class PeerDisconnected:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerGone:
+class PeerProcessEnded:
     """No process listens at the other voter's address, so its process has ended."""
 
     peer_id: int
@@ -85,7 +85,7 @@ class RemoveVoter:
 
 
 @dataclass(frozen=True, slots=True)
-class AdmitVoter:
+class VoterJoinRequest:
     """A node asks to become a voter."""
 
     node_id: int
@@ -131,12 +131,12 @@ Event: TypeAlias = (
     MessagesReceived
     | PeerConnected
     | PeerDisconnected
-    | PeerGone
+    | PeerProcessEnded
     | VotersReported
     | CommandSubmitted
     | AddVoter
     | RemoveVoter
-    | AdmitVoter
+    | VoterJoinRequest
     | CreateQuorum
     | DescribeQuorum
     | Resign

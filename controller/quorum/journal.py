@@ -36,8 +36,8 @@ from controller.quorum.space_wait import DiskSpaceWaiter
 from ottla.core.checks import check
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
-from storage.ballast import with_ballast
-from storage.errors import DISK_FULL
+from storage.ballast import retry_freeing_ballast
+from storage.errors import DISK_FULL_ERRNOS
 from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, read_file
 
@@ -49,7 +49,7 @@ NEW_FILE_NAME = "journal.new"
 PREALLOCATED_BYTES = 4 << 20
 
 
-class SyncedState(NamedTuple):
+class SyncedFileState(NamedTuple):
     """The size and the checksum that the journal file must have after its last sync.
 
     `checksum` is the CRC-32C of the bytes up to `end`.
@@ -64,7 +64,7 @@ class SyncedState(NamedTuple):
     checksum: int
 
 
-class Compaction:
+class PendingJournalFile:
     """A new journal file that is being written. `write` may run in another thread. Only the
     journal's own thread uses the rest. Until the new file is in use, that thread appends to the old
     file and also keeps the new bodies in `tail`."""
@@ -73,7 +73,7 @@ class Compaction:
         self.header = header
         self.tail: list[bytes] = []
         self.file: VfsFile | None = None
-        self.end = layout.RECORDS_START
+        self.end = layout.FIRST_RECORD_POSITION
         self.size = size
         self.checksum = 0
         self._vfs = vfs
@@ -115,8 +115,8 @@ class Journal:
         self._preallocated_bytes = preallocated_bytes
         self._file: VfsFile | None = None
         self._size = 0
-        self._end = layout.RECORDS_START
-        self._durable_end = layout.RECORDS_START
+        self._end = layout.FIRST_RECORD_POSITION
+        self._durable_end = layout.FIRST_RECORD_POSITION
         # Encoded records that the next sync writes at `_end`.
         self._pending = bytearray()
         self._entries: list[Entry] = []
@@ -125,13 +125,13 @@ class Journal:
         self._commit_index = 1
         # The commit index in the last COMMIT record, which may lag behind `_commit_index`.
         self._recorded_commit_index = 1
-        self._compaction: Compaction | None = None
+        self._compaction: PendingJournalFile | None = None
         self._is_broken = False
         self._checksum = 0
         self.sync_count = 0
         self.space_wait: DiskSpaceWaiter | None = None
         """Set once the voter runs. Without it, a write to a full disk raises OSError."""
-        self.synced: SyncedState | None = None
+        self.synced: SyncedFileState | None = None
         """The state of the file after its last sync, or None while the file is being replaced.
         Any thread may read it.
         """
@@ -398,13 +398,13 @@ class Journal:
                 _write_at(file, bytes(self._preallocated_bytes), self._size)
                 self._size += self._preallocated_bytes
         except OSError as error:
-            if error.errno not in DISK_FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             self._size = max(end, file.size())
 
     def _write(self, file: VfsFile, data: bytes | bytearray, position: int) -> None:
         write = partial(_write_at, file, bytes(data), position)
-        self.retry_while_disk_full(partial(with_ballast, self._vfs, self._folder, write))
+        self.retry_while_disk_full(partial(retry_freeing_ballast, self._vfs, self._folder, write))
 
     def retry_while_disk_full(self, write: Callable[[], None]) -> None:
         """Call `write`. A running voter repeats the call while its disk is full."""
@@ -415,7 +415,7 @@ class Journal:
 
     def _note_synced(self, checksum: int) -> None:
         self._checksum = checksum
-        self.synced = SyncedState(self.header.generation, self._size, self._end, checksum)
+        self.synced = SyncedFileState(self.header.generation, self._size, self._end, checksum)
 
     def _run_or_mark_broken(self, action: Callable[[], _T]) -> _T:
         """Run `action`. If it raises OSError, the journal accepts no more records."""
@@ -428,14 +428,14 @@ class Journal:
 
     # Compaction
 
-    def begin_compaction(self, first: Entry) -> Compaction:
+    def begin_compaction(self, first: Entry) -> PendingJournalFile:
         """Start a new file that begins with `first`, in place of the entry with its index."""
         position = first[1] - self._entries[0][1]
         check(position >= 0, "compaction to an entry that is gone", index=first[1])
         self._compaction = self._prepare_new_file([first, *self._entries[position + 1 :]])
         return self._compaction
 
-    def finish_compaction(self, compaction: Compaction) -> None:
+    def finish_compaction(self, compaction: PendingJournalFile) -> None:
         """Replace the journal with the new file, which is already written.
 
         After an OSError, the old file is intact and stays in use, unless `is_broken` is set. In
@@ -473,7 +473,7 @@ class Journal:
         self._switch_to_new_file(compaction)
         self._entries = list(entries)
 
-    def _prepare_new_file(self, entries: list[Entry]) -> Compaction:
+    def _prepare_new_file(self, entries: list[Entry]) -> PendingJournalFile:
         bodies = [
             layout.encode_number_body(RecordKind.START, self.incarnation),
             layout.encode_vote_body(self._term, self._voted_for),
@@ -482,9 +482,9 @@ class Journal:
         ]
         header = Header(self.header.node_id, self.header.directory_id, self.header.generation + 1)
         path = f"{self._folder}/{NEW_FILE_NAME}"
-        return Compaction(self._vfs, path, header, bodies, self._preallocated_bytes)
+        return PendingJournalFile(self._vfs, path, header, bodies, self._preallocated_bytes)
 
-    def _append_tail(self, compaction: Compaction) -> None:
+    def _append_tail(self, compaction: PendingJournalFile) -> None:
         """Write and sync in the new file the records that were appended during the compaction."""
         content = bytearray()
         for body in compaction.tail:
@@ -500,7 +500,7 @@ class Journal:
         compaction.checksum = crc32c(content, compaction.checksum)
         compaction.size = max(compaction.size, compaction.end)
 
-    def _switch_to_new_file(self, compaction: Compaction) -> None:
+    def _switch_to_new_file(self, compaction: PendingJournalFile) -> None:
         new_file = compaction.file
         check(new_file is not None, "a compaction is finished before it is written")
         self.synced = None
@@ -517,7 +517,7 @@ class Journal:
     def _rename_into_place(self) -> None:
         paths = f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}"
         rename = partial(self._vfs.rename, *paths)
-        self.retry_while_disk_full(partial(with_ballast, self._vfs, self._folder, rename))
+        self.retry_while_disk_full(partial(retry_freeing_ballast, self._vfs, self._folder, rename))
         retry_on_descriptor_shortage(self._vfs.fsync_dir, self._folder)
 
 

@@ -50,12 +50,12 @@ from storage.vfs import OpenMode, Vfs
 
 MAGIC = b"OTTLARJ1"
 VERSION = 1
-RECORDS_START = 512
+FIRST_RECORD_POSITION = 512
 RECORD_HEADER_SIZE = 24
-RECORD_BODY_MAX = 64 * 1024
+RECORD_BODY_BYTES_MAX = 64 * 1024
 
-_HEADER = struct.Struct("<8sIi16sQ")
-_CRC = struct.Struct("<I")
+_FILE_HEADER_STRUCT = struct.Struct("<8sIi16sQ")
+_CRC_STRUCT = struct.Struct("<I")
 _RECORD = struct.Struct("<IIQQ")
 _U64 = struct.Struct("<Q")
 _ENTRY = struct.Struct("<BQQ")
@@ -88,10 +88,14 @@ class Header:
 
     def encode(self) -> bytes:
         fields = self._pack_fields()
-        return (fields + _CRC.pack(_crc32c.crc32c(fields))).ljust(RECORDS_START, b"\0")
+        return (fields + _CRC_STRUCT.pack(_crc32c.crc32c(fields))).ljust(
+            FIRST_RECORD_POSITION, b"\0"
+        )
 
     def _pack_fields(self) -> bytes:
-        return _HEADER.pack(MAGIC, VERSION, self.node_id, self.directory_id, self.generation)
+        return _FILE_HEADER_STRUCT.pack(
+            MAGIC, VERSION, self.node_id, self.directory_id, self.generation
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,12 +151,14 @@ def encode_record(body: bytes, position: int, durable: int, seed: int) -> bytes:
 
 def decode_header(content: bytes) -> Header:
     """Decode the header of a journal. Raises DecodeError with the reason if it is invalid."""
-    if len(content) < RECORDS_START:
+    if len(content) < FIRST_RECORD_POSITION:
         raise DecodeError(f"it has only {len(content)} bytes")
-    magic, version, node_id, directory_id, generation = _HEADER.unpack_from(content)
+    magic, version, node_id, directory_id, generation = _FILE_HEADER_STRUCT.unpack_from(content)
     if magic != MAGIC:
         raise DecodeError("it does not begin with the magic bytes of a journal")
-    if _CRC.unpack_from(content, _HEADER.size)[0] != _crc32c.crc32c(content[: _HEADER.size]):
+    if _CRC_STRUCT.unpack_from(content, _FILE_HEADER_STRUCT.size)[0] != _crc32c.crc32c(
+        content[: _FILE_HEADER_STRUCT.size]
+    ):
         raise DecodeError("its header fails the checksum")
     if version != VERSION:
         raise DecodeError(f"it has format version {version}, this release reads {VERSION}")
@@ -164,7 +170,7 @@ def scan(content: bytes) -> ScanResult:
     header = decode_header(content)
     seed = header.seed
     bodies: list[bytes] = []
-    position = RECORDS_START
+    position = FIRST_RECORD_POSITION
     while (record := _record_at(content, position, seed)) is not None:
         body, _ = record
         bodies.append(body)
@@ -191,7 +197,7 @@ def _record_at(content: bytes, position: int, seed: int) -> tuple[bytes, int] | 
         return None
     size, crc, own_position, durable = _RECORD.unpack_from(content, position)
     end = position + RECORD_HEADER_SIZE + size
-    if not 1 <= size <= RECORD_BODY_MAX or own_position != position or end > len(content):
+    if not 1 <= size <= RECORD_BODY_BYTES_MAX or own_position != position or end > len(content):
         return None
     if _crc32c.crc32c(content[position + 8 : end], seed) != crc:
         return None

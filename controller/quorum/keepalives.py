@@ -23,7 +23,7 @@ KEEPALIVES_LEVEL_MIN: Final = 30
 """The level of metadata.version from which voters send keepalives."""
 KEEPALIVE_SECONDS: Final = 1.0
 """A call that has sent nothing for this long sends a keepalive."""
-SILENCE_MS_MAX: Final = 5_000
+CALLER_DEAD_AFTER_MS: Final = 5_000
 """A silent caller counts as dead after this time. The time is longer if the network has a high
 latency, but it always stays below `dialing.DUPLICATE_REPORT_SECONDS`.
 """
@@ -52,4 +52,4 @@ class SilenceTimer:
         since_ms = self._since_ms  # another thread may clear it
         if since_ms is None:
             since_ms = self._since_ms = now_ms
-        return now_ms - since_ms >= max(SILENCE_MS_MAX, distance.silence_ms_min())
+        return now_ms - since_ms >= max(CALLER_DEAD_AFTER_MS, distance.peer_timeout_ms_min())

@@ -31,16 +31,16 @@ __all__ = [
     "syncobj",
 ]
 
-SUPPORTED_VERSION = "0.3.17"
+SUPPORTED_PYSYNCOBJ_VERSION = "0.3.17"
 REGULAR, NO_OP = b"\x00", b"\x01"  # the first byte of an entry
 
 
 def require_supported_version(version: str) -> None:
     """Raise ConfigError for every release except the one whose faults are known."""
-    if version != SUPPORTED_VERSION:
+    if version != SUPPORTED_PYSYNCOBJ_VERSION:
         raise ConfigError(
             f"pysyncobj {version} is installed, but the controller quorum is safe only with "
-            f"{SUPPORTED_VERSION}: install pysyncobj=={SUPPORTED_VERSION}"
+            f"{SUPPORTED_PYSYNCOBJ_VERSION}: install pysyncobj=={SUPPORTED_PYSYNCOBJ_VERSION}"
         )
 
 

@@ -22,7 +22,7 @@ import grpc
 
 from controller.callers import RefusalLog
 from controller.channels import SERVER_OPTIONS
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.quorum.fragments import FragmentReceiver
@@ -37,7 +37,7 @@ from controller.quorum.messages import (
     VoterIdentity,
     decode_message,
 )
-from controller.quorum.mixed_port import MixedPort
+from controller.quorum.mixed_port import TlsOrPlaintextPort
 from controller.quorum.tls import QuorumTls, certificate_names, peer_certificate_chain
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.addresses import Address
@@ -47,7 +47,7 @@ from ottla.core.identifiers import Uuid
 
 _log = logging.getLogger(__name__)
 
-CALLS_MAX = 4 * VOTERS_MAX + 4  # each call occupies a thread, a refused one only briefly
+INCOMING_CALLS_MAX = 4 * VOTERS_MAX + 4  # each call occupies a thread, a refused one only briefly
 PEER_WALL_TIME_AGE_MS_MAX = 2_000
 """How long the last reported wall time of a silent voter is used."""
 REMEMBERED_PROCESSES_MAX = 64  # accepted processes that are remembered
@@ -99,7 +99,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         self._clock = clock or SystemClock()
         self._lock = threading.Lock()
         self._incoming_calls: dict[int, _IncomingCall] = {}
-        self.software: dict[int, Software] = {}
+        self.software: dict[int, NodeRelease] = {}
         """The release that each voter reported in its last call. Any thread may read it."""
         self.internal: dict[int, Address] = {}
         """The internal listener that each voter reported. Any thread may read it."""
@@ -112,8 +112,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         )
         self._refusals = RefusalLog(_log)
         self._server: grpc.Server | None = None
-        self._mixed_port: MixedPort | None = None
-        self._pool = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix="quorum-call")
+        self._mixed_port: TlsOrPlaintextPort | None = None
+        self._pool = ThreadPoolExecutor(INCOMING_CALLS_MAX, thread_name_prefix="quorum-call")
 
     def start(self, host: str, port: int) -> int:
         """Open the port and return its number. Raises ConfigError if it cannot be opened."""
@@ -124,8 +124,9 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if self._tls is None:
                 port = server.add_insecure_port(target)
             elif self._tls.accepts_plaintext:
-                # gRPC cannot serve TLS and plaintext on one port, so `MixedPort` relays to two.
-                self._mixed_port = MixedPort(
+                # gRPC cannot serve TLS and plaintext on one port, so `TlsOrPlaintextPort` relays to
+                # two.
+                self._mixed_port = TlsOrPlaintextPort(
                     server.add_secure_port("127.0.0.1:0", self._tls.server_credentials()),
                     server.add_insecure_port("127.0.0.1:0"),
                 )
@@ -276,7 +277,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             return grpc.StatusCode.ABORTED, "a newer call of this voter is in use"
         # The caller is another process with the same directory id. If it runs on a copy of the
         # folder, it must not displace the running voter's call (SAFETY.md, rule 23).
-        if self._may_be_alive(current):
+        if self._may_caller_be_alive(current):
             return (
                 grpc.StatusCode.ALREADY_EXISTS,
                 f"another process with the same metadata folder is connected as voter "
@@ -291,7 +292,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             )
         return None
 
-    def _may_be_alive(self, claimed: _IncomingCall) -> bool:
+    def _may_caller_be_alive(self, claimed: _IncomingCall) -> bool:
         """Return whether the process of an accepted call may still be running.
 
         Without a proxy, the call of a dead process closes within 9.5 s (channels.py).
@@ -304,7 +305,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     def _register_call(self, call: _IncomingCall, hello: raft_pb2.Hello) -> None:
         self._incoming_calls[call.peer_id] = call
         self.on_hello(hello)
-        self.software[call.peer_id] = Software.of(hello.software)
+        self.software[call.peer_id] = NodeRelease.of(hello.software)
         if hello.internal.host:
             self.internal[call.peer_id] = Address(hello.internal.host, hello.internal.port)
         if call.sender not in self._accepted_processes:
@@ -340,7 +341,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             )
         if hello.sender_id == identity.node_id:
             return f"the caller has the node id of this voter, {hello.sender_id}"
-        level_max = Software.of(hello.software).level_max
+        level_max = NodeRelease.of(hello.software).level_max
         if level_max < self._events.level:
             return (
                 f"node {hello.sender_id} supports {METADATA_VERSION_FEATURE} up to {level_max}, "

@@ -27,7 +27,7 @@ from typing import Final
 from controller.quorum import library
 from controller.quorum.commands import decode_voters
 from controller.quorum.journal import Entry
-from controller.quorum.voter_set import VoterHistory, VoterNode, VoterSet
+from controller.quorum.voter_set import VoterNode, VoterSet, VoterSetHistory
 from ottla.core import checked
 from ottla.core.addresses import Address
 from ottla.core.errors import DecodeError
@@ -36,7 +36,7 @@ from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 _log = logging.getLogger(__name__)
 
 NOT_A_VOTER_TEXT: Final = "is not a voter of this quorum"
-OTHER_DIRECTORY_TEXT: Final = "but the quorum expects"
+WRONG_DIRECTORY_ID_TEXT: Final = "but the quorum expects"
 """A caller whose refusal contains one of these two texts is not a voter of the quorum."""
 
 
@@ -55,7 +55,7 @@ class Members:
         self.directory_id = directory_id
         self._is_founder = is_founder
         self._configured = configured
-        self._history = VoterHistory(0, configured)
+        self._history = VoterSetHistory(0, configured)
         self._commit_index = 0
         self._reported_voters: tuple[int, VoterSet] | None = None
         self._has_heard_leader = False  # this voter has heard from a leader in the current set
@@ -63,13 +63,13 @@ class Members:
 
     def _on_change(self) -> None:
         self.changed = True
-        self._directories = self._find_directories()
+        self._directories = self._accepted_directory_ids()
         self._may_lead = self.is_member_of(self.voters)
 
-    def _find_directories(self) -> dict[int, set[Uuid | None]]:
+    def _accepted_directory_ids(self) -> dict[int, set[Uuid | None]]:
         """Return the directory ids of each node whose messages are accepted."""
         directory_ids: dict[int, set[Uuid | None]] = {}
-        for voters in self._known_sets():
+        for voters in self._known_voter_sets():
             for node_id, node in voters.voters.items():
                 directory_ids.setdefault(node_id, set()).add(node.directory_id)
         return directory_ids
@@ -95,24 +95,24 @@ class Members:
 
         `applied` is the index and the set from the snapshot, or None if the snapshot has no set.
         """
-        self._history = VoterHistory(*(applied or (0, self._configured)))
+        self._history = VoterSetHistory(*(applied or (0, self._configured)))
         for command, index, _ in entries:
             if index > self.index and (voters := voter_set_in_entry(command)) is not None:
                 self._history.append(index, voters)
-        self._on_new_set()
+        self._on_new_voter_set()
 
     def append(self, index: int, voters: VoterSet, commit_index: int) -> None:
         """Make `voters`, the set in the entry at `index`, the current set."""
         self._history.append(index, voters)
         self._history.forget_before(commit_index)
-        self._on_new_set()
+        self._on_new_voter_set()
 
     def truncate(self, index: int) -> bool:
         """Drop the sets in the entries from `index` on. Returns whether the current set changed."""
         if self.index < index:
             return False
         self._history.truncate(index)
-        self._on_new_set()
+        self._on_new_voter_set()
         return True
 
     def note_commit(self, commit_index: int) -> None:
@@ -122,10 +122,10 @@ class Members:
             self._on_change()
         # If self-checks are on, verify that the cached values equal freshly computed ones.
         if checked.is_on:
-            computed = self._find_directories(), self.is_member_of(self.voters)
+            computed = self._accepted_directory_ids(), self.is_member_of(self.voters)
             checked.compare(self, (self._directories, self._may_lead), computed)
 
-    def _on_new_set(self) -> None:
+    def _on_new_voter_set(self) -> None:
         if self._reported_voters is not None and self._reported_voters[0] <= self.index:
             self._reported_voters = None
         self._on_change()
@@ -177,7 +177,7 @@ class Members:
             )
         )
         return (
-            f"voter {node_id} has directory {uuid_text(directory_id)}, {OTHER_DIRECTORY_TEXT} "
+            f"voter {node_id} has directory {uuid_text(directory_id)}, {WRONG_DIRECTORY_ID_TEXT} "
             f"{names}: start it with its own disk, or follow the steps in its /health/ready"
         )
 
@@ -195,12 +195,12 @@ class Members:
                 )
             )
             for node_id in sorted(
-                {known_id for voters in self._known_sets() for known_id in voters.ids}
+                {known_id for voters in self._known_voter_sets() for known_id in voters.ids}
             )
             if node_id != self._node_id
         }
 
-    def _known_sets(self) -> list[VoterSet]:
+    def _known_voter_sets(self) -> list[VoterSet]:
         """Return all sets of nodes whose messages are accepted, as the module's docstring lists
         them.
         """
@@ -226,7 +226,7 @@ class Members:
         return sets
 
     def _known_nodes_with_id(self, node_id: int) -> list[VoterNode]:
-        nodes = (voters.get(node_id) for voters in self._known_sets())
+        nodes = (voters.get(node_id) for voters in self._known_voter_sets())
         return [node for node in nodes if node is not None]
 
     def set_learner(self, learner: tuple[int, VoterNode] | None) -> None:

@@ -138,7 +138,7 @@ Message: TypeAlias = (
     | TimeoutNow
 )
 
-SENT_AFTER_SYNC = (RequestVote, RequestVoteResponse, AppendEntriesResponse)
+MESSAGE_TYPES_SENT_AFTER_SYNC = (RequestVote, RequestVoteResponse, AppendEntriesResponse)
 """The kinds of messages that may be sent only after the journal is synced, because the receiver
 relies on the sender's disk.
 """

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.quorum.voter_set import VoterNode, VoterSet
 from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
@@ -89,7 +89,7 @@ class QuorumDescription:
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class AppliedProposal:
     """The position and the result of a command that is committed and applied here."""
 
     index: int
@@ -111,12 +111,12 @@ class Leadership:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class VoterActivityCounters:
     """Counters of a voter's activity. A counter that stays the same shows that it is stuck."""
 
     turn: int
     """The number of iterations of the Raft thread's loop. It rises at least twice a second."""
-    disk_write: int | None = None
+    disk_probe_write_number: int | None = None
     """The sequence number of the test write that is checking the disk (disk_probe.py), or None if
     none is under way.
     """
@@ -145,7 +145,7 @@ class CommandTooLarge(OttlaError):
     """The quorum rejected the command, because it exceeds the size limit of a command."""
 
 
-class ProposalLost(OttlaError):
+class ProposalOutcomeUnknown(OttlaError):
     """The outcome is unknown: the command may be applied already, later, or never."""
 
 
@@ -161,11 +161,11 @@ class MetadataLog(Protocol):
     @property
     def last_applied(self) -> int: ...
 
-    async def propose(self, command: bytes, timeout_ms: int) -> Proposal:
+    async def propose(self, command: bytes, timeout_ms: int) -> AppliedProposal:
         """Replicate and apply `command`.
 
-        Raises NotLeader, QuorumBusy or CommandTooLarge if nothing happened, and ProposalLost if the
-        outcome is unknown.
+        Raises NotLeader, QuorumBusy or CommandTooLarge if nothing happened, and
+        ProposalOutcomeUnknown if the outcome is unknown.
         """
         ...
 
@@ -189,7 +189,7 @@ class MetadataLog(Protocol):
 
 
 @runtime_checkable
-class WatchedVoter(Protocol):
+class MonitoredVoter(Protocol):
     """A metadata log that the event loop monitors, because its threads may get stuck.
 
     No method waits for those threads.
@@ -203,7 +203,7 @@ class WatchedVoter(Protocol):
         """Whether there is no other voter."""
         ...
 
-    def progress(self) -> Progress:
+    def progress(self) -> VoterActivityCounters:
         """Return what the voter is doing.
 
         Each call also shows the voter that the event loop is running. If the calls stop for a long
@@ -235,7 +235,7 @@ class ResigningVoter(Protocol):
         """
         ...
 
-    def was_asked_to_lead(self, term: int) -> bool:
+    def was_leadership_transferred(self, term: int) -> bool:
         """Return whether the previous leader has handed over to this voter for `term`."""
         ...
 
@@ -253,9 +253,9 @@ class QuorumAdmin(Protocol):
     """Describes the quorum, and adds or removes voters on the leader. Methods are called on the
     broker's asyncio loop.
 
-    The changes raise NotLeader if nothing happened, and ProposalLost if the outcome is unknown;
-    `describe` then reveals whether the change happened. They also raise ProtocolError, whose
-    message names the remedy.
+    The changes raise NotLeader if nothing happened, and ProposalOutcomeUnknown if the outcome is
+    unknown; `describe` then reveals whether the change happened. They also raise ProtocolError,
+    whose message names the remedy.
     """
 
     def other_voter_clocks(self) -> dict[int, int | None]:
@@ -264,7 +264,7 @@ class QuorumAdmin(Protocol):
         """
         ...
 
-    def voter_software(self) -> dict[int, Software | None]:
+    def voter_releases(self) -> dict[int, NodeRelease | None]:
         """Return the release of each voter, or None if it has not connected to this voter."""
         ...
 

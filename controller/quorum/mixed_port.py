@@ -8,16 +8,16 @@ import threading
 import time
 from typing import Final
 
-TLS_HANDSHAKE: Final = 0x16
+TLS_HANDSHAKE_FIRST_BYTE: Final = 0x16
 """The first byte of every TLS connection (RFC 8446, 5.1). HTTP/2 without TLS begins with 'P'."""
 CONNECTIONS_MAX: Final = 64
 """The most open connections. Further callers wait. Each connection has two threads."""
-FIRST_BYTE_SECONDS_MAX: Final = 10.0
+FIRST_BYTE_TIMEOUT_SECONDS: Final = 10.0
 _COPY_BUFFER_BYTES: Final = 64 * 1024
 _ACCEPT_RETRY_SECONDS: Final = 0.1
 
 
-class MixedPort:
+class TlsOrPlaintextPort:
     """One port for connections with and without TLS, while a running cluster changes to TLS.
 
         caller ─▶ this port ─┬─ first byte 0x16, a TLS handshake ─▶ a port of this machine with TLS
@@ -80,12 +80,12 @@ class MixedPort:
     def _serve(self, caller: socket.socket) -> None:
         try:
             with caller, contextlib.suppress(OSError):
-                caller.settimeout(FIRST_BYTE_SECONDS_MAX)
+                caller.settimeout(FIRST_BYTE_TIMEOUT_SECONDS)
                 first = caller.recv(1, socket.MSG_PEEK)
                 if not first:
                     return
                 caller.settimeout(None)
-                port = self._ports[first[0] == TLS_HANDSHAKE]
+                port = self._ports[first[0] == TLS_HANDSHAKE_FIRST_BYTE]
                 with socket.create_connection(("127.0.0.1", port)) as server:
                     self._relay(caller, server)
         finally:

@@ -29,7 +29,7 @@ REMEMBERED_FOLDERS_MAX: Final = 4 * VOTERS_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class _Folder:
+class _VoterFolder:
     directory_id: str
     """The directory id as hexadecimal text."""
     host: str
@@ -47,7 +47,7 @@ class VoterMounts:
         try:
             stored = json.loads(read_file(vfs, self._path))
             self._folders = {
-                int(node_id): _Folder(**{name: str(value) for name, value in fields.items()})
+                int(node_id): _VoterFolder(**{name: str(value) for name, value in fields.items()})
                 for node_id, fields in stored.items()
             }
         except (OSError, ValueError, TypeError, AttributeError):
@@ -58,7 +58,7 @@ class VoterMounts:
         """Remember the folder of a node whose call was accepted."""
         if hello.mount_point:
             self._folders.pop(hello.sender_id, None)
-            self._folders[hello.sender_id] = _Folder(
+            self._folders[hello.sender_id] = _VoterFolder(
                 hello.directory_id.hex(), hello.internal.host, hello.folder, hello.mount_point
             )
 

@@ -23,7 +23,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from controller.quorum import remedies
-from controller.quorum.remedies import LocalController, Statuses
+from controller.quorum.remedies import ControllerStatusesById, LocalControllerSettings
 from controller.quorum.voter_set import VoterNode
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Step
@@ -44,7 +44,7 @@ class NonVoter:
     """Whether the folder was formatted for a new cluster, or a recovery has replaced its quorum."""
 
 
-def missing_mount_point(others: Statuses) -> str:
+def missing_mount_point(others: ControllerStatusesById) -> str:
     """Return where the disk of this controller is missing, or an empty string."""
     if (leader := remedies.find_leader_status(others)) is not None:
         return leader.missing_mount_point
@@ -52,11 +52,13 @@ def missing_mount_point(others: Statuses) -> str:
     return max((status.missing_mount_point for status in statuses), default="")
 
 
-def missing_mount_problem(own: LocalController, others: Statuses) -> Problem | None:
+def missing_mount_problem(
+    own: LocalControllerSettings, others: ControllerStatusesById
+) -> Problem | None:
     """Return the problem of a controller whose disk is not mounted, or None. Pure."""
     if not (mount_point := missing_mount_point(others)):
         return None
-    steps = remedies.mount_steps(own.node_id, mount_point)
+    steps = remedies.mount_disk_steps(own.node_id, mount_point)
     if (leader := remedies.find_leader_status(others)) is not None and leader.voter_directory_id:
         removal = remedies.remove_voter_step(own.node_id, leader.voter_directory_id)
         steps.append(removal.only_if("if the node is to do without that disk"))
@@ -68,7 +70,9 @@ def missing_mount_problem(own: LocalController, others: Statuses) -> Problem | N
     )
 
 
-def non_voter_problem(own: LocalController, node: NonVoter, others: Statuses) -> Problem | None:
+def non_voter_problem(
+    own: LocalControllerSettings, node: NonVoter, others: ControllerStatusesById
+) -> Problem | None:
     """Return the problem of a controller that is no voter, or None if it joins by itself. Pure."""
     if (problem := missing_mount_problem(own, others)) is not None:
         return problem

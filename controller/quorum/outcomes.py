@@ -21,23 +21,23 @@ class Applied:
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class NotAppended:
     """The command is not in the log and never will be."""
 
     leader_id: int | None
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class OutcomeUnknown:
     """This voter cannot tell whether the command is or will be applied."""
 
 
 @dataclass(frozen=True, slots=True)
-class Declined:
+class VoterChangeRejected:
     """The leader rejected a change of the voters, for the given reason."""
 
     code: ErrorCode
     message: str
 
 
-Outcome: TypeAlias = Applied | Refused | Lost | Declined
+Outcome: TypeAlias = Applied | NotAppended | OutcomeUnknown | VoterChangeRejected

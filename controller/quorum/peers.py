@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import replace
 
-from controller.decisions.upgrades import THIS_RELEASE, Software
+from controller.decisions.upgrades import THIS_RELEASE, NodeRelease
 from controller.quorum import library
 from controller.quorum.engine import RaftEngine
 from controller.quorum.metadata_log import Leadership
-from controller.quorum.status_calls import OLD_RELEASE_TEXT, StatusCalls
+from controller.quorum.status_calls import OLD_RELEASE_TEXT, ControllerStatusClient
 from controller.quorum.transport import Transport
 from controller.quorum.voter_set import VoterSet
 from ottla.core.addresses import Address
@@ -27,7 +27,7 @@ SILENT_SECONDS = 10.0  # longer than the longest time between two elections
 IGNORE_LEADER_SECONDS = 10.0  # how long a leader is ignored after it has contradicted this voter
 
 
-class Peers:
+class PeerVoterTracker:
     """Tracks when each other voter was last heard, and which voters are ignored.
 
     Any thread may query it. Before `attach`, it knows no other voter. `voters` and `internal` are
@@ -47,13 +47,15 @@ class Peers:
         self._current_leadership = published
         self._engine: RaftEngine | None = None
         self._transport: Transport | None = None
-        self._status_calls: StatusCalls
+        self._status_calls: ControllerStatusClient
         self.own_disk_problems = ""
         """What this voter reports to the others as `disk_problems` of its status."""
         self._last_message_at: dict[int, float] = {}
         self._ignored_until: dict[int, float] = {}
 
-    def attach(self, engine: RaftEngine, transport: Transport, status_calls: StatusCalls) -> None:
+    def attach(
+        self, engine: RaftEngine, transport: Transport, status_calls: ControllerStatusClient
+    ) -> None:
         """Connect this object to the voter's engine and transport. Call this once, when the voter
         starts.
         """
@@ -120,7 +122,7 @@ class Peers:
         others = (voter_id for voter_id in engine.voter_set().ids if voter_id != self._node_id)
         return {voter_id: transport.wall_time_of(voter_id) for voter_id in others}
 
-    def voter_software(self) -> dict[int, Software | None]:
+    def voter_releases(self) -> dict[int, NodeRelease | None]:
         """Return the release of each voter, or None if it has not connected to this voter."""
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
@@ -137,7 +139,7 @@ class Peers:
             return {}
         since = library.now() - SILENT_SECONDS
         return {
-            voter_id: transport.refusal_of(voter_id)
+            voter_id: transport.last_refusal_reason_of(voter_id)
             for voter_id in engine.voter_set().ids
             if voter_id != self._node_id and self._last_message_at.get(voter_id, since) <= since
         }

@@ -17,7 +17,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.commands import COMMAND_BYTES_MAX, encode_command
 from controller.quorum.inbox import (
@@ -30,19 +30,25 @@ from controller.quorum.inbox import (
     Stop,
 )
 from controller.quorum.metadata_log import (
+    AppliedProposal,
     CommandTooLarge,
     Leadership,
     NotLeader,
-    Progress,
-    Proposal,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     QuorumBusy,
     QuorumDescription,
     StateMachine,
+    VoterActivityCounters,
 )
 from controller.quorum.non_voter import NonVoter
-from controller.quorum.outcomes import Applied, Declined, Lost, Outcome, Refused
-from controller.quorum.remedies import Statuses
+from controller.quorum.outcomes import (
+    Applied,
+    NotAppended,
+    Outcome,
+    OutcomeUnknown,
+    VoterChangeRejected,
+)
+from controller.quorum.remedies import ControllerStatusesById
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.voter_files import VoterFiles
@@ -62,7 +68,7 @@ _log = logging.getLogger(__name__)
 WAITING_COMMANDS_MAX = 4096
 WAITING_BYTES_MAX = 64 << 20
 STOP_SECONDS_MAX = 5.0
-VOTER_CHANGE_MARGIN_MS = 500
+VOTER_CHANGE_EXTRA_WAIT_MS = 500
 """How much longer the caller waits for a change of voters than the leader does. The leader can then
 report why the change is late, which says more than a missing response."""
 
@@ -70,7 +76,7 @@ report why the change is late, which says more than a missing response."""
 class RaftMetadataLog:
     """The metadata log on top of pysyncobj.
 
-    It implements `MetadataLog`, `WatchedVoter`, `ResigningVoter` and `QuorumAdmin` of
+    It implements `MetadataLog`, `MonitoredVoter`, `ResigningVoter` and `QuorumAdmin` of
     metadata_log.py. `listen` and `voters` are addresses of Raft listeners. `voters` applies until
     the log contains a set of voters. `internal` is where brokers reach this node. With `auto_join`,
     the node becomes a voter by itself.
@@ -156,7 +162,7 @@ class RaftMetadataLog:
         """
         return self._voter.majority_silence_ms(term)
 
-    def progress(self) -> Progress:
+    def progress(self) -> VoterActivityCounters:
         return self._voter.progress()
 
     def problems(self) -> Iterator[Problem]:
@@ -166,11 +172,11 @@ class RaftMetadataLog:
         """Return the state of this controller if it is not a voter of the quorum, or else None."""
         return self._voter.as_non_voter()
 
-    async def query_other_controllers(self) -> Statuses:
+    async def query_other_controllers(self) -> ControllerStatusesById:
         """Ask the other controllers for their status. That takes a few seconds at most."""
         return await asyncio.to_thread(self._voter.query_other_controllers)
 
-    def save_mounts(self) -> None:
+    def save_voter_mount_points(self) -> None:
         """Store the mount points of the other voters. Blocks. Raises the OSError of the disk."""
         self._voter.mounts.save()
 
@@ -244,7 +250,7 @@ class RaftMetadataLog:
         """Return, for each follower, the brokers that ask it for the active controller."""
         return self._voter.search_reports.follower_reports(elapsed_ms())
 
-    def was_asked_to_lead(self, term: int) -> bool:
+    def was_leadership_transferred(self, term: int) -> bool:
         return self._voter.transferred_term == term
 
     async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
@@ -272,7 +278,7 @@ class RaftMetadataLog:
             self._listeners.remove(listener)
         return True
 
-    async def propose(self, command: bytes, timeout_ms: int) -> Proposal:
+    async def propose(self, command: bytes, timeout_ms: int) -> AppliedProposal:
         """Replicate and apply a command, as `MetadataLog.propose` specifies."""
         if len(command) > COMMAND_BYTES_MAX:
             raise CommandTooLarge(
@@ -291,9 +297,9 @@ class RaftMetadataLog:
         """
         return self._voter.peers.other_voter_clocks()
 
-    def voter_software(self) -> dict[int, Software | None]:
-        """Return the release of each voter, as `QuorumAdmin.voter_software` specifies."""
-        return self._voter.peers.voter_software()
+    def voter_releases(self) -> dict[int, NodeRelease | None]:
+        """Return the release of each voter, as `QuorumAdmin.voter_releases` specifies."""
+        return self._voter.peers.voter_releases()
 
     def controllers(self) -> list[Address]:
         """Return the voters' internal listeners, as `QuorumAdmin.controllers` specifies."""
@@ -339,7 +345,7 @@ class RaftMetadataLog:
     ) -> None:
         if not self._voter.is_leading:
             raise NotLeader(self._leader_hint())
-        await self._post_and_await_outcome(event, timeout_ms + VOTER_CHANGE_MARGIN_MS)
+        await self._post_and_await_outcome(event, timeout_ms + VOTER_CHANGE_EXTRA_WAIT_MS)
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         """Call `listener` at each change of leadership, and at once if the leadership is known."""
@@ -347,7 +353,7 @@ class RaftMetadataLog:
         if self._announced_leadership is not None:
             listener(self._announced_leadership)
 
-    async def _submit(self, entries: list[bytes], timeout_ms: int) -> Proposal:
+    async def _submit(self, entries: list[bytes], timeout_ms: int) -> AppliedProposal:
         size = sum(len(entry) for entry in entries)
         if not self._voter.is_leading:
             raise NotLeader(self._leader_hint())
@@ -378,7 +384,7 @@ class RaftMetadataLog:
 
     async def _post_and_await_outcome(
         self, event: Callable[[Callable[[Outcome], None]], Event], timeout_ms: int
-    ) -> Proposal:
+    ) -> AppliedProposal:
         """Send an event to the voter's thread, and return its outcome or raise the matching error.
 
         `event` builds the event from the callback that receives the outcome.
@@ -393,20 +399,22 @@ class RaftMetadataLog:
             async with asyncio.timeout(timeout_ms / 1000):
                 outcome = await future
         except TimeoutError as error:
-            raise ProposalLost(
+            raise ProposalOutcomeUnknown(
                 f"the quorum did not respond in {timeout_ms} ms; the command may still be applied"
             ) from error
         match outcome:
             case Applied(index, term, result):
                 if isinstance(result, Exception):
                     raise InvariantError(f"the state machine failed at entry {index}") from result
-                return Proposal(index, term, result)
-            case Refused(leader_id):
+                return AppliedProposal(index, term, result)
+            case NotAppended(leader_id):
                 raise NotLeader(None if leader_id == self._node_id else leader_id)
-            case Declined(code, message):
+            case VoterChangeRejected(code, message):
                 raise ProtocolError(code, message)
-            case Lost():
-                raise ProposalLost("the outcome of the command is unknown; it may be applied")
+            case OutcomeUnknown():
+                raise ProposalOutcomeUnknown(
+                    "the outcome of the command is unknown; it may be applied"
+                )
 
     def _leader_hint(self) -> int | None:
         """Return the leader that a refused caller should try, which is never this node."""

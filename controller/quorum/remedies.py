@@ -19,7 +19,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 
-Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
+ControllerStatusesById: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
 """Maps each node id to its status, or to the reason why there is none. A reason continues the words
 "controller 2", as in "does not respond at ...".
 """
@@ -29,7 +29,7 @@ AUTO_JOIN_DISABLED_TEXT = f"does not have {AUTO_JOIN_SETTING}=true"
 DISKS_LOST_CONDITION = "if their disks are lost for good and no controller is active"
 
 
-class DamagedVoter(ConfigError):
+class DamagedVoterError(ConfigError):
     """The voter must not start. The node adds the remedy, which depends on the other voters."""
 
     def __init__(self, fault: str) -> None:
@@ -37,12 +37,12 @@ class DamagedVoter(ConfigError):
         self.fault = fault
 
 
-def damaged_file_error(path: str, reason: str) -> DamagedVoter:
-    return DamagedVoter(f"{path} is damaged ({reason})")
+def damaged_file_error(path: str, reason: str) -> DamagedVoterError:
+    return DamagedVoterError(f"{path} is damaged ({reason})")
 
 
 @dataclass(frozen=True, slots=True)
-class LocalController:
+class LocalControllerSettings:
     """The settings of this controller that decide its remedies."""
 
     node_id: int
@@ -51,7 +51,7 @@ class LocalController:
     internal: Address
     has_auto_join: bool
 
-    def joins_by_itself(self, others: Statuses) -> bool:
+    def joins_by_itself(self, others: ControllerStatusesById) -> bool:
         """Return whether an empty folder becomes a voter without a command."""
         leader = find_leader_status(others)
         return self.has_auto_join and (
@@ -59,12 +59,12 @@ class LocalController:
         )
 
 
-def responding_statuses(statuses: Statuses) -> dict[int, raft_pb2.VoterStatus]:
+def responding_statuses(statuses: ControllerStatusesById) -> dict[int, raft_pb2.VoterStatus]:
     """Return the statuses of the controllers that have responded."""
     return {node_id: status for node_id, status in statuses.items() if not isinstance(status, str)}
 
 
-def find_leader_status(statuses: Statuses) -> raft_pb2.VoterStatus | None:
+def find_leader_status(statuses: ControllerStatusesById) -> raft_pb2.VoterStatus | None:
     """Return the status of the leader, or None if no leader has responded."""
     return next(
         (status for status in responding_statuses(statuses).values() if status.is_leader), None
@@ -90,14 +90,14 @@ def start_controllers_step(node_ids: Iterable[int] = ()) -> Step:
     return manual_step(Action.START_NODE, text, node_ids=node_ids)
 
 
-def mount_steps(node_id: int, mount_point: str) -> list[Step]:
+def mount_disk_steps(node_id: int, mount_point: str) -> list[Step]:
     """Return the steps for a node that has started before its disk was mounted."""
     text = f"mount its disk or a replacement at {mount_point}"
     mount = manual_step(Action.MOUNT_DISK, text, node_ids=[node_id], path=mount_point)
     return [stop_node_step(node_id), mount, start_node_step(node_id)]
 
 
-def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
+def quorum_recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
     """Return the steps that build a new quorum from a controller, or from the brokers if None.
 
     The step is manual, because the command needs the files of nodes on other machines.
@@ -128,7 +128,7 @@ def remove_voter_step(node_id: int, directory_id: Uuid | None) -> Step:
     return command_step("remove its other disk from the quorum with {}", *words)
 
 
-def add_voter_step(own: LocalController, directory_id: Uuid) -> Step:
+def add_voter_step(own: LocalControllerSettings, directory_id: Uuid) -> Step:
     """Return the step that makes this controller a voter. It must be the last step of a remedy.
 
     Scripts take the rest of the line after "to make it one: " as the command.
@@ -141,7 +141,7 @@ def add_voter_step(own: LocalController, directory_id: Uuid) -> Step:
     return replace(step, text=f"to make it one: {shlex.join(step.command)}")
 
 
-def rejoin_steps(own: LocalController, others: Statuses) -> list[Step]:
+def rejoin_steps(own: LocalControllerSettings, others: ControllerStatusesById) -> list[Step]:
     """Return the steps that make a stopped controller a voter again, with an empty folder."""
     node_ids = [own.node_id]
     text = f"move the files in {own.folder} elsewhere"
@@ -153,7 +153,9 @@ def rejoin_steps(own: LocalController, others: Statuses) -> list[Step]:
     return [empty, manual_step(Action.START_NODE, text, node_ids=node_ids)]
 
 
-def replacement_steps(own: LocalController, others: Statuses, *, is_running: bool) -> list[Step]:
+def replace_controller_steps(
+    own: LocalControllerSettings, others: ControllerStatusesById, *, is_running: bool
+) -> list[Step]:
     """Return the steps for a controller whose files are damaged or lost.
 
     `others` has an entry for each other controller. That a leader exists does not prove that the
@@ -168,7 +170,7 @@ def replacement_steps(own: LocalController, others: Statuses, *, is_running: boo
     return steps_requiring_majority(others, rejoin)
 
 
-def steps_requiring_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
+def steps_requiring_majority(others: ControllerStatusesById, steps: Sequence[Step]) -> list[Step]:
     """Return `steps`, preceded by what it takes to get a majority without this controller.
 
     If the other controllers can never be a majority, return the steps of a recovery instead.
@@ -180,8 +182,11 @@ def steps_requiring_majority(others: Statuses, steps: Sequence[Step]) -> list[St
     if 2 * len(intact) > count:
         return [*steps]
     if 2 * (len(intact) + len(silent)) > count:
-        recovery = recovery_steps(min(intact, default=None), DISKS_LOST_CONDITION)
+        recovery = quorum_recovery_steps(min(intact, default=None), DISKS_LOST_CONDITION)
         return [start_controllers_step(silent), *steps, *recovery]
     if intact or not silent:
-        return recovery_steps(min(intact, default=None))
-    return [*recovery_steps(silent[0]), *recovery_steps(None, "if its disk is lost too")]
+        return quorum_recovery_steps(min(intact, default=None))
+    return [
+        *quorum_recovery_steps(silent[0]),
+        *quorum_recovery_steps(None, "if its disk is lost too"),
+    ]

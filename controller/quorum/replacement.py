@@ -10,8 +10,8 @@ folder that has not been used since.
 The files are first copied to `before-recovery.N` inside the folder, and not beside it, because the
 folder may be a mount point. They are then replaced in this order: snapshot, journal, mark. After a
 crash between two steps, the set of voters in the new snapshot does not contain the old mark's
-directory id. The voter then does not lead, and `read_voter` still reads the folder, so that the
-recovery can be repeated.
+directory id. The voter then does not lead, and `read_voter_metadata` still reads the folder, so
+that the recovery can be repeated.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ from controller.state_machine import MetadataStateMachine
 from ottla.core.errors import ConfigError
 from storage.vfs import Vfs, read_file, replace_file
 
-BACKUP_PREFIX: Final = "before-recovery."
+BACKUP_FOLDER_PREFIX: Final = "before-recovery."
 
 
 @dataclass(frozen=True, slots=True)
-class StoredVoter:
+class StoredVoterMetadata:
     """The metadata in the folder of a voter, and the highest term and index that it has seen."""
 
     state: ClusterState
@@ -55,7 +55,7 @@ class StoredVoter:
     index: int
 
 
-def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
+def read_voter_metadata(vfs: Vfs, folder: str) -> StoredVoterMetadata | None:
     """Apply the whole log of a stopped voter in memory. Returns None if the folder has no metadata.
 
     Entries that the voter does not know to be committed are applied too, since the lost voters may
@@ -80,7 +80,7 @@ def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
     return stored
 
 
-def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
+def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoterMetadata | None, bool]:
     """Return the metadata in a folder, and whether nothing has happened since a recovery
     wrote it.
     """
@@ -108,7 +108,9 @@ def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
             if command[:1] == library.REGULAR:
                 applied.apply(index, entry_term, command[1:])
     state, offset = decode_snapshot(machine.snapshot())
-    return (StoredVoter(state, offset, term, index) if state.cluster_id else None), is_unused
+    return (
+        StoredVoterMetadata(state, offset, term, index) if state.cluster_id else None
+    ), is_unused
 
 
 def back_up_files(vfs: Vfs, folder: str) -> str | None:
@@ -120,18 +122,18 @@ def back_up_files(vfs: Vfs, folder: str) -> str | None:
     existing = [name for name in names if vfs.exists(f"{folder}/{name}")]
     if not existing:
         return None
-    unfinished = f"{folder}/{BACKUP_PREFIX}tmp"
+    unfinished = f"{folder}/{BACKUP_FOLDER_PREFIX}tmp"
     vfs.mkdirs(unfinished)
     for name in existing:
         replace_file(vfs, f"{unfinished}/{name}", read_file(vfs, f"{folder}/{name}"))
     number = max(map(_backup_number, _backup_folders(vfs, folder)), default=0) + 1
-    backup = f"{folder}/{BACKUP_PREFIX}{number}"
+    backup = f"{folder}/{BACKUP_FOLDER_PREFIX}{number}"
     vfs.rename(unfinished, backup)
     vfs.fsync_dir(folder)
     return backup
 
 
-def write_voter(
+def write_voter_files(
     vfs: Vfs,
     folder: str,
     node_id: int,
@@ -167,7 +169,8 @@ def _backup_folders(vfs: Vfs, folder: str) -> list[str]:
     backups = [
         f"{folder}/{name}"
         for name in vfs.listdir(folder)
-        if name.startswith(BACKUP_PREFIX) and name.removeprefix(BACKUP_PREFIX).isdecimal()
+        if name.startswith(BACKUP_FOLDER_PREFIX)
+        and name.removeprefix(BACKUP_FOLDER_PREFIX).isdecimal()
     ]
     return sorted(backups, key=_backup_number)
 

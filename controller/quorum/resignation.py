@@ -21,7 +21,7 @@ class Resignation:
     """Owns the reasons to resign, and the time of the next attempt.
 
     The voter's thread calls `is_due` and `try_transfer_leadership`. The event loop calls
-    `note_loop_step`.
+    `record_event_loop_alive`.
     """
 
     def __init__(self) -> None:
@@ -36,12 +36,12 @@ class Resignation:
         self._disk_stall = StallDetector()
         self._loop_stall = StallDetector()
 
-    def note_loop_step(self) -> None:
+    def record_event_loop_alive(self) -> None:
         """Note that the event loop is running."""
         self._loop_step = (self._loop_step or 0) + 1
 
     @property
-    def disk_write(self) -> int | None:
+    def disk_probe_write_number(self) -> int | None:
         """The number of the disk probe's test write that is under way, or None."""
         return None if self.probe is None else self.probe.write_number
 
@@ -58,7 +58,7 @@ class Resignation:
         brokers.
         """
         now_ms = 1000 * library.now()
-        self._disk_stall.observe(self.disk_write, now_ms)
+        self._disk_stall.observe(self.disk_probe_write_number, now_ms)
         self._loop_stall.observe(self._loop_step, now_ms)
         return self._disk_stall.is_stuck or self._loop_stall.is_stuck
 

@@ -19,7 +19,7 @@ stopped.
 """
 
 
-class SearchReports:
+class SearchingBrokerReports:
     """Adds reports to the messages of one voter, and collects the reports that it receives.
 
     Any thread may call each method.

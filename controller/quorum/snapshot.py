@@ -43,11 +43,11 @@ PIECE_BYTES_MAX = 256 * 1024
 
 _MAGIC_AND_VERSION = struct.Struct("<8sI")
 _ENTRY = struct.Struct("<QQI")
-_PARTIAL_COMMAND_HEADER = struct.Struct("<QQHHI")
-_VOTERS_HEADER = struct.Struct("<QH")
+_PARTIAL_COMMAND_STRUCT = struct.Struct("<QQHHI")
+_VOTERS_HEADER_STRUCT = struct.Struct("<QH")
 _STATE_SIZE_STRUCT = struct.Struct("<Q")
-_CRC = struct.Struct("<I")
-_PIECE_HEADER = struct.Struct("<QQQQ")
+_CRC_STRUCT = struct.Struct("<I")
+_PIECE_HEADER_STRUCT = struct.Struct("<QQQQ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class Snapshot:
             parts += [_ENTRY.pack(index, term, len(command)), command]
         assembler = self.partial
         parts.append(
-            _PARTIAL_COMMAND_HEADER.pack(
+            _PARTIAL_COMMAND_STRUCT.pack(
                 assembler.term,
                 assembler.next_index,
                 assembler.part_count,
@@ -95,21 +95,21 @@ class Snapshot:
         index, voters = (
             (0, b"") if self.voters is None else (self.voters[0], self.voters[1].encode())
         )
-        parts += [assembler.parts, _VOTERS_HEADER.pack(index, len(voters)), voters]
+        parts += [assembler.parts, _VOTERS_HEADER_STRUCT.pack(index, len(voters)), voters]
         parts += [_STATE_SIZE_STRUCT.pack(len(self.state)), self.state]
         content = b"".join(parts)
-        return content + _CRC.pack(crc32c.crc32c(content))
+        return content + _CRC_STRUCT.pack(crc32c.crc32c(content))
 
     @classmethod
     def decode(cls, content: bytes) -> Snapshot:
         """Decode a snapshot. Raises DecodeError with the reason if it is invalid."""
-        if len(content) < _MAGIC_AND_VERSION.size + _CRC.size:
+        if len(content) < _MAGIC_AND_VERSION.size + _CRC_STRUCT.size:
             raise DecodeError(f"it has only {len(content)} bytes")
         magic, version = _MAGIC_AND_VERSION.unpack_from(content)
         if magic != MAGIC:
             raise DecodeError("it does not begin with the magic bytes of a snapshot")
-        body = memoryview(content)[: -_CRC.size]
-        if _CRC.unpack_from(content, len(body))[0] != crc32c.crc32c(body):
+        body = memoryview(content)[: -_CRC_STRUCT.size]
+        if _CRC_STRUCT.unpack_from(content, len(body))[0] != crc32c.crc32c(body):
             raise DecodeError("it fails its checksum")
         if version != VERSION:
             raise DecodeError(f"it has format version {version}, this release reads {VERSION}")
@@ -124,9 +124,9 @@ class Snapshot:
         for _ in range(2):
             index, term, size = reader.fields(_ENTRY)
             entries.append((reader.bytes(size), index, term))
-        term, next_index, count, received, size = reader.fields(_PARTIAL_COMMAND_HEADER)
+        term, next_index, count, received, size = reader.fields(_PARTIAL_COMMAND_STRUCT)
         partial = CommandAssembler(term, next_index, count, reader.bytes(size), received)
-        index, size = reader.fields(_VOTERS_HEADER)
+        index, size = reader.fields(_VOTERS_HEADER_STRUCT)
         voters = (index, VoterSet.decode(reader.bytes(size))) if size else None
         (size,) = reader.fields(_STATE_SIZE_STRUCT)
         return cls(entries[0], entries[1], partial, voters, reader.bytes(size))
@@ -185,7 +185,7 @@ class OutgoingSnapshot:
         start = self._position
         data = self._content[start : start + PIECE_BYTES_MAX]
         self._position = start + len(data)
-        header = _PIECE_HEADER.pack(self._index, self._term, len(self._content), start)
+        header = _PIECE_HEADER_STRUCT.pack(self._index, self._term, len(self._content), start)
         return header + data, start == 0, self._position >= len(self._content)
 
 
@@ -204,9 +204,9 @@ class IncomingSnapshot:
 
         Raises DecodeError if `piece` is invalid.
         """
-        if len(piece) < _PIECE_HEADER.size:
+        if len(piece) < _PIECE_HEADER_STRUCT.size:
             raise DecodeError("a piece of a snapshot is too short")
-        index, term, total, position = _PIECE_HEADER.unpack_from(piece)
+        index, term, total, position = _PIECE_HEADER_STRUCT.unpack_from(piece)
         if total > SNAPSHOT_BYTES_MAX:
             raise DecodeError(f"a snapshot of {total} bytes exceeds the limit")
         identity = (index, term, total)
@@ -216,7 +216,7 @@ class IncomingSnapshot:
         if identity != self._identity or position != len(self._content):
             self.reset()
             return None
-        self._content += piece[_PIECE_HEADER.size :]
+        self._content += piece[_PIECE_HEADER_STRUCT.size :]
         if len(self._content) < total:
             return None
         content = bytes(self._content)

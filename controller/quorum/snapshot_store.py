@@ -16,7 +16,7 @@ from typing import Final
 
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
-from controller.quorum.journal import Compaction, Journal
+from controller.quorum.journal import Journal, PendingJournalFile
 from controller.quorum.library import Node
 from controller.quorum.remedies import damaged_file_error
 from controller.quorum.snapshot import (
@@ -34,7 +34,7 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-_PURGED_COMMAND: Final = library.NO_OP + b"purged"
+_PURGED_COMMAND_PLACEHOLDER: Final = library.NO_OP + b"purged"
 """In a purge, this replaces the command of the second-to-last entry of the snapshot, which may
 contain the secret. That is safe, because the entry becomes the journal's first, which is never sent
 or applied.
@@ -83,7 +83,7 @@ class SnapshotStore:
         self._is_purge_unfinished = False
         self._retry_at = float("-inf")
         # The worker's future, the new journal file, and the index of the new snapshot.
-        self._running_compaction: tuple[Future[None], Compaction, int] | None = None
+        self._running_compaction: tuple[Future[None], PendingJournalFile, int] | None = None
         self._outgoing: dict[Node, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
         self.was_restored = False
@@ -129,7 +129,7 @@ class SnapshotStore:
             ) from error
         self._on_new_snapshot(snapshot.index, journal)
         # A crash interrupted a purge: the snapshot is purged, but the journal is not.
-        if snapshot.previous[0] == _PURGED_COMMAND and journal[0] != snapshot.previous:
+        if snapshot.previous[0] == _PURGED_COMMAND_PLACEHOLDER and journal[0] != snapshot.previous:
             self._is_purge_unfinished = True
         return snapshot.index
 
@@ -154,7 +154,7 @@ class SnapshotStore:
             return
         grown_bytes = journal.bytes_used - self._bytes_after_compaction
         is_due = applied > self._snapshot_index and (
-            applied - self._snapshot_index >= self._timings.snapshot_entries
+            applied - self._snapshot_index >= self._timings.entries_between_snapshots
             or grown_bytes >= self._timings.snapshot_bytes
         )
         position = applied - journal[0][1]
@@ -162,7 +162,7 @@ class SnapshotStore:
         if not (is_due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
         command, index, term = journal[position - 1]
-        previous = (_PURGED_COMMAND if is_purge else command, index, term)
+        previous = (_PURGED_COMMAND_PLACEHOLDER if is_purge else command, index, term)
         try:
             snapshot = state.snapshot(previous, journal[position])
             content = snapshot.encode()
@@ -219,7 +219,7 @@ class SnapshotStore:
             return None
         outgoing = self._outgoing.get(node)
         if outgoing is None:
-            loaded = self._load_to_send()
+            loaded = self._load_snapshot_to_send()
             if loaded is None:
                 return None
             snapshot, content = loaded
@@ -231,7 +231,7 @@ class SnapshotStore:
             del self._outgoing[node]
         return piece
 
-    def _load_to_send(self) -> tuple[Snapshot, bytes] | None:
+    def _load_snapshot_to_send(self) -> tuple[Snapshot, bytes] | None:
         if not self.is_rewrite_due:
             try:
                 return load_snapshot(self._vfs, self._folder)

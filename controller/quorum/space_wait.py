@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 
 logger = logging.getLogger(__name__)
 
@@ -55,7 +55,7 @@ class DiskSpaceWaiter:
                 try:
                     result = write()
                 except OSError as error:
-                    if error.errno not in DISK_FULL:
+                    if error.errno not in DISK_FULL_ERRNOS:
                         raise
                     self._wait(error)
                 else:

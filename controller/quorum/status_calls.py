@@ -11,15 +11,15 @@ import grpc
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.dialing import open_channel
 from controller.quorum.messages import HELLO_METADATA_KEY, VoterIdentity
-from controller.quorum.remedies import Statuses
+from controller.quorum.remedies import ControllerStatusesById
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 
-CALL_SECONDS_MAX: Final = 3.0
+STATUS_CALL_TIMEOUT_SECONDS: Final = 3.0
 OLD_RELEASE_TEXT: Final = "runs an earlier release"
 
 
-class StatusCalls:
+class ControllerStatusClient:
     """Calls other controllers for their status.
 
     Each call has its own connection, so a name whose address has changed is looked up again.
@@ -31,12 +31,12 @@ class StatusCalls:
 
     def ask(
         self, peers: Mapping[int, Sequence[Address]], join_at: Address | None = None
-    ) -> Statuses:
+    ) -> ControllerStatusesById:
         """Ask all peers at all their addresses at once. Blocks. Any thread may call this.
 
         With `join_at`, its own Raft listener, this node asks the leader to make it a voter.
         """
-        request, seconds = raft_pb2.StatusRequest(), CALL_SECONDS_MAX
+        request, seconds = raft_pb2.StatusRequest(), STATUS_CALL_TIMEOUT_SECONDS
         if join_at is not None:
             request.join_at.host, request.join_at.port = join_at
             seconds *= 2  # the leader calls back before it responds

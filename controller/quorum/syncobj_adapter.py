@@ -71,9 +71,9 @@ class RaftCore:
     ) -> None:
         self._journal = journal
         self._syncobj: Any = _HookedSyncObj(
-            node, other_voters, _settings(timings, journal), callbacks
+            node, other_voters, _make_syncobj_conf(timings, journal), callbacks
         )
-        self._syncobj._SyncObj__serializer = _Serializer(snapshots)
+        self._syncobj._SyncObj__serializer = _SnapshotPieceSource(snapshots)
         self._syncobj._SyncObj__needLoadDumpFile = False
         self.other_voters: set[Node] = self._syncobj._SyncObj__otherNodes
         self.learners: set[Node] = self._syncobj._SyncObj__readonlyNodes
@@ -235,7 +235,7 @@ class RaftCore:
         self._syncobj._SyncObj__onMessageReceived(sender, message)
 
 
-def convert_message(message: dict[str, Any]) -> Message:
+def message_from_library_dict(message: dict[str, Any]) -> Message:
     """Convert a dictionary that the library sends to a typed message.
 
     Raises InvariantError for the kinds that Ottla never causes: forwarded proposals, and pieces of
@@ -295,11 +295,11 @@ class _Transport(library.Transport):  # type: ignore[misc]
         self._send = send
 
     def send(self, node: Node, message: dict[str, Any]) -> bool:
-        self._send(node, convert_message(message))
+        self._send(node, message_from_library_dict(message))
         return True
 
 
-class _Serializer:
+class _SnapshotPieceSource:
     """Replaces the library's source of snapshots to send."""
 
     def __init__(self, snapshots: SnapshotStore) -> None:
@@ -312,7 +312,7 @@ class _Serializer:
         self._snapshots.cancel_sending(node)
 
 
-def _settings(timings: Timings, journal: Journal) -> Any:
+def _make_syncobj_conf(timings: Timings, journal: Journal) -> Any:
     return library.SyncObjConf(
         autoTick=False,
         appendEntriesUseBatch=False,
@@ -320,7 +320,7 @@ def _settings(timings: Timings, journal: Journal) -> Any:
         appendEntriesBatchSizeBytes=256 * 1024,
         raftMinTimeout=timings.election_min_ms / 1000,
         raftMaxTimeout=timings.election_max_ms / 1000,
-        leaderFallbackTimeout=timings.leader_fallback_ms / 1000,
+        leaderFallbackTimeout=timings.check_quorum_timeout_ms / 1000,
         connectionTimeout=max(1.0, timings.election_max_ms / 1000),
         dynamicMembershipChange=False,
         journalFile=journal,

@@ -24,9 +24,9 @@ import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import raft_pb2
-from controller.quorum.dialing import Peer
+from controller.quorum.dialing import OutgoingVoterConnection
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Message, TransportEvents, VoterIdentity
 from controller.quorum.timings import Timings
@@ -61,8 +61,8 @@ class Transport:
         self._events = events
         self._timings = timings
         self._tls = tls
-        self._peers: dict[int, Peer] = {}
-        self._closed_peers: list[Peer] = []
+        self._peers: dict[int, OutgoingVoterConnection] = {}
+        self._closed_peers: list[OutgoingVoterConnection] = []
         self._call_numbers = itertools.count(1)
         self._listener = RaftListener(identity, events, tls, self._dial_now, self._redial)
         self._listener.on_hello = on_hello
@@ -91,7 +91,7 @@ class Transport:
             if peer_id in self._peers:
                 self._peers[peer_id].addresses = tuple(addresses) or self._peers[peer_id].addresses
             elif addresses:
-                peer = Peer(
+                peer = OutgoingVoterConnection(
                     self._identity,
                     peer_id,
                     addresses,
@@ -114,7 +114,7 @@ class Transport:
         peer = self._peers.get(peer_id)
         return peer is not None and peer.queued_bytes < SNAPSHOT_QUEUED_BYTES_MAX
 
-    def software_of(self, peer_id: int) -> Software | None:
+    def software_of(self, peer_id: int) -> NodeRelease | None:
         """Return the release of a voter, or None if it has not called yet."""
         return self._listener.software.get(peer_id)
 
@@ -122,7 +122,7 @@ class Transport:
         """Return the wall time of a voter, or None if it has reported none lately."""
         return self._listener.wall_time_of(peer_id)
 
-    def refusal_of(self, peer_id: int) -> str:
+    def last_refusal_reason_of(self, peer_id: int) -> str:
         """Return why one side refused the last call to a voter, or an empty string if
         neither did.
         """

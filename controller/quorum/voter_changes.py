@@ -34,11 +34,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from controller.quorum.outcomes import Declined, Outcome, Refused
+from controller.quorum.outcomes import NotAppended, Outcome, VoterChangeRejected
 from controller.quorum.voter_set import VOTERS_MAX, VoterNode, VoterSet
 from ottla.core.errors import ErrorCode
 from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
-from ottla.core.health.voter_removal import removal_refusal
+from ottla.core.health.voter_removal import voter_removal_refusal
 from ottla.core.identifiers import Uuid, uuid_text
 
 logger = logging.getLogger(__name__)
@@ -47,7 +47,7 @@ REPLACE_SILENT_SECONDS = 3.0
 """How long a voter must be silent before another disk with its node id replaces it."""
 REMOVE_WAIT_SECONDS_MAX = 2.0
 """How long a removal waits for voters that are not known to be silent, as after an election."""
-ADMIT_SECONDS_MAX = 30.0
+ADMIT_STEP_TIMEOUT_SECONDS = 30.0
 """The time limit for one step of `admit`.
 
 After a time-out, the node keeps the entries that it has received, and asks again.
@@ -56,7 +56,7 @@ After a time-out, the node keeps the entries that it has received, and asks agai
 OutcomeCallback = Callable[[Outcome], None]
 
 
-class Leader(Protocol):
+class LeaderInterface(Protocol):
     """The part of the engine that changes of the voters need."""
 
     def is_ready_leader(self) -> bool: ...
@@ -96,7 +96,7 @@ class VoterChanges:
     counts as caught up. Times are in seconds of a monotonic clock.
     """
 
-    def __init__(self, leader: Leader, own_id: int, round_seconds: float) -> None:
+    def __init__(self, leader: LeaderInterface, own_id: int, round_seconds: float) -> None:
         self._leader = leader
         self._own_id = own_id
         self._round_seconds = round_seconds
@@ -113,10 +113,12 @@ class VoterChanges:
         voters = leader.voter_set()
         current_voter = voters.get(node_id)
         if current_voter is not None and current_voter.directory_id == node.directory_id:
-            done(Declined(ErrorCode.DUPLICATE_VOTER, f"node {node_id} is already a voter"))
+            done(
+                VoterChangeRejected(ErrorCode.DUPLICATE_VOTER, f"node {node_id} is already a voter")
+            )
         elif current_voter is not None:
             done(
-                Declined(
+                VoterChangeRejected(
                     ErrorCode.DUPLICATE_VOTER,
                     f"node {node_id} is already a voter, with "
                     f"{_describe_directory(current_voter)}: remove that one first with "
@@ -125,7 +127,7 @@ class VoterChanges:
             )
         elif len(voters) >= VOTERS_MAX:
             done(
-                Declined(
+                VoterChangeRejected(
                     ErrorCode.INVALID_REQUEST, f"a quorum has at most {VOTERS_MAX} voters: remove "
                     "one first"
                 )
@@ -153,10 +155,10 @@ class VoterChanges:
         voters = leader.voter_set()
         current_voter = voters.get(node_id)
         if current_voter is None:
-            done(Declined(ErrorCode.VOTER_NOT_FOUND, f"node {node_id} is not a voter"))
+            done(VoterChangeRejected(ErrorCode.VOTER_NOT_FOUND, f"node {node_id} is not a voter"))
         elif directory_id is not None and current_voter.directory_id not in (None, directory_id):
             done(
-                Declined(
+                VoterChangeRejected(
                     ErrorCode.VOTER_NOT_FOUND,
                     f"voter {node_id} has {_describe_directory(current_voter)}, "
                     f"not {uuid_text(directory_id)}",
@@ -164,15 +166,15 @@ class VoterChanges:
             )
         elif len(voters) == 1:
             done(
-                Declined(
+                VoterChangeRejected(
                     ErrorCode.INVALID_REQUEST,
                     f"node {node_id} is the last voter: add another one first",
                 )
             )
-        elif refusal := removal_refusal(node_id, voters.ids, self._silent_voter_ids(now)):
-            done(Declined(ErrorCode.INVALID_REQUEST, refusal))
+        elif refusal := voter_removal_refusal(node_id, voters.ids, self._silent_voter_ids(now)):
+            done(VoterChangeRejected(ErrorCode.INVALID_REQUEST, refusal))
         elif node_id == self._own_id:
-            done(Declined(ErrorCode.NOT_CONTROLLER, "a leader does not remove itself"))
+            done(VoterChangeRejected(ErrorCode.NOT_CONTROLLER, "a leader does not remove itself"))
         else:
             self._change = _PendingChange(node_id, None, deadline, done, 0, now)
 
@@ -185,7 +187,7 @@ class VoterChanges:
         """
 
         def done(outcome: Outcome) -> None:
-            if isinstance(outcome, Declined):
+            if isinstance(outcome, VoterChangeRejected):
                 logger.warning("controller %d cannot join yet: %s", node_id, outcome.message)
 
         if node_id == self._own_id or self._decline_unless_ready(lambda _: None):
@@ -195,7 +197,7 @@ class VoterChanges:
             logger.info(
                 "adding controller %d with %s to the quorum", node_id, _describe_directory(node)
             )
-            self.add(node_id, node, now=now, deadline=now + ADMIT_SECONDS_MAX, done=done)
+            self.add(node_id, node, now=now, deadline=now + ADMIT_STEP_TIMEOUT_SECONDS, done=done)
         elif (
             current_voter.directory_id != node.directory_id
             and now - self._leader.last_response_at(node_id) >= REPLACE_SILENT_SECONDS
@@ -214,28 +216,28 @@ class VoterChanges:
         if not leader.is_ready_leader():
             self.abandon()
             return
-        self._record_founder_directories()
+        self._record_initial_directory_ids()
         change = self._change
         if change is None:
             return
         if change.node is None and (refusal := self._removal_refusal(change, now)):
             self._finish_change(change)
-            change.done(Declined(ErrorCode.INVALID_REQUEST, refusal))
+            change.done(VoterChangeRejected(ErrorCode.INVALID_REQUEST, refusal))
             return
         if change.node is not None and not self._has_caught_up(change, change.node, now):
             fault = self._catch_up_failure(change.node_id, change.node)
         else:
-            fault = change.waits_because = self._maybe_append(change)
+            fault = change.waits_because = self._maybe_append_voter_set(change)
         if fault and now > change.deadline:
             self._finish_change(change)
-            change.done(Declined(ErrorCode.REQUEST_TIMED_OUT, fault))
+            change.done(VoterChangeRejected(ErrorCode.REQUEST_TIMED_OUT, fault))
 
     def abandon(self) -> None:
         """Cancel the change, because this voter does not lead. Its caller receives Refused."""
         change = self._change
         if change is not None:
             self._finish_change(change)
-            change.done(Refused(self._leader.leader_id()))
+            change.done(NotAppended(self._leader.leader_id()))
 
     def is_under_way(self) -> bool:
         return self._change is not None
@@ -289,9 +291,9 @@ class VoterChanges:
             silent = set(voter_ids) - self._responding_ids(removal)
         else:
             silent = self._silent_voter_ids(now)
-        return removal_refusal(removal.node_id, voter_ids, silent)
+        return voter_removal_refusal(removal.node_id, voter_ids, silent)
 
-    def _maybe_append(self, change: _PendingChange) -> str:
+    def _maybe_append_voter_set(self, change: _PendingChange) -> str:
         """Append the new set if a majority of it responds.
 
         Returns why the set was not appended, or an empty string if it was.
@@ -323,7 +325,7 @@ class VoterChanges:
     def _decline_unless_ready(self, done: OutcomeCallback) -> bool:
         """Return whether no change can begin now. In that case, `done` has received the reason."""
         if not self._leader.is_ready_leader():
-            done(Refused(self._leader.leader_id()))
+            done(NotAppended(self._leader.leader_id()))
             return True
         if self._change is not None or self._leader.has_uncommitted_voters():
             # The change under way may be this client's own first attempt, so report what it waits
@@ -334,11 +336,11 @@ class VoterChanges:
                 if reason
                 else "another change of the voters is under way: try again when it is done"
             )
-            done(Declined(ErrorCode.REQUEST_TIMED_OUT, message))
+            done(VoterChangeRejected(ErrorCode.REQUEST_TIMED_OUT, message))
             return True
         return False
 
-    def _record_founder_directories(self) -> None:
+    def _record_initial_directory_ids(self) -> None:
         """Append a set with the directory ids of the connected founders that have none in the set
         yet.
         """
@@ -346,7 +348,7 @@ class VoterChanges:
         voters = leader.voter_set()
         if all(node.directory_id for node in voters.voters.values()):
             return
-        with_directories = voters.with_directories(leader.connected_directories())
+        with_directories = voters.with_directory_ids(leader.connected_directories())
         if with_directories != voters and not leader.has_uncommitted_voters():
             leader.append_voters(with_directories, lambda _: None)
 

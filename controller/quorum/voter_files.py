@@ -32,7 +32,7 @@ from storage.vfs import OpenMode, Vfs, VfsFile, read_file_uncached, read_uncache
 
 logger = logging.getLogger(__name__)
 
-_PIECE_BYTES: Final = 1 << 20
+_READ_CHUNK_BYTES: Final = 1 << 20
 _CRC_BYTES: Final = 4
 
 
@@ -132,7 +132,9 @@ class VoterFiles:
 
     def _checksum(self, file: VfsFile, end: int) -> int:
         checksum = 0
-        for start in range(0, end, _PIECE_BYTES):
-            checksum = crc32c(read_uncached(file, min(_PIECE_BYTES, end - start), start), checksum)
+        for start in range(0, end, _READ_CHUNK_BYTES):
+            checksum = crc32c(
+                read_uncached(file, min(_READ_CHUNK_BYTES, end - start), start), checksum
+            )
         self.read_bytes += end
         return checksum

@@ -28,12 +28,12 @@ from ottla.core.errors import DecodeError
 from ottla.core.identifiers import NIL_UUID, Uuid
 
 VOTERS_MAX = 15
-HOST_BYTES_MAX = 255
+HOST_NAME_BYTES_MAX = 255
 RECOVERY_INDEX_JUMP = 1_000_000_000
 """How far `ottla recover` puts the new set of voters above every index that it has seen."""
 
 _VOTER_IDS_STRUCT = struct.Struct("<i16s")
-_PORT = struct.Struct("<H")
+_PORT_STRUCT = struct.Struct("<H")
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class VoterSet:
             {voter_id: node for voter_id, node in self.voters.items() if voter_id != node_id}
         )
 
-    def with_directories(self, directory_ids: Mapping[int, Uuid]) -> VoterSet:
+    def with_directory_ids(self, directory_ids: Mapping[int, Uuid]) -> VoterSet:
         """Return this set, with `directory_ids` filled in for the voters that have none yet."""
         return VoterSet(
             {
@@ -113,7 +113,7 @@ class VoterSet:
         return cls(voters)
 
 
-def founders(addresses: Mapping[int, Address]) -> VoterSet:
+def initial_voter_set(addresses: Mapping[int, Address]) -> VoterSet:
     """Return the set at index 0, with the addresses from the settings."""
     return VoterSet({voter_id: VoterNode(raft=address) for voter_id, address in addresses.items()})
 
@@ -121,18 +121,18 @@ def founders(addresses: Mapping[int, Address]) -> VoterSet:
 def _encode_address(address: Address | None) -> bytes:
     host, port = address or ("", 0)
     name = host.encode()
-    check(len(name) <= HOST_BYTES_MAX, "a host's name is too long", host=host)
-    return bytes([len(name)]) + name + _PORT.pack(port)
+    check(len(name) <= HOST_NAME_BYTES_MAX, "a host's name is too long", host=host)
+    return bytes([len(name)]) + name + _PORT_STRUCT.pack(port)
 
 
 def _decode_address(data: bytes, position: int) -> tuple[Address | None, int]:
     end = position + 1 + data[position]
-    (port,) = _PORT.unpack_from(data, end)
+    (port,) = _PORT_STRUCT.unpack_from(data, end)
     host = data[position + 1 : end].decode()
-    return (Address(host, port) if host else None), end + _PORT.size
+    return (Address(host, port) if host else None), end + _PORT_STRUCT.size
 
 
-class VoterHistory:
+class VoterSetHistory:
     """The sets in one log, in the order of their entries. The first may be older than the log."""
 
     def __init__(self, index: int, voters: VoterSet) -> None:

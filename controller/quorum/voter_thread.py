@@ -27,14 +27,13 @@ from controller.generated import raft_pb2
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.auto_join import AutoJoin, JoinPolicy
-from controller.quorum.bootstrap import check_founders, open_voter
+from controller.quorum.bootstrap import check_initial_voters, open_voter_files
 from controller.quorum.contacts import MajorityContactTracker
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
 from controller.quorum.engine import ConflictingLeader, RaftEngine
 from controller.quorum.inbox import (
     AddVoter,
-    AdmitVoter,
     CommandSubmitted,
     CreateQuorum,
     DescribeQuorum,
@@ -42,29 +41,30 @@ from controller.quorum.inbox import (
     MessagesReceived,
     PeerConnected,
     PeerDisconnected,
-    PeerGone,
+    PeerProcessEnded,
     RemoveVoter,
     Resign,
     Stop,
+    VoterJoinRequest,
     VotersReported,
 )
 from controller.quorum.messages import AppendEntries, InstallSnapshot, Message, TimeoutNow
-from controller.quorum.metadata_log import Leadership, Progress, StateMachine
+from controller.quorum.metadata_log import Leadership, StateMachine, VoterActivityCounters
 from controller.quorum.mounts import VoterMounts
 from controller.quorum.non_voter import NonVoter
-from controller.quorum.outcomes import Refused
-from controller.quorum.peers import Peers
-from controller.quorum.remedies import Statuses
+from controller.quorum.outcomes import NotAppended
+from controller.quorum.peers import PeerVoterTracker
+from controller.quorum.remedies import ControllerStatusesById
 from controller.quorum.resignation import Resignation
-from controller.quorum.search_reports import SearchReports
+from controller.quorum.search_reports import SearchingBrokerReports
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.space_wait import DiskSpaceWaiter, StoppedOnFullDisk
-from controller.quorum.status_calls import StatusCalls
+from controller.quorum.status_calls import ControllerStatusClient
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.transport import Transport, VoterIdentity
 from controller.quorum.voter_files import VoterFiles
-from controller.quorum.voter_set import RECOVERY_INDEX_JUMP, founders
+from controller.quorum.voter_set import RECOVERY_INDEX_JUMP, initial_voter_set
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem
@@ -78,7 +78,7 @@ _log = logging.getLogger(__name__)
 # Above this many waiting events, the threads that receive messages from other voters block.
 INBOX_EVENTS_MAX = 2048
 EVENTS_PER_TURN_MAX = 512
-LOCK_NAME = "voter.lock"
+LOCK_FILE_NAME = "voter.lock"
 
 
 class VoterThread:
@@ -98,7 +98,7 @@ class VoterThread:
     ) -> None:
         self._join_policy = auto_join
         self._auto_join: AutoJoin
-        self._status_calls: StatusCalls
+        self._status_calls: ControllerStatusClient
         self._node_id = node_id
         self._internal = internal
         self._voters = voters
@@ -120,9 +120,9 @@ class VoterThread:
         self._space_wait = DiskSpaceWaiter(node_id)
         self._turn_count = 0
         self._has_successor = False
-        self.peers = Peers(node_id, voters, internal, lambda: self.published)
+        self.peers = PeerVoterTracker(node_id, voters, internal, lambda: self.published)
         self._contacts = MajorityContactTracker(node_id)
-        self.search_reports = SearchReports()
+        self.search_reports = SearchingBrokerReports()
         self.transferred_term = 0
         """The term for which a leader last asked this voter to take over."""
         self.state = AppliedState(state_machine)
@@ -168,7 +168,7 @@ class VoterThread:
             was_voter and is_of_other_quorum,
         )
 
-    def query_other_controllers(self) -> Statuses:
+    def query_other_controllers(self) -> ControllerStatusesById:
         return self._auto_join.query_other_controllers()
 
     def majority_silence_ms(self, term: int) -> int | None:
@@ -212,13 +212,15 @@ class VoterThread:
             self._space_wait.cancel()
         self._inbox.put(event)
 
-    def progress(self) -> Progress:
+    def progress(self) -> VoterActivityCounters:
         """Return what the voter is doing, and record that the event loop is running.
 
         Only the event loop calls this.
         """
-        self._resignation.note_loop_step()
-        return Progress(self._turn_count, self._resignation.disk_write, self._has_successor)
+        self._resignation.record_event_loop_alive()
+        return VoterActivityCounters(
+            self._turn_count, self._resignation.disk_probe_write_number, self._has_successor
+        )
 
     def join(self, timeout_seconds: float | None = None) -> bool:
         """Wait until the thread ends, and return whether it did. If it is stuck, close its
@@ -269,7 +271,7 @@ class VoterThread:
         self._inbox.put(PeerDisconnected(peer_id))
 
     def gone(self, peer_id: int) -> None:
-        self._inbox.put(PeerGone(peer_id))
+        self._inbox.put(PeerProcessEnded(peer_id))
 
     def received(self, peer_id: int, directory_id: Uuid, messages: list[Message]) -> None:
         self.peers.note_message_from(peer_id)
@@ -306,7 +308,7 @@ class VoterThread:
                 transport.listen()  # even a single voter listens, so that others can join it
             self._auto_join.start()
             undo.callback(self._auto_join.stop)
-            probe = self._resignation.probe = DiskProbe(vfs, f"{directory}/{LOCK_NAME}")
+            probe = self._resignation.probe = DiskProbe(vfs, f"{directory}/{LOCK_FILE_NAME}")
             probe.start()
             undo.callback(probe.stop)
             self._thread = threading.Thread(
@@ -330,14 +332,14 @@ class VoterThread:
         """
         try:
             vfs.mkdirs(directory)
-            lock = vfs.lock(f"{directory}/{LOCK_NAME}")
+            lock = vfs.lock(f"{directory}/{LOCK_FILE_NAME}")
         except BlockingIOError as error:
             raise ConfigError(
                 f"{directory} is in use by another process: stop that process, or choose "
                 "another metadata.log.dir"
             ) from error
         undo.callback(lock.release)
-        mark, journal = open_voter(directory, self._node_id, vfs)
+        mark, journal = open_voter_files(directory, self._node_id, vfs)
         undo.callback(journal.close)
         self._level_in_mark = mark.level
         identity = VoterIdentity(
@@ -367,24 +369,24 @@ class VoterThread:
         self.files = VoterFiles(vfs, directory, mark, journal, snapshots)
         engine = RaftEngine(
             self._node_id,
-            founders(self._voters),
+            initial_voter_set(self._voters),
             journal,
             self.state,
             snapshots,
             lambda peer_id, message: transport.send(peer_id, self._add_stamp_and_report(message)),
-            is_founder=mark.is_founder,
+            is_founder=mark.is_initial_voter,
             timings=timings,
             source=random.Random(),
         )
         index, voters = engine.committed_voter_set()
         if index == 0:
-            check_founders(directory, mark, self._voters)
+            check_initial_voters(directory, mark, self._voters)
         elif voters.ids != tuple(sorted(self._voters)):
             _log.info(
                 "the voters are %s, because commands changed those of the settings",
                 _format_ids(voters.ids),
             )
-        self._status_calls = StatusCalls(identity, tls)
+        self._status_calls = ControllerStatusClient(identity, tls)
         self._auto_join = AutoJoin(
             self._node_id,
             self._voters,
@@ -403,7 +405,7 @@ class VoterThread:
         """
         now_ms = elapsed_ms()
         return self.search_reports.attach_report(
-            self._contacts.stamp_message(message, now_ms), now_ms
+            self._contacts.with_send_timestamp(message, now_ms), now_ms
         )
 
     def _run(self, engine: RaftEngine, resources: contextlib.ExitStack) -> None:
@@ -433,7 +435,7 @@ class VoterThread:
             while True:
                 event = self._inbox.get_nowait()
                 if isinstance(event, CommandSubmitted):
-                    event.done(Refused(None))
+                    event.done(NotAppended(None))
 
     # The thread
 
@@ -488,7 +490,7 @@ class VoterThread:
                 engine.members.note_reported_voters(index, voters)
             case CommandSubmitted(entries, done):
                 if self._resignation.is_requested:
-                    done(Refused(None))
+                    done(NotAppended(None))
                 else:
                     engine.submit(entries, done)
             case PeerConnected(peer_id, directory_id):
@@ -496,8 +498,8 @@ class VoterThread:
                     engine.peer_connected(peer_id, directory_id)
             case PeerDisconnected(peer_id):
                 engine.peer_disconnected(peer_id)
-            case PeerGone(peer_id):
-                engine.peer_gone(peer_id)
+            case PeerProcessEnded(peer_id):
+                engine.peer_process_ended(peer_id)
             case AddVoter(node_id, node, timeout_seconds, done):
                 now = library.now()
                 engine.changes.add(
@@ -508,7 +510,7 @@ class VoterThread:
                 engine.changes.remove(
                     node_id, directory_id, now=now, deadline=now + timeout_seconds, done=done
                 )
-            case AdmitVoter(node_id, node, voters_index):
+            case VoterJoinRequest(node_id, node, voters_index):
                 if voters_index == engine.members.index:
                     engine.changes.admit(node_id, node, library.now())
             case CreateQuorum(voters):

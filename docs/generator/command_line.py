@@ -11,7 +11,7 @@ import typer
 from docs.generator.tables import NOTICE, table
 from ottla.cli.main import build_app
 from ottla.cli.options.connection_options import PANEL as CONNECTION
-from ottla.cli.terminal.help import help_text, value_name
+from ottla.cli.terminal.help import help_text, metavar_of
 
 COMMON_OPTIONS = {"--help", "--bootstrap", "--cluster", "--json"}
 """Options that the introduction explains once."""
@@ -113,7 +113,7 @@ def _help_panel(parameter: Any) -> str | None:
 
 
 def _parameter_row(command: Any, parameter: Any) -> tuple[str, str]:
-    value = value_name(command, parameter)
+    value = metavar_of(command, parameter)
     if parameter.param_type_name == "argument":
         return f"`{value}`", help_text(parameter)
     names = ", ".join(f"`{name}`" for name in [*parameter.opts, *parameter.secondary_opts])

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.handlers.spec import HandlerSpec
-from broker.api.security.access import Access
-from broker.api.security.permissions import REFUSAL_CODES
+from broker.api.security.access import RequiredAccess
+from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES
 from docs.generator.tables import NOTICE, table
 from ottla.protocol.api import api_spec
 from ottla.protocol.calls.table import CALLS
@@ -66,7 +66,7 @@ REQUESTS_HEAD = ("API", "operation", "resource", "or", "without the right", "not
 
 
 def rights() -> str:
-    specs = sorted(load_all(), key=lambda spec: spec.api_key)
+    specs = sorted(load_all_handlers(), key=lambda spec: spec.api_key)
     requests = table(REQUESTS_HEAD, (row for spec in specs for row in _api_rows(spec)))
     return (
         NOTICE + INTRODUCTION + table(CALLS_HEAD, _call_rows()) + REQUESTS_INTRODUCTION + requests
@@ -87,18 +87,18 @@ def _api_rows(spec: HandlerSpec) -> Iterable[tuple[str, ...]]:
     return [(api, *_access_cells(access)) for access in spec.access]
 
 
-def _access_cells(access: Access) -> tuple[str, ...]:
+def _access_cells(access: RequiredAccess) -> tuple[str, ...]:
     alternatives = []
-    if access.or_cluster is not None:
-        alternatives.append(f"{access.or_cluster.name} on the cluster")
-    if access.or_any_topic is not None:
-        alternatives.append(f"{access.or_any_topic.name} on any topic")
+    if access.or_cluster_operation is not None:
+        alternatives.append(f"{access.or_cluster_operation.name} on the cluster")
+    if access.or_any_topic_operation is not None:
+        alternatives.append(f"{access.or_any_topic_operation.name} on any topic")
     return (
         access.operation.name,
         access.resource.name.lower().replace("_", " "),
         ", ".join(alternatives),
         "omitted from the response"
         if access.omits_unauthorized
-        else f"`{REFUSAL_CODES[access.resource].name}`",
+        else f"`{AUTHORIZATION_ERROR_CODES[access.resource].name}`",
         access.note,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared_settings, text_of
+from broker.settings.declared import declared_settings, format_setting_value
 from broker.settings.kafka import SETTINGS_RAISED_TO_MINIMUM
 from docs.generator.tables import NOTICE, table
 from ottla.core.configs.broker_configs import (
@@ -98,7 +98,7 @@ def _node_settings() -> list[SettingSpec]:
 
 
 def _node_setting_row(spec: SettingSpec) -> tuple[str, ...]:
-    default = "required" if spec.required else text_of(spec.default) or ""
+    default = "required" if spec.required else format_setting_value(spec.default) or ""
     dynamic = "" if spec.update_mode is UpdateMode.READ_ONLY else "yes"
     meaning = spec.documentation + (" Listeners can differ." if spec.per_listener else "")
     if spec.needs:

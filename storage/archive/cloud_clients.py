@@ -13,13 +13,13 @@ from storage.archive.cloud_credentials import (
     ENDPOINT_VARIABLES,
     aws_settings,
     azure_settings,
-    first_value,
+    first_nonempty_variable,
     google_settings,
 )
 from storage.archive.store import StoreError
 from storage.archive.urls import Bucket
 
-Client = S3Store | GCSStore | AzureStore
+ObstoreClient = S3Store | GCSStore | AzureStore
 
 _RETRY_CONFIG: Final = {
     "max_retries": 3,
@@ -32,7 +32,7 @@ _RETRY_CONFIG: Final = {
 }
 
 
-def create_client(bucket: Bucket, *, is_basic: bool = False) -> Client:
+def create_client(bucket: Bucket, *, is_basic: bool = False) -> ObstoreClient:
     """Create the client for a bucket, without sending a request.
 
     Errors other than StoreError may contain credentials. A basic client omits what some S3 servers
@@ -55,9 +55,11 @@ def create_client(bucket: Bucket, *, is_basic: bool = False) -> Client:
         client_class, config = AzureStore, azure_settings(variables)
     else:
         client_class, config = GCSStore, google_settings(variables)
-    endpoint = config.get("endpoint") or first_value(variables, *ENDPOINT_VARIABLES[bucket.scheme])
+    endpoint = config.get("endpoint") or first_nonempty_variable(
+        variables, *ENDPOINT_VARIABLES[bucket.scheme]
+    )
     options["allow_http"] = endpoint.startswith("http://")
-    client: Client = client_class(
+    client: ObstoreClient = client_class(
         bucket.name,
         prefix=bucket.prefix or None,
         config=config,

@@ -21,7 +21,7 @@ from typing import Final
 
 from storage.archive.store import StoreError
 
-Variables = Mapping[str, str]
+EnvironmentVariables = Mapping[str, str]
 
 ENDPOINT_VARIABLES: Final = {
     "s3": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"),
@@ -30,9 +30,9 @@ ENDPOINT_VARIABLES: Final = {
 }
 _AWS_KEY_VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 _AWS_SESSION_VARIABLES: Final = (*_AWS_KEY_VARIABLES, "AWS_SESSION_TOKEN")
-_AWS_POD_VARIABLES: Final = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
-_AWS_TASK_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
-_AWS_URL_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
+_AWS_WEB_IDENTITY_VARIABLES: Final = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
+_AWS_RELATIVE_URI_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
+_AWS_FULL_URI_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
 _AWS_TOKEN_VARIABLE: Final = "AWS_CONTAINER_AUTHORIZATION_TOKEN"
 _AWS_UNSUPPORTED_PROFILE_KEYS: Final = (
     "role_arn",
@@ -44,7 +44,7 @@ _AWS_UNSUPPORTED_PROFILE_KEYS: Final = (
 )
 _AWS_KEYS_REMEDY: Final = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 
-_AZURE_SECRETS: Final = {
+_AZURE_SECRET_VARIABLES: Final = {
     "bearer_token": ("AZURE_STORAGE_TOKEN",),
     "access_key": (
         "AZURE_STORAGE_KEY",
@@ -68,7 +68,10 @@ _AZURE_APPLICATION_VARIABLES: Final = {
         "AZURE_TENANT_ID",
     ),
 }
-_CONNECTION_SECRETS: Final = {"accountkey": "access_key", "sharedaccesssignature": "sas_token"}
+_CONNECTION_STRING_SECRET_KEYS: Final = {
+    "accountkey": "access_key",
+    "sharedaccesssignature": "sas_token",
+}
 
 _GOOGLE_FILE_VARIABLES: Final = (
     "GOOGLE_SERVICE_ACCOUNT",
@@ -87,33 +90,39 @@ _GOOGLE_FILE_REMEDY: Final = (
 )
 
 
-def aws_settings(variables: Variables) -> dict[str, str]:
+def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     """Return obstore's settings for S3.
 
     Precedence: keys in variables, a profile that a variable names, the pod, the default profile,
     the container, the machine.
     """
-    has_keys = bool(first_value(variables, *_AWS_SESSION_VARIABLES))
-    name = first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
+    has_keys = bool(first_nonempty_variable(variables, *_AWS_SESSION_VARIABLES))
+    name = first_nonempty_variable(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
     section = name if name == "default" else f"profile {name}"
     named_file = variables.get("AWS_SHARED_CREDENTIALS_FILE")
-    is_named = named_file or first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE")
+    is_named = named_file or first_nonempty_variable(
+        variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE"
+    )
     # Whether the keys are to come from a profile.
-    is_needed = not has_keys and bool(is_named or not first_value(variables, *_AWS_POD_VARIABLES))
+    is_needed = not has_keys and bool(
+        is_named or not first_nonempty_variable(variables, *_AWS_WEB_IDENTITY_VARIABLES)
+    )
     profile = {
         **_read_profile_section(
             variables.get("AWS_CONFIG_FILE"), "config", section, is_needed=is_needed
         ),
         **_read_profile_section(named_file, "credentials", name, is_needed=is_needed),
     }
-    settings = _profile_keys(name, profile) if is_needed else {}
+    settings = _read_profile_access_keys(name, profile) if is_needed else {}
     if has_keys:
         _require_variables(variables, *_AWS_KEY_VARIABLES)
-        settings = {key.lower(): first_value(variables, key) for key in _AWS_SESSION_VARIABLES}
+        settings = {
+            key.lower(): first_nonempty_variable(variables, key) for key in _AWS_SESSION_VARIABLES
+        }
     settings = settings or _aws_identity_settings(variables)
-    if not first_value(variables, "AWS_REGION", "AWS_DEFAULT_REGION"):
+    if not first_nonempty_variable(variables, "AWS_REGION", "AWS_DEFAULT_REGION"):
         settings["region"] = profile.get("region", "")
-    if not first_value(variables, *ENDPOINT_VARIABLES["s3"]):
+    if not first_nonempty_variable(variables, *ENDPOINT_VARIABLES["s3"]):
         settings["endpoint"] = profile.get("endpoint_url", "")
     return {key: value for key, value in settings.items() if value}
 
@@ -133,7 +142,7 @@ def _read_profile_section(
     return dict(parser[name]) if parser.has_section(name) else {}
 
 
-def _profile_keys(name: str, profile: Variables) -> dict[str, str]:
+def _read_profile_access_keys(name: str, profile: EnvironmentVariables) -> dict[str, str]:
     if name != "default" and not profile:
         raise StoreError(f"AWS_PROFILE names the profile '{name}', which does not exist")
     if unsupported_key := next(
@@ -151,61 +160,70 @@ def _profile_keys(name: str, profile: Variables) -> dict[str, str]:
     return keys
 
 
-def _aws_identity_settings(variables: Variables) -> dict[str, str]:
+def _aws_identity_settings(variables: EnvironmentVariables) -> dict[str, str]:
     """Return the settings for the identity of the pod, the container or the machine.
 
     An empty result leaves the choice to obstore.
     """
-    _refuse_empty(variables, *_AWS_KEY_VARIABLES)
-    _refuse_unsupported(variables, "AWS_ACCESS_KEY", "AWS_SECRET_KEY", remedy=_AWS_KEYS_REMEDY)
-    if first_value(variables, *_AWS_POD_VARIABLES):
-        _require_variables(variables, *_AWS_POD_VARIABLES)
+    _refuse_empty_variables(variables, *_AWS_KEY_VARIABLES)
+    _refuse_unsupported_variables(
+        variables, "AWS_ACCESS_KEY", "AWS_SECRET_KEY", remedy=_AWS_KEYS_REMEDY
+    )
+    if first_nonempty_variable(variables, *_AWS_WEB_IDENTITY_VARIABLES):
+        _require_variables(variables, *_AWS_WEB_IDENTITY_VARIABLES)
         return {}
-    _refuse_empty(variables, "AWS_WEB_IDENTITY_TOKEN_FILE", _AWS_TASK_VARIABLE)
-    if _AWS_TASK_VARIABLE in variables:
+    _refuse_empty_variables(variables, "AWS_WEB_IDENTITY_TOKEN_FILE", _AWS_RELATIVE_URI_VARIABLE)
+    if _AWS_RELATIVE_URI_VARIABLE in variables:
         return {}
-    token_file = first_value(variables, f"{_AWS_TOKEN_VARIABLE}_FILE")
-    if token_file or first_value(variables, _AWS_URL_VARIABLE, _AWS_TOKEN_VARIABLE):
-        _require_variables(variables, _AWS_URL_VARIABLE)
+    token_file = first_nonempty_variable(variables, f"{_AWS_TOKEN_VARIABLE}_FILE")
+    if token_file or first_nonempty_variable(
+        variables, _AWS_FULL_URI_VARIABLE, _AWS_TOKEN_VARIABLE
+    ):
+        _require_variables(variables, _AWS_FULL_URI_VARIABLE)
         if not token_file:
             remedy = f"put the token into a file, and set {_AWS_TOKEN_VARIABLE}_FILE"
-            _refuse_unsupported(variables, _AWS_TOKEN_VARIABLE, remedy=remedy)
+            _refuse_unsupported_variables(variables, _AWS_TOKEN_VARIABLE, remedy=remedy)
         # obstore ignores the URL unless it also has a file.
         return {"container_authorization_token_file": token_file or os.devnull}
-    if _is_on(variables, "AWS_EC2_METADATA_DISABLED") and "AWS_SKIP_SIGNATURE" not in variables:
+    if (
+        _is_variable_true(variables, "AWS_EC2_METADATA_DISABLED")
+        and "AWS_SKIP_SIGNATURE" not in variables
+    ):
         raise StoreError(
             f"AWS_EC2_METADATA_DISABLED forbids the identity of the machine; {_AWS_KEYS_REMEDY}"
         )
     return {}
 
 
-def azure_settings(variables: Variables) -> dict[str, str]:
+def azure_settings(variables: EnvironmentVariables) -> dict[str, str]:
     """Return obstore's settings for Azure.
 
-    Precedence: the connection string, `_AZURE_SECRETS`, Azure's command line, the pod, the machine.
-    AZURE_CREDENTIAL_TYPE overrides this order.
+    Precedence: the connection string, `_AZURE_SECRET_VARIABLES`, Azure's command line, the pod, the
+    machine. AZURE_CREDENTIAL_TYPE overrides this order.
     """
     connection = _parse_connection_string(variables)
-    account = connection.get("accountname") or first_value(
+    account = connection.get("accountname") or first_nonempty_variable(
         variables, "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"
     )
     if not account:
         raise StoreError("set AZURE_STORAGE_ACCOUNT_NAME to the account that has the container")
     secrets = {
-        kind: connection[key] for key, kind in _CONNECTION_SECRETS.items() if connection.get(key)
+        kind: connection[key]
+        for key, kind in _CONNECTION_STRING_SECRET_KEYS.items()
+        if connection.get(key)
     }
-    for kind, names in _AZURE_SECRETS.items():
-        if secret := first_value(variables, *names):
+    for kind, names in _AZURE_SECRET_VARIABLES.items():
+        if secret := first_nonempty_variable(variables, *names):
             secrets.setdefault(kind, secret)
     kind = (
-        first_value(variables, "AZURE_CREDENTIAL_TYPE")
+        first_nonempty_variable(variables, "AZURE_CREDENTIAL_TYPE")
         or next(iter(secrets), None)
         or _azure_credential_type(variables)
     )
     settings = {"account_name": account, "credential_type": kind, **secrets}
     if kind in ("client_secret", "workload_identity"):
         for key, names in _AZURE_APPLICATION_VARIABLES.items():
-            settings[key] = first_value(variables, *names)
+            settings[key] = first_nonempty_variable(variables, *names)
             if not settings[key]:
                 raise _incomplete_credentials_error(names[-1])
     if endpoint := connection.get("blobendpoint"):
@@ -215,13 +233,13 @@ def azure_settings(variables: Variables) -> dict[str, str]:
     return settings
 
 
-def _parse_connection_string(variables: Variables) -> dict[str, str]:
-    text = first_value(variables, "AZURE_STORAGE_CONNECTION_STRING")
+def _parse_connection_string(variables: EnvironmentVariables) -> dict[str, str]:
+    text = first_nonempty_variable(variables, "AZURE_STORAGE_CONNECTION_STRING")
     parts = (part.partition("=") for part in text.split(";") if part.strip())
     return {name.strip().lower(): value.strip() for name, _, value in parts}
 
 
-def _azure_credential_type(variables: Variables) -> str:
+def _azure_credential_type(variables: EnvironmentVariables) -> str:
     """Return obstore's `credential_type` for the case that no secret is set."""
     if any(
         key != "accountname" and "endpoint" not in key
@@ -230,41 +248,43 @@ def _azure_credential_type(variables: Variables) -> str:
         raise _incomplete_credentials_error(
             "AccountKey or SharedAccessSignature in AZURE_STORAGE_CONNECTION_STRING"
         )
-    for names in _AZURE_SECRETS.values():
-        _refuse_empty(variables, *names)
+    for names in _AZURE_SECRET_VARIABLES.values():
+        _refuse_empty_variables(variables, *names)
     remedy = "set AZURE_CLIENT_SECRET, AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY"
-    _refuse_unsupported(variables, "AZURE_CLIENT_CERTIFICATE_PATH", "AZURE_PASSWORD", remedy=remedy)
-    if _is_on(variables, "AZURE_USE_AZURE_CLI"):
+    _refuse_unsupported_variables(
+        variables, "AZURE_CLIENT_CERTIFICATE_PATH", "AZURE_PASSWORD", remedy=remedy
+    )
+    if _is_variable_true(variables, "AZURE_USE_AZURE_CLI"):
         return "azure_cli"
     return "workload_identity" if variables.get("AZURE_FEDERATED_TOKEN_FILE") else "auto"
 
 
-def google_settings(variables: Variables) -> dict[str, str]:
+def google_settings(variables: EnvironmentVariables) -> dict[str, str]:
     """Return obstore's settings for GCS.
 
     Precedence: a token, a key or file that a variable names, gcloud's file, the machine.
     """
     inline = ("GOOGLE_BEARER_TOKEN", "GOOGLE_SERVICE_ACCOUNT_KEY")
-    _refuse_empty(variables, *inline)
+    _refuse_empty_variables(variables, *inline)
     names = [name for name in _GOOGLE_FILE_VARIABLES if name in variables]
-    if first_value(variables, *inline):
+    if first_nonempty_variable(variables, *inline):
         return {}
     if names:
-        _refuse_empty(variables, names[0])
+        _refuse_empty_variables(variables, names[0])
         # The message omits the path, since people put the key itself into these variables.
-        _check_google_file(variables[names[0]], f"the file of {names[0]}")
+        _check_google_credentials_file(variables[names[0]], f"the file of {names[0]}")
         return {}
     others = ("GOOGLE_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN")
-    _refuse_unsupported(variables, *others, remedy=_GOOGLE_FILE_REMEDY)
+    _refuse_unsupported_variables(variables, *others, remedy=_GOOGLE_FILE_REMEDY)
     folder = variables.get("CLOUDSDK_CONFIG") or os.path.expanduser("~/.config/gcloud")
     path = os.path.join(folder, "application_default_credentials.json")
     if not os.path.exists(path):
         return {}
-    _check_google_file(path, path)
+    _check_google_credentials_file(path, path)
     return {"application_credentials": path}
 
 
-def _check_google_file(path: str, name: str) -> None:
+def _check_google_credentials_file(path: str, name: str) -> None:
     try:
         kind = json.loads(Path(path).read_bytes()).get("type")
     except OSError as error:
@@ -278,7 +298,7 @@ def _check_google_file(path: str, name: str) -> None:
         )
 
 
-def first_value(variables: Variables, *names: str) -> str:
+def first_nonempty_variable(variables: EnvironmentVariables, *names: str) -> str:
     """Return the first value of these variables that is not empty, or "" if there is none.
 
     The value is stripped, because a secret's file often adds a line end.
@@ -286,26 +306,28 @@ def first_value(variables: Variables, *names: str) -> str:
     return next(filter(None, (variables.get(name, "").strip() for name in names)), "")
 
 
-def _is_on(variables: Variables, name: str) -> bool:
-    return first_value(variables, name).lower() in ("true", "1", "on", "yes", "y")
+def _is_variable_true(variables: EnvironmentVariables, name: str) -> bool:
+    return first_nonempty_variable(variables, name).lower() in ("true", "1", "on", "yes", "y")
 
 
 def _incomplete_credentials_error(missing: str) -> StoreError:
     return StoreError(f"the credentials are incomplete; set {missing}")
 
 
-def _require_variables(variables: Variables, *names: str, where: str = "") -> None:
-    if missing := [name for name in names if not first_value(variables, name)]:
+def _require_variables(variables: EnvironmentVariables, *names: str, where: str = "") -> None:
+    if missing := [name for name in names if not first_nonempty_variable(variables, name)]:
         raise _incomplete_credentials_error(" and ".join(missing) + where)
 
 
-def _refuse_empty(variables: Variables, *names: str) -> None:
+def _refuse_empty_variables(variables: EnvironmentVariables, *names: str) -> None:
     for name in names:
-        if name in variables and not first_value(variables, name):
+        if name in variables and not first_nonempty_variable(variables, name):
             raise StoreError(f"{name} is empty; set its value, or remove the variable")
 
 
-def _refuse_unsupported(variables: Variables, *names: str, remedy: str) -> None:
+def _refuse_unsupported_variables(
+    variables: EnvironmentVariables, *names: str, remedy: str
+) -> None:
     for name in names:
         if variables.get(name):
             raise StoreError(f"Ottla does not support {name}; {remedy}")

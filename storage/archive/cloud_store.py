@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import obstore
 from obstore.exceptions import NotFoundError
 
-from storage.archive.cloud_clients import Client, create_client
+from storage.archive.cloud_clients import ObstoreClient, create_client
 from storage.archive.layout import may_be_archive_key
 from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import Bucket, check_key
@@ -29,9 +29,9 @@ CALL_SECONDS_MAX: Final = 30.0
 added.
 """
 BYTES_PER_SECOND_MIN: Final = 256 * 1024
-_CHUNK_BYTES: Final = 4 * 1024 * 1024
+_COPY_BYTES_PER_LOOP_STEP: Final = 4 * 1024 * 1024
 """The most bytes that the event loop copies in one step."""
-_KEYS_PER_REQUEST: Final = 1000
+_KEYS_PER_LIST_REQUEST: Final = 1000
 _DELETIONS_PER_REQUEST: Final = 100
 """The most deletions in one request. S3 allows 1,000, but a busy server needs more than
 CALL_SECONDS_MAX for that many.
@@ -47,7 +47,7 @@ _OBJECT_LOCK_PATTERN: Final = re.compile(
     r"|(Legal|Active) ?Hold",
     re.IGNORECASE,
 )
-_IDENTITY_URL_PATTERN: Final = re.compile(
+_METADATA_SERVICE_URL_PATTERN: Final = re.compile(
     r"/latest/(api|meta-data)/|/computeMetadata/|/metadata/identity/"
 )
 _OVERWRITE_REFUSED_STATUSES: Final = ("400", "403", "405", "409", "412", "429")
@@ -94,7 +94,7 @@ class _RequestError(StoreError):
         self.code = code
 
     @property
-    def may_lack_checksums(self) -> bool:
+    def suggests_no_checksum_support(self) -> bool:
         """Whether the error suggests that the server does not support checksums.
 
         This is False for a checksum mismatch, such as BadDigest.
@@ -121,7 +121,7 @@ class CloudStore:
     def __init__(self, bucket: Bucket) -> None:
         self.url = f"{bucket.scheme}://{bucket.name}/{bucket.prefix}".removesuffix("/")
         self._bucket = bucket
-        self._clients: dict[bool, Client] = {}
+        self._clients: dict[bool, ObstoreClient] = {}
         """The clients that were created, by `is_basic`."""
         self._sends_checksums = self._deletes_in_bulk = bucket.scheme == "s3"
 
@@ -132,14 +132,16 @@ class CloudStore:
         try:
             await self._put(key, data, has_checksum=has_checksum)
         except _RequestError as failure:
-            if self._bucket.scheme != "s3" or not failure.may_lack_checksums:
+            if self._bucket.scheme != "s3" or not failure.suggests_no_checksum_support:
                 raise
             # Retry with the opposite choice. Checksums may also have to be switched on again,
             # because Object Lock requires them and can be enabled while the broker runs.
             try:
                 await self._put(key, data, has_checksum=not has_checksum)
             except _RequestError as retry_failure:
-                raise (failure if retry_failure.may_lack_checksums else retry_failure) from None
+                raise (
+                    failure if retry_failure.suggests_no_checksum_support else retry_failure
+                ) from None
             self._sends_checksums = not has_checksum
 
     async def _put(self, key: str, data: Buffer, *, has_checksum: bool) -> None:
@@ -175,7 +177,7 @@ class CloudStore:
             try:
                 response = await obstore.get_async(client, key, options=options)
             except Exception as error:
-                if _is_missing(error):
+                if _is_missing_object_error(error):
                     raise MissingObject(key) from None
                 # Servers refuse a range that begins after the end in different ways.
                 is_refused = _http_status(error) == "416" or "Range" in str(error)
@@ -184,7 +186,7 @@ class CloudStore:
                 raise
         start, end = response.range
         async with self._request(f"read {key}", end - start):
-            chunks = [chunk async for chunk in response.stream(_CHUNK_BYTES)]
+            chunks = [chunk async for chunk in response.stream(_COPY_BYTES_PER_LOOP_STEP)]
         return (await _join_parts(chunks))[:size]
 
     async def delete(self, keys: Sequence[str]) -> None:
@@ -222,14 +224,14 @@ class CloudStore:
                     *(obstore.delete_async(client, [key]) for key in key_batch),
                     return_exceptions=True,
                 ):
-                    if isinstance(result, BaseException) and not _is_missing(result):
+                    if isinstance(result, BaseException) and not _is_missing_object_error(result):
                         raise result
 
     async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         if prefix:
             check_key(prefix.removesuffix("/"))
         async with self._request("list objects") as client:
-            pages = obstore.list(client, prefix or None, chunk_size=_KEYS_PER_REQUEST)
+            pages = obstore.list(client, prefix or None, chunk_size=_KEYS_PER_LIST_REQUEST)
         while True:
             async with self._request("list objects"):
                 page = await anext(pages, None)
@@ -259,7 +261,7 @@ class CloudStore:
             try:
                 await obstore.head_async(client, key)
             except Exception as error:
-                if _is_missing(error):
+                if _is_missing_object_error(error):
                     return True
                 raise
         return False
@@ -267,7 +269,7 @@ class CloudStore:
     @contextlib.asynccontextmanager
     async def _request(
         self, action: str, size: int = 0, *, is_basic: bool = False
-    ) -> AsyncIterator[Client]:
+    ) -> AsyncIterator[ObstoreClient]:
         """Yield a client for one request that transfers `size` bytes, under a time limit.
 
         Turns failures into a `_RequestError` that quotes no secret.
@@ -299,7 +301,7 @@ class CloudStore:
 
 async def _join_parts(parts: Sequence[Buffer]) -> bytes:
     """Join the parts. A large join runs in a thread, since it releases the GIL."""
-    if len(parts) > 1 and sum(map(len, parts)) > _CHUNK_BYTES:
+    if len(parts) > 1 and sum(map(len, parts)) > _COPY_BYTES_PER_LOOP_STEP:
         return await asyncio.to_thread(b"".join, parts)
     return b"".join(parts)
 
@@ -314,7 +316,7 @@ def _error_code(error: BaseException) -> str | None:
     return regex_match and regex_match["code"]
 
 
-def _is_missing(error: BaseException) -> bool:
+def _is_missing_object_error(error: BaseException) -> bool:
     """Return whether the error reports a missing object.
 
     A missing bucket is a fault of the store, and must not look like a lost object.
@@ -325,7 +327,7 @@ def _is_missing(error: BaseException) -> bool:
 
 def _describe_error(error: Exception) -> str:
     text, status, code = str(error), _http_status(error), _error_code(error)
-    if _IDENTITY_URL_PATTERN.search(text):
+    if _METADATA_SERVICE_URL_PATTERN.search(text):
         return "no credentials are set, and the machine has no identity"
     if code in _COLD_STORAGE_REMEDIES:
         return (

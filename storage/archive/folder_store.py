@@ -18,14 +18,14 @@ from typing import Final, TypeVar
 
 from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import check_key
-from storage.vfs import Buffer, OpenMode, Vfs, write_uncached
+from storage.vfs import Buffer, OpenMode, Vfs, write_bypassing_cache
 
 T = TypeVar("T")
 
 INCOMPLETE_FOLDER: Final = ".incomplete"
-INCOMPLETE_SECONDS_MAX: Final = 3600
+INCOMPLETE_FILE_AGE_SECONDS_MAX: Final = 3600
 CALL_SECONDS_MAX: Final = 120.0
-_THREADS: Final = 8
+_THREAD_COUNT: Final = 8
 _FILES_PER_CALL: Final = 500
 
 
@@ -47,7 +47,7 @@ class FolderStore:
         self.url = os.path.abspath(root)
         self._vfs = vfs
         self._known_folder = self.url
-        self._threads = ThreadPoolExecutor(_THREADS, "archive-folder")
+        self._threads = ThreadPoolExecutor(_THREAD_COUNT, "archive-folder")
 
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
         check_key(key)
@@ -77,9 +77,9 @@ class FolderStore:
 
     async def _run_in_thread(self, action: str, work: Callable[[], T]) -> T:
         def checked() -> T:
-            self._check_present()
+            self._check_folder_exists()
             result = work()
-            self._check_present()  # otherwise an unmount could look like a missing file
+            self._check_folder_exists()  # otherwise an unmount could look like a missing file
             return result
 
         try:
@@ -89,7 +89,7 @@ class FolderStore:
             cause = error.strerror or f"no response within {CALL_SECONDS_MAX:.0f} s"
             raise StoreError(f"cannot {action} in the archive {self.url}: {cause}") from error
 
-    def _check_present(self) -> None:
+    def _check_folder_exists(self) -> None:
         if not self._vfs.is_dir(self._known_folder):
             raise StoreError(
                 f"the folder {self._known_folder} of the archive is missing or cannot be read; "
@@ -107,13 +107,13 @@ class FolderStore:
     def _put(self, key: str, parts: Sequence[Buffer]) -> None:
         vfs, now = self._vfs, int(time.time())
         vfs.mkdirs(self._path(INCOMPLETE_FOLDER))
-        self._remove_incomplete(before=now - INCOMPLETE_SECONDS_MAX)
+        self._remove_old_incomplete_files(before=now - INCOMPLETE_FILE_AGE_SECONDS_MAX)
         temporary = self._path(f"{INCOMPLETE_FOLDER}/{now:012d}-{secrets.token_hex(8)}")
         try:
             with contextlib.closing(vfs.open(temporary, OpenMode.CREATE_NEW)) as file:
                 position = 0
                 for part in parts:
-                    write_uncached(file, part, position)
+                    write_bypassing_cache(file, part, position)
                     position += len(part)
                 file.fsync()
             vfs.mkdirs(os.path.dirname(self._path(key)))
@@ -134,7 +134,7 @@ class FolderStore:
             vfs.fsync_dir(folder)
         self._remember_folder(key)
 
-    def _remove_incomplete(self, before: int) -> None:
+    def _remove_old_incomplete_files(self, before: int) -> None:
         """Remove the incomplete files that were begun before the time `before`, in seconds.
 
         If a clock is wrong and a file is still being written, its put fails at the rename.

@@ -23,9 +23,9 @@ from storage.vfs import Buffer
 STEP_BYTES: Final = 32 * 1024
 """A scan may pause after this many bytes, which contain at most 540 batches."""
 # Length, magic.
-_SIZE_FIELDS: Final = Struct(">8xi4xb")
+_LENGTH_AND_MAGIC_STRUCT: Final = Struct(">8xi4xb")
 # Base offset, length, magic, last offset delta, record count.
-_OFFSET_FIELDS: Final = Struct(">qi4xb6xi30xi")
+_OFFSET_FIELDS_STRUCT: Final = Struct(">qi4xb6xi30xi")
 
 
 class BatchRun(NamedTuple):
@@ -46,7 +46,7 @@ def batch_positions(data: Buffer) -> array[int]:
     Raises DecodeError.
     """
     positions, position, size = array("I", [0]), 0, len(data)
-    unpack, append = _SIZE_FIELDS.unpack_from, positions.append
+    unpack, append = _LENGTH_AND_MAGIC_STRUCT.unpack_from, positions.append
     while position < size:
         step_end = scan_step_end(data, position)
         while position < step_end:
@@ -59,12 +59,12 @@ def batch_positions(data: Buffer) -> array[int]:
     return positions
 
 
-def iter_runs(data: Buffer, offset: int) -> Iterator[BatchRun]:
+def iter_batch_runs(data: Buffer, offset: int) -> Iterator[BatchRun]:
     """Yield all batches, in runs of about STEP_BYTES at most. Raises DecodeError.
 
     A batch that begins below `offset` is a run of its own.
     """
-    position, size, unpack = 0, len(data), _OFFSET_FIELDS.unpack_from
+    position, size, unpack = 0, len(data), _OFFSET_FIELDS_STRUCT.unpack_from
     while position < size:
         start, step_end = position, scan_step_end(data, position)
         base_offset, *_ = unpack(data, position)

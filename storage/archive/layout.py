@@ -32,16 +32,16 @@ from storage.archive.store import ArchiveError, DamagedObject
 
 M = TypeVar("M", bound=Message)
 
-VERSION: Final = 2
+NEWEST_ENVELOPE_VERSION: Final = 2
 """The newest envelope version. Only manifests have version 2, from metadata.version 28 on."""
 MESSAGE_BYTES_MAX: Final = 1 << 30
-MEMBERS_PREFIX: Final = "clusters/"
+CLUSTER_KEYS_PREFIX: Final = "clusters/"
 _MAGIC: Final = b"OTTLAARC"
-_ENVELOPE: Final = Struct(">8sHI")
+_ENVELOPE_STRUCT: Final = Struct(">8sHI")
 
 
-def member_key(cluster_id: str) -> str:
-    return MEMBERS_PREFIX + cluster_id
+def cluster_member_key(cluster_id: str) -> str:
+    return CLUSTER_KEYS_PREFIX + cluster_id
 
 
 def data_key(cluster_id: str, generation: int, unique: str) -> str:
@@ -93,7 +93,7 @@ def generation_of(key: str) -> int | None:
 
 def encode(message: Message) -> bytes:
     body = zlib.compress(message.SerializeToString(deterministic=True), 1)
-    return _ENVELOPE.pack(_MAGIC, getattr(message, "format", 0) or 1, crc32c(body)) + body
+    return _ENVELOPE_STRUCT.pack(_MAGIC, getattr(message, "format", 0) or 1, crc32c(body)) + body
 
 
 def decode(kind: type[M], key: str, data: bytes) -> M:
@@ -101,15 +101,15 @@ def decode(kind: type[M], key: str, data: bytes) -> M:
 
     Raises DamagedObject, or ArchiveError if a newer release wrote the object.
     """
-    if len(data) < _ENVELOPE.size or not data.startswith(_MAGIC):
+    if len(data) < _ENVELOPE_STRUCT.size or not data.startswith(_MAGIC):
         raise DamagedObject(key, "is not in Ottla's format")
-    _, version, crc = _ENVELOPE.unpack_from(data)
-    if version > VERSION:
+    _, version, crc = _ENVELOPE_STRUCT.unpack_from(data)
+    if version > NEWEST_ENVELOPE_VERSION:
         raise ArchiveError(
             f"the object {key} of the archive has format {version}, and this release reads format "
-            f"{VERSION}; use a newer release"
+            f"{NEWEST_ENVELOPE_VERSION}; use a newer release"
         )
-    body = memoryview(data)[_ENVELOPE.size :]
+    body = memoryview(data)[_ENVELOPE_STRUCT.size :]
     if crc32c(body) != crc:
         raise DamagedObject(key, "has a wrong CRC")
     stream = zlib.decompressobj()

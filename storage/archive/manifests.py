@@ -26,7 +26,7 @@ from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page
 
 M = TypeVar("M", bound=Message)
 
-_INLINE_BYTES_MAX: Final = 64 * 1024
+_ON_LOOP_CODING_BYTES_MAX: Final = 64 * 1024
 """A larger message is encoded or decoded in a thread, so that it does not block the event loop."""
 _UNPUBLISHED_GENERATIONS_MAX: Final = 2
 """How many generations the newest manifest may be ahead of the newest head in an intact archive.
@@ -37,19 +37,19 @@ One manifest may be committed but not yet published, and a repair may have writt
 
 async def read_message(store: Store, kind: type[M], key: str) -> M:
     data = await store.get(key)
-    if len(data) > _INLINE_BYTES_MAX:
+    if len(data) > _ON_LOOP_CODING_BYTES_MAX:
         return await asyncio.to_thread(layout.decode, kind, key, data)
     return layout.decode(kind, key, data)
 
 
 async def write_message(store: Store, key: str, message: Message) -> None:
-    if message.ByteSize() > _INLINE_BYTES_MAX:
+    if message.ByteSize() > _ON_LOOP_CODING_BYTES_MAX:
         await put(store, key, [await asyncio.to_thread(layout.encode, message)])
     else:
         await put(store, key, [layout.encode(message)])
 
 
-async def read_location(store: Store, location: Location) -> bytes:
+async def read_bytes_at_location(store: Store, location: Location) -> bytes:
     """Return the bytes at `location`. Raises DamagedObject if their size or CRC is wrong."""
     data = await store.get(location.key, location.position, location.size)
     if len(data) != location.size:
@@ -61,7 +61,7 @@ async def read_location(store: Store, location: Location) -> bytes:
 
 async def read_page(store: Store, extent: Extent) -> Page:
     try:
-        return Page.FromString(await read_location(store, extent.location))
+        return Page.FromString(await read_bytes_at_location(store, extent.location))
     except DecodeError as error:
         raise DamagedObject(extent.location.key, f"has no valid page: {error}") from error
 
@@ -78,8 +78,8 @@ async def cluster_ids(store: Store) -> list[str]:
     """Return the ids of the clusters that write, or wrote, to the archive."""
     return sorted(
         [
-            key.removeprefix(layout.MEMBERS_PREFIX)
-            async for key, _ in store.list(layout.MEMBERS_PREFIX)
+            key.removeprefix(layout.CLUSTER_KEYS_PREFIX)
+            async for key, _ in store.list(layout.CLUSTER_KEYS_PREFIX)
         ]
     )
 

@@ -41,9 +41,9 @@ EXTENT_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest size of an extent, unless one batch is larger. A reader downloads a whole extent."""
 PAGE_EXTENTS: Final = 32
 PUT_ATTEMPTS: Final = 3
-_SPARE_BUFFER_SECONDS: Final = 5.0
+_SPARE_BUFFER_KEEP_SECONDS: Final = 5.0
 # Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp.
-_SCANNED_FIELDS: Final = Struct(">qiibIhi8xq")
+_SCANNED_HEADER_STRUCT: Final = Struct(">qiibIhi8xq")
 
 
 class ExtentScanner:
@@ -81,7 +81,7 @@ class ExtentScanner:
         # it.
         offset = partition.end_offset if len(partition.extents) > 1 else 0
         max_timestamp, position, view = -1, 0, memoryview(batches)
-        size, unpack = len(view), _SCANNED_FIELDS.unpack_from
+        size, unpack = len(view), _SCANNED_HEADER_STRUCT.unpack_from
         while position < size:
             step_end = scan_step_end(view, position)
             while position < step_end:
@@ -226,11 +226,11 @@ class SpareBuffers:
         if self._expiry is not None:
             self._expiry.cancel()
         self._expiry = asyncio.get_running_loop().call_later(
-            _SPARE_BUFFER_SECONDS, self._buffers.clear
+            _SPARE_BUFFER_KEEP_SECONDS, self._buffers.clear
         )
 
 
-class Packer:
+class ObjectPacker:
     """Collects bytes into objects. One object is stored while the next one fills.
 
     The locations are valid only after `finish`. All methods may raise StoreError.
@@ -243,7 +243,7 @@ class Packer:
         """The size of the object that is being filled."""
         self._store = store
         share_bytes = (
-            budget.bytes_for(BufferKind.ARCHIVE_UPLOADS) // 4
+            budget.byte_limit_for(BufferKind.ARCHIVE_UPLOADS) // 4
         )  # two packers, two objects each
         self._object_bytes_max = min(store.object_bytes_max, share_bytes)
         self._new_key = new_key
@@ -254,11 +254,11 @@ class Packer:
 
     async def add(self, data: bytes) -> Location:
         (await self.reserve(len(data)))[:] = data
-        return self.add_reserved(len(data), crc32c(data))
+        return self.commit_reserved_bytes(len(data), crc32c(data))
 
     async def reserve(self, size: int) -> memoryview:
-        """Return the memory for the next `size` bytes. Fill it and call `add_reserved`, or discard
-        it.
+        """Return the memory for the next `size` bytes. Fill it and call `commit_reserved_bytes`, or
+        discard it.
         """
         if self.size + size > self._object_bytes_max:
             await self.end_object()
@@ -267,7 +267,7 @@ class Packer:
             self._buffer = self._spare.take(capacity) if self._spare else _new_buffer(capacity)
         return memoryview(self._buffer)[self.size : self.size + size]
 
-    def add_reserved(self, size: int, crc: int) -> Location:
+    def commit_reserved_bytes(self, size: int, crc: int) -> Location:
         """Add the bytes that were written into the memory from `reserve`, and return their
         location.
         """
@@ -321,7 +321,7 @@ async def put(store: Store, key: str, parts: Sequence[Buffer]) -> int:
     return PUT_ATTEMPTS
 
 
-async def store_page(run: Sequence[Extent], packer: Packer) -> Extent:
+async def store_page(run: Sequence[Extent], packer: ObjectPacker) -> Extent:
     """Store a page with these extents, and return the manifest entry that refers to it."""
     first_aborted_offsets = [extent.first_aborted_offset for extent in run if extent.aborted]
     return Extent(
@@ -336,7 +336,7 @@ async def store_page(run: Sequence[Extent], packer: Packer) -> Extent:
     )
 
 
-async def move_to_pages(partition: Partition, packer: Packer, kept: int = 0) -> None:
+async def move_extents_to_pages(partition: Partition, packer: ObjectPacker, kept: int = 0) -> None:
     """Replace each run of PAGE_EXTENTS extents with a page. The last `kept` extents stay."""
     extents = partition.extents
     first = len(extents)

@@ -31,7 +31,7 @@ async def select_cluster_ids(store: Store, cluster_id: str | None) -> list[str]:
     """
     member_ids = await cluster_ids(store)
     if not member_ids or cluster_id not in (None, *member_ids):
-        await check_complete(store, cluster_id)
+        await check_archive_copy_complete(store, cluster_id)
     if not member_ids:
         raise ArchiveError(f"no cluster has written to {store.url}; check the name of the archive")
     if cluster_id is not None and cluster_id not in member_ids:
@@ -41,14 +41,14 @@ async def select_cluster_ids(store: Store, cluster_id: str | None) -> list[str]:
     return member_ids if cluster_id is None else [cluster_id]
 
 
-async def check_complete(store: Store, cluster_id: str | None) -> None:
+async def check_archive_copy_complete(store: Store, cluster_id: str | None) -> None:
     """Raise DamagedObject if the archive is an incomplete copy that lacks a part of a backup.
 
     Call this when `cluster_id` seems to have no backup, to report the real cause. None stands for
     any cluster.
     """
     for fault in await find_incomplete_histories(store):
-        if cluster_id is None or fault.key == layout.member_key(cluster_id):
+        if cluster_id is None or fault.key == layout.cluster_member_key(cluster_id):
             raise fault
 
 
@@ -63,7 +63,7 @@ async def find_incomplete_histories(store: Store) -> list[DamagedObject]:
                 f"names a cluster without a readable manifest: copy {member}/ again, or run 'ottla "
                 "backup retire' if that cluster never made a backup"
             )
-            faults.append(DamagedObject(layout.member_key(member), cause))
+            faults.append(DamagedObject(layout.cluster_member_key(member), cause))
     return [*map(_missing_member_error, sorted(unregistered_ids)), *faults]
 
 
@@ -83,11 +83,13 @@ async def _list_history_ids(store: Store) -> set[str]:
 
 
 def _missing_member_error(cluster_id: str) -> DamagedObject:
-    cause = f"is missing, although {cluster_id}/ has a backup: copy {layout.MEMBERS_PREFIX} too"
-    return DamagedObject(layout.member_key(cluster_id), cause)
+    cause = (
+        f"is missing, although {cluster_id}/ has a backup: copy {layout.CLUSTER_KEYS_PREFIX} too"
+    )
+    return DamagedObject(layout.cluster_member_key(cluster_id), cause)
 
 
-def find_point(manifest: Manifest, point: str) -> RestorePoint | None:
+def find_restore_point(manifest: Manifest, point: str) -> RestorePoint | None:
     """Return the kept restore point with this name or generation, or None. If one point has this
     name and another has this generation, the named point is returned.
     """
@@ -102,21 +104,23 @@ def unknown_point_error(store: Store, point: str) -> ArchiveError:
     return ArchiveError(f"{store.url} has no restore point '{point}'; see 'ottla backup list'")
 
 
-class ClusterPoints(NamedTuple):
+class ClusterRestorePoints(NamedTuple):
     """The restore points that the archive keeps for one cluster, oldest first."""
 
     cluster_id: str
     points: list[RestorePoint]
 
 
-async def list_points(store: Store, cluster_id: str | None = None) -> list[ClusterPoints]:
+async def list_restore_points(
+    store: Store, cluster_id: str | None = None
+) -> list[ClusterRestorePoints]:
     """Return each cluster's id and its kept restore points, oldest first."""
     points_by_cluster = []
     faults: list[DamagedObject] = []
     for chosen_id in await select_cluster_ids(store, cluster_id):
         latest = await latest_manifest(store, chosen_id, faults)
         points_by_cluster.append(
-            ClusterPoints(chosen_id, [] if latest is None else list(latest.manifest.points))
+            ClusterRestorePoints(chosen_id, [] if latest is None else list(latest.manifest.points))
         )
     if faults and not any(points for _, points in points_by_cluster):
         raise faults[0]

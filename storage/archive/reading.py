@@ -5,8 +5,8 @@ stored list of extents, which the manifest refers to with a single entry. An *en
 a page.
 
 Nothing here waits. A look-up that needs an extent or a page starts its download and raises
-NotDownloaded (storage/lookups.py). The caller repeats the look-up after the download. Bytes are
-returned only if their CRC matches the one in the manifest.
+DataNotAvailableYet (storage/lookups.py). The caller repeats the look-up after the download. Bytes
+are returned only if their CRC matches the one in the manifest.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from storage.segments.search import TimestampAndOffset
 from storage.segments.slices import MemorySlice
 
 READ_AHEAD_EXTENTS_MAX: Final = 6
-_PAGES_CACHE_DIVISOR: Final = 16  # pages get 1/16 of the cache
+_PAGE_CACHE_SHARE_DIVISOR: Final = 16  # pages get 1/16 of the cache
 _BY_END_OFFSET: Final = attrgetter("end_offset")
 _BY_LAST_OFFSET: Final = attrgetter("last_offset")
 
@@ -78,7 +78,7 @@ class ArchiveReader:
 
     def __init__(self, store: Store, clock: Clock, cache_bytes: int) -> None:
         self.counts = ReadCounts()
-        pages_bytes = cache_bytes // _PAGES_CACHE_DIVISOR
+        pages_bytes = cache_bytes // _PAGE_CACHE_SHARE_DIVISOR
         self.pages = DownloadCache(store, clock, _parse_page, pages_bytes, self.counts)
         self.extents = DownloadCache(
             store, clock, _DownloadedExtent, cache_bytes - pages_bytes, self.counts
@@ -99,7 +99,8 @@ class ArchiveReader:
 class ArchivedRecords:
     """Reads the offsets [`start_offset`, `end_offset`) of a partition from its `entries`.
 
-    A batch is included if any of its offsets is in that range. All methods may raise NotDownloaded.
+    A batch is included if any of its offsets is in that range. All methods may raise
+    DataNotAvailableYet.
     """
 
     __slots__ = ("_end_offset", "_entries", "_reader", "_start_offset")
@@ -123,7 +124,7 @@ class ArchivedRecords:
                 batches = cache.get(extent.location)
             finally:
                 self._read_ahead(extent.end_offset)
-            first, end = self._batch_range(batches, offset)
+            first, end = self._batch_index_range(batches, offset)
             fitting = bisect_right(batches.positions, batches.positions[first] + max_bytes) - 1
             last = min(max(fitting, first + 1), end)
             # The extent is read to its end, so the cache may evict it.
@@ -133,7 +134,7 @@ class ArchivedRecords:
                 return batches.slice(extent.location.key, first, last)
         return None
 
-    def _batch_range(self, batches: _DownloadedExtent, offset: int) -> tuple[int, int]:
+    def _batch_index_range(self, batches: _DownloadedExtent, offset: int) -> tuple[int, int]:
         """Return the numbers [first, end) of the batches from `offset` on."""
         return batches.count_batches_below(offset), batches.count_batches_starting_below(
             self._end_offset
@@ -185,7 +186,7 @@ class ArchivedRecords:
         ):
             batch_slice = self._read_extent(extent)
             if batch_slice and (
-                found := search.find_timestamp_in(batch_slice, timestamp_ms, start)
+                found := search.find_timestamp_in_slice(batch_slice, timestamp_ms, start)
             ):
                 return found
         return None
@@ -204,24 +205,24 @@ class ArchivedRecords:
         # The timestamp of an entry is only an upper bound, since it may be a deleted record's.
         candidates = _entries_in_range(entries, self._start_offset, self._end_offset)
         for entry in sorted(candidates, key=lambda entry: -entry.max_timestamp):
-            if _timestamp_rank(
+            if _timestamp_sort_key(
                 TimestampAndOffset(entry.max_timestamp, entry.base_offset, -1)
-            ) <= _timestamp_rank(best):
+            ) <= _timestamp_sort_key(best):
                 break
             if entry.is_page:
                 best = self._find_max_timestamp_in(self._read_page(entry), best)
             elif batch_slice := self._read_extent(entry):
                 best = max(
                     best,
-                    search.find_max_timestamp_in(batch_slice, self._start_offset),
-                    key=_timestamp_rank,
+                    search.find_max_timestamp_in_slice(batch_slice, self._start_offset),
+                    key=_timestamp_sort_key,
                 )
         return best
 
     def _read_extent(self, extent: Extent) -> MemorySlice | None:
         batches = self._reader.extents.get(extent.location)
         self._reader.extents.finish(extent.location)
-        first, end = self._batch_range(batches, self._start_offset)
+        first, end = self._batch_index_range(batches, self._start_offset)
         return batches.slice(extent.location.key, first, end) if first < end else None
 
     def _iter_extents(
@@ -258,7 +259,7 @@ def _entries_in_range(
         yield entry
 
 
-def _timestamp_rank(found: TimestampAndOffset | None) -> tuple[int, int]:
+def _timestamp_sort_key(found: TimestampAndOffset | None) -> tuple[int, int]:
     """Return a sort key: a later timestamp wins, and then a lower offset.
 
     A record without a timestamp ranks like None.

@@ -1,7 +1,7 @@
 """A cache of limited size for byte ranges (*parts*) of archive objects. Readers never block.
 
-`get` returns a part, or starts its download and raises NotDownloaded. All readers of a part share
-one download. A part passes through these states:
+`get` returns a part, or starts its download and raises DataNotAvailableYet. All readers of a part
+share one download. A part passes through these states:
 
     queued  →  downloading  →  fresh  →  spent  →  evicted
                     ↓
@@ -28,10 +28,10 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
-from storage.archive.manifests import read_location
+from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Location
-from storage.lookups import NotDownloaded, Waiters, wake
+from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.process.slicing import Work
 
 logger = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ T = TypeVar("T")
 _Key: TypeAlias = tuple[str, int, int]
 """Identifies a part of an object in the cache."""
 
-DOWNLOADS_MAX: Final = 8
+CONCURRENT_DOWNLOADS_MAX: Final = 8
 QUEUED_MAX: Final = 1_024
 CACHED_PARTS_MIN: Final = 3
 """The cache holds this many parts whatever their size, because one search may need them together.
@@ -51,7 +51,7 @@ READER_WAIT_MS_MAX: Final = 5_000
 """After this time, readers of a part receive an error. Its download continues."""
 RETRY_MS: Final = 1_000
 DAMAGED_RETRY_MS: Final = 10_000
-DAMAGED_REPORT_MS: Final = 600_000
+DAMAGE_REPORT_DURATION_MS: Final = 600_000
 """How long a damaged object is reported after the last attempt to read it."""
 DAMAGED_OBJECTS_MAX: Final = 100
 WARNING_INTERVAL_MS: Final = 60_000
@@ -80,7 +80,7 @@ class _CachedPart(Generic[T]):
         self.failure: str | None = None
         self.is_spent = False
         # The callbacks of the waiting readers, which `wake` calls.
-        self.waiters: Waiters = {}
+        self.waiters: WaiterCallbacks = {}
 
 
 class DownloadCache(Generic[T]):
@@ -118,12 +118,12 @@ class DownloadCache(Generic[T]):
         self._next_warning_ms = clock.now_ms()
 
     def get(self, location: Location) -> T:
-        """Return the parsed part, or raise NotDownloaded."""
+        """Return the parsed part, or raise DataNotAvailableYet."""
         key, now_ms = _key_of(location), self._clock.now_ms()
         part = self._parts.get(key)
         if part is None:
             if self._queued_count >= QUEUED_MAX:
-                raise NotDownloaded("too many reads wait for the archive", {}, 0)
+                raise DataNotAvailableYet("too many reads wait for the archive", {}, 0)
             part = self._start(location, self._queue_and_download)
             self._queued_count += 1
             self._counts.misses += 1
@@ -133,13 +133,15 @@ class DownloadCache(Generic[T]):
             (self._spent if part.is_spent else self._fresh).move_to_end(key)
             return part.value
         if part.failure is not None:
-            raise NotDownloaded(part.failure, part.waiters, 0)
+            raise DataNotAvailableYet(part.failure, part.waiters, 0)
         # The wait is measured from the oldest running download, even if that is for another part.
         # If the store is slow, a request for many partitions would otherwise wait the full time for
         # each.
         since_ms = min(part.begun_ms, next(iter(self._downloading.values()), now_ms))
         wait_ms = max(0, since_ms + READER_WAIT_MS_MAX - now_ms)
-        raise NotDownloaded(f"the archive has not sent {location.key} yet", part.waiters, wait_ms)
+        raise DataNotAvailableYet(
+            f"the archive has not sent {location.key} yet", part.waiters, wait_ms
+        )
 
     def peek(self, location: Location) -> T | None:
         """Return the part if it is in memory, or else None."""
@@ -157,7 +159,7 @@ class DownloadCache(Generic[T]):
                 self._fresh.move_to_end(key)
             return part.failure is None
         self._mark_idle_parts_spent()
-        is_busy = self._queued_count or len(self._downloading) >= DOWNLOADS_MAX
+        is_busy = self._queued_count or len(self._downloading) >= CONCURRENT_DOWNLOADS_MAX
         if is_busy or self.size - self._spent_bytes + location.size > self.bytes_max // 2:
             return False
         self._admit(key, self._start(location, self._download))
@@ -165,11 +167,11 @@ class DownloadCache(Generic[T]):
 
     def finish(self, location: Location) -> None:
         """Note that a reader has finished with a part, so that the part may be evicted."""
-        self._mark_spent(_key_of(location))
+        self._mark_evictable(_key_of(location))
 
     def damaged(self) -> list[DamagedObject]:
         """Return the faults of the damaged objects that readers have requested recently."""
-        since_ms = self._clock.now_ms() - DAMAGED_REPORT_MS
+        since_ms = self._clock.now_ms() - DAMAGE_REPORT_DURATION_MS
         return [error for error, seen_ms in self._damaged.values() if seen_ms >= since_ms]
 
     def close(self) -> None:
@@ -208,7 +210,7 @@ class DownloadCache(Generic[T]):
 
     def _has_space(self, part: _CachedPart[T]) -> bool:
         """Return whether the part's download may begin. This may mark other parts as spent."""
-        if len(self._downloading) >= DOWNLOADS_MAX:
+        if len(self._downloading) >= CONCURRENT_DOWNLOADS_MAX:
             return False
         self._mark_idle_parts_spent()
         since_ms = self._clock.now_ms() - EVICTION_PROTECTION_MS_MAX
@@ -222,7 +224,7 @@ class DownloadCache(Generic[T]):
             )
             if overdue_key is None:
                 return False
-            self._mark_spent(overdue_key)
+            self._mark_evictable(overdue_key)
         return True
 
     def _admit(self, key: _Key, part: _CachedPart[T]) -> None:
@@ -245,9 +247,9 @@ class DownloadCache(Generic[T]):
             key, oldest = next(iter(self._fresh.items()))
             if oldest.used_ms >= since_ms:
                 return
-            self._mark_spent(key)
+            self._mark_evictable(key)
 
-    def _mark_spent(self, key: _Key) -> None:
+    def _mark_evictable(self, key: _Key) -> None:
         if (part := self._fresh.pop(key, None)) is not None:
             part.is_spent = True
             self._spent[key] = part
@@ -257,7 +259,7 @@ class DownloadCache(Generic[T]):
     async def _download(self, location: Location, part: _CachedPart[T]) -> None:
         key = _key_of(location)
         try:
-            data = await read_location(self._store, location)
+            data = await read_bytes_at_location(self._store, location)
             part.value = await Work(partial(self._parse, data))
         except DecodeError as error:
             self._fail(key, part, DamagedObject(location.key, f"cannot be decoded: {error}"))

@@ -64,8 +64,8 @@ _PRODUCER_ID_POSITION: Final = 43
 _DERIVED_PRODUCER_ID_BIT: Final = DERIVED_ID_MIN >> 56
 """The bit that marks a derived id, in the first byte of a producer id."""
 # Base offset, length, magic, CRC, last offset delta, producer id.
-_RENUMBERING_FIELDS: Final = Struct(">qi4xbI2xi16xq")
-_CRC: Final = Struct(">I")
+_PRODUCER_ID_REWRITE_STRUCT: Final = Struct(">qi4xbI2xi16xq")
+_CRC_STRUCT: Final = Struct(">I")
 _BAD_BATCH_ERRORS: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE)
 
 
@@ -82,7 +82,7 @@ class SeededLogBuilder:
         self._clock = clock
         self._topic, self._index, self._topic_id = topic, index, topic_id
         self._directory = logs.opener.choose_directory(topic, index)
-        name = names.retired_name(
+        name = names.retired_folder_name(
             topic, index, random_uuid(random.SystemRandom()), SEEDING_FOLDER_SUFFIX
         )
         self._folder = os.path.join(self._directory.path, name)
@@ -198,7 +198,7 @@ class SeededLogBuilder:
         # and has lost it. Keep that checkpoint, so that opening the log reports the loss.
         if checkpoint is not None and (previous is None or previous.recovery_point <= end_offset):
             node_checkpoints.forget(key)
-            node_checkpoints.note_log(key, checkpoint)
+            node_checkpoints.set_log_checkpoint(key, checkpoint)
             node_checkpoints.note_high_watermark(key, end_offset)
             node_checkpoints.note_snapshot(key, end_offset, log.producers.encode())
             node_checkpoints.commit()
@@ -217,7 +217,7 @@ def with_derived_producer_ids(data: bytes, from_offset: int) -> bytearray:
     Raises DecodeError if a batch is out of order or has a wrong CRC, which a new CRC would hide.
     """
     batches = bytearray(memoryview(data)[_first_missing_position(data, from_offset) :])
-    view, size, unpack = memoryview(batches), len(batches), _RENUMBERING_FIELDS.unpack_from
+    view, size, unpack = memoryview(batches), len(batches), _PRODUCER_ID_REWRITE_STRUCT.unpack_from
     position = offset = 0
     while position <= size - HEADER_SIZE:
         base_offset, length, magic, crc, last_delta, producer_id = unpack(batches, position)
@@ -231,7 +231,7 @@ def with_derived_producer_ids(data: bytes, from_offset: int) -> bytearray:
             raise DecodeError(f"the batch at offset {base_offset} is out of order")
         if 0 <= producer_id < DERIVED_ID_MIN:
             batches[position + _PRODUCER_ID_POSITION] |= _DERIVED_PRODUCER_ID_BIT
-            _CRC.pack_into(batches, position + CRC_POSITION, crc32c(covered))
+            _CRC_STRUCT.pack_into(batches, position + CRC_POSITION, crc32c(covered))
         position, offset = end, base_offset + last_delta + 1
     if position < size:
         raise_invalid_batch(batches, position)

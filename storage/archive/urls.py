@@ -7,11 +7,11 @@ from typing import Final, NamedTuple
 
 from storage.archive.store import ArchiveError
 
-_SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
-_BUCKET: Final = re.compile(
+_SCHEME_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
+_BUCKET_URL_PATTERN: Final = re.compile(
     r"(?P<scheme>s3|gs|az)://(?P<name>[A-Za-z0-9][\w.-]*)(?P<prefix>(?:/[\w.=+-]+)*)/?", re.ASCII
 )
-_CONNECTION_STRING: Final = re.compile(r"AccountKey=|SharedAccessSignature=", re.IGNORECASE)
+_CONNECTION_STRING_PATTERN: Final = re.compile(r"AccountKey=|SharedAccessSignature=", re.IGNORECASE)
 
 
 class Bucket(NamedTuple):
@@ -23,10 +23,10 @@ class Bucket(NamedTuple):
 
 def parse_url(url: str) -> Bucket | str:
     """Return the bucket, or the path of the folder. An ArchiveError never repeats the URL."""
-    has_scheme = _SCHEME.match(url) is not None
+    has_scheme = _SCHEME_PATTERN.match(url) is not None
     if url.startswith("file:///"):
         return url.removeprefix("file://")
-    if _CONNECTION_STRING.search(url) or (has_scheme and re.search("[@?]", url)):
+    if _CONNECTION_STRING_PATTERN.search(url) or (has_scheme and re.search("[@?]", url)):
         raise ArchiveError(
             "the URL of an archive must not have a user, a key or a query; put credentials and "
             "the endpoint into the cloud's variables, such as AWS_ACCESS_KEY_ID and "
@@ -34,7 +34,7 @@ def parse_url(url: str) -> Bucket | str:
         )
     if url and not has_scheme:
         return url
-    bucket_match = _BUCKET.fullmatch(url)
+    bucket_match = _BUCKET_URL_PATTERN.fullmatch(url)
     if bucket_match is None or {".", ".."} & set(bucket_match["prefix"].split("/")):
         raise ArchiveError(
             "an archive is a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "

@@ -24,22 +24,22 @@ from ottla.core.errors import DecodeError
 from storage.archive.manifests import (
     StoredManifest,
     latest_manifest,
-    read_location,
+    read_bytes_at_location,
     read_message,
     read_page,
 )
 from storage.archive.packing import ExtentScanner
 from storage.archive.points import (
     find_incomplete_histories,
-    find_point,
-    list_points,
+    find_restore_point,
+    list_restore_points,
     select_cluster_ids,
     unknown_point_error,
 )
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, RestorePoint
 
-__all__ = ["Fault", "Verification", "VerifiedCluster", "list_points", "verify"]
+__all__ = ["Fault", "VerificationResult", "VerifiedCluster", "list_restore_points", "verify"]
 
 LATEST_MANIFEST_NAME: Final = "the latest manifest"
 """The name of the latest manifest, which is checked like a point.
@@ -72,7 +72,7 @@ class VerifiedCluster:
 
 
 @dataclass(frozen=True, slots=True)
-class Verification:
+class VerificationResult:
     """The result of `verify`: how much was checked, and which faults were found."""
 
     point_count: int
@@ -89,7 +89,7 @@ async def verify(
     cluster_id: str | None = None,
     point: str | None = None,
     on_progress: Callable[[int, int], None] | None = None,
-) -> Verification:
+) -> VerificationResult:
     """Check all kept points, or only the point with this name or generation.
 
     `on_progress` receives the bytes checked so far, and the total. Damage is returned, not raised.
@@ -112,7 +112,7 @@ async def verify(
     faults += [Fault(error.key, str(error), ("all its points",)) for error in incomplete]
     clusters = tuple(check.summary() for check in checks if check.points)
     point_count = sum(cluster.point_count for cluster in clusters)
-    return Verification(point_count, len(tally.keys), tally.size, tuple(faults), clusters)
+    return VerificationResult(point_count, len(tally.keys), tally.size, tuple(faults), clusters)
 
 
 @dataclass(slots=True)
@@ -237,7 +237,7 @@ class _ClusterCheck:
         latest = await self._read_latest_manifest()
         if latest is not None and point is not None:
             self.points = [
-                match for match in [find_point(latest.manifest, point)] if match is not None
+                match for match in [find_restore_point(latest.manifest, point)] if match is not None
             ]
         elif latest is not None:
             self.points = _all_points(*latest)
@@ -254,7 +254,7 @@ class _ClusterCheck:
 
     async def run(self) -> list[Fault]:
         for point_index in range(len(self.points)):
-            await self._check_point(point_index)
+            await self._check_restore_point(point_index)
         kept_identities = set(map(_point_identity, self.points))
         # A cluster that runs may have let points expire meanwhile, and deleted their objects.
         if self._affected and (latest := await self._read_latest_manifest()) is not None:
@@ -265,7 +265,7 @@ class _ClusterCheck:
             ):
                 self.points.append(RestorePoint(name=LATEST_MANIFEST_NAME, manifest_key=latest.key))
                 kept_identities.add(_point_identity(self.points[-1]))
-                await self._check_point(len(self.points) - 1)
+                await self._check_restore_point(len(self.points) - 1)
         faults = list(self._head_faults)
         for key, (message, runs) in sorted(self._affected.items()):
             labels: list[str] = []
@@ -302,7 +302,7 @@ class _ClusterCheck:
                     topic.ClearField("partitions")
         return manifest
 
-    async def _check_point(self, point_index: int) -> None:
+    async def _check_restore_point(self, point_index: int) -> None:
         key = self.points[point_index].manifest_key
         self._progress.keys.add(key)
         try:
@@ -314,7 +314,7 @@ class _ClusterCheck:
         if manifest.HasField("cluster_settings"):
             self._progress.keys.add(settings.key)
             try:
-                await read_location(self._store, settings)
+                await read_bytes_at_location(self._store, settings)
             except DamagedObject as error:
                 self._record_fault(point_index, error.key, str(error))
         await self._read_new_entries(manifest)
@@ -360,7 +360,9 @@ class _ClusterCheck:
         self._progress.size += extent.location.size
         try:
             if not extent.is_page:
-                fault = _batch_fault(extent, await read_location(self._store, extent.location))
+                fault = _batch_fault(
+                    extent, await read_bytes_at_location(self._store, extent.location)
+                )
                 if fault is not None:
                     raise DamagedObject(key, f"has a wrong extent: {fault}")
                 return []

@@ -53,20 +53,20 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid, random_uuid, uuid_text
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 
 FORMAT_VERSION = 1
 VERSION_KEY = b"v"
-_IDENTITY_KEY = b"i"
+_ENVIRONMENT_ID_KEY = b"i"
 _LOG_KEY_PREFIXES = (b"l", b"h", b"c", b"m", b"u", b"f")
 """The kinds of entries that have one key for each log."""
 
-_PARTITION = Struct(">I")
-_OFFSET = Struct(">Q")
+_PARTITION_STRUCT = Struct(">I")
+_OFFSET_STRUCT = Struct(">Q")
 _INT64 = Struct(">q")
-_LOG_CHECKPOINT = Struct(">qqq")
+_LOG_CHECKPOINT_STRUCT = Struct(">qqq")
 _EPOCH_ENTRY_STRUCT = Struct(">iq")
-_CRC = Struct(">I")
+_CRC_STRUCT = Struct(">I")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class LogKey:
     encoded: bytes = field(init=False, compare=False, repr=False)
 
     def __post_init__(self) -> None:
-        encoded = self.directory_id + self.topic_id + _PARTITION.pack(self.partition)
+        encoded = self.directory_id + self.topic_id + _PARTITION_STRUCT.pack(self.partition)
         object.__setattr__(self, "encoded", encoded)
 
     def encode(self) -> bytes:
@@ -101,7 +101,11 @@ class LogCheckpoint:
     epochs: tuple[tuple[int, int], ...]
 
     def encode(self) -> bytes:
-        parts = [_LOG_CHECKPOINT.pack(self.recovery_point, self.index_point, self.log_start_offset)]
+        parts = [
+            _LOG_CHECKPOINT_STRUCT.pack(
+                self.recovery_point, self.index_point, self.log_start_offset
+            )
+        ]
         parts.extend(_EPOCH_ENTRY_STRUCT.pack(*entry) for entry in self.epochs)
         return b"".join(parts)
 
@@ -109,12 +113,12 @@ class LogCheckpoint:
     def decode(cls, data: bytes) -> LogCheckpoint:
         """Decode what `encode` returned. Raises DecodeError if `data` is anything else."""
         if (
-            len(data) < _LOG_CHECKPOINT.size
-            or (len(data) - _LOG_CHECKPOINT.size) % _EPOCH_ENTRY_STRUCT.size
+            len(data) < _LOG_CHECKPOINT_STRUCT.size
+            or (len(data) - _LOG_CHECKPOINT_STRUCT.size) % _EPOCH_ENTRY_STRUCT.size
         ):
             raise DecodeError(f"a log checkpoint of {len(data)} bytes")
-        recovery_point, index_point, log_start_offset = _LOG_CHECKPOINT.unpack_from(data)
-        epochs = tuple(_EPOCH_ENTRY_STRUCT.iter_unpack(data[_LOG_CHECKPOINT.size :]))
+        recovery_point, index_point, log_start_offset = _LOG_CHECKPOINT_STRUCT.unpack_from(data)
+        epochs = tuple(_EPOCH_ENTRY_STRUCT.iter_unpack(data[_LOG_CHECKPOINT_STRUCT.size :]))
         for (leader_epoch, start_offset), (next_epoch, next_offset) in pairwise(epochs):
             if leader_epoch >= next_epoch or start_offset >= next_offset:
                 raise DecodeError("the leader epochs of a log checkpoint do not grow")
@@ -190,15 +194,15 @@ class Checkpoints:
 
     # The environment
 
-    def ensure_identity(self) -> str:
+    def ensure_environment_id(self) -> str:
         """Return the identity of the environment, and create one if there is none.
 
         Raises OSError if the disk fails.
         """
-        identity = self._read(_IDENTITY_KEY)
+        identity = self._read(_ENVIRONMENT_ID_KEY)
         if identity is None:
             identity = uuid_text(random_uuid(random.SystemRandom())).encode("ascii")
-            self._set(_IDENTITY_KEY, identity)
+            self._set(_ENVIRONMENT_ID_KEY, identity)
             self.commit()
         return identity.decode("ascii", "replace")
 
@@ -253,7 +257,7 @@ class Checkpoints:
         except DecodeError:
             return None
 
-    def note_log(self, key: LogKey, checkpoint: LogCheckpoint) -> None:
+    def set_log_checkpoint(self, key: LogKey, checkpoint: LogCheckpoint) -> None:
         self._set(b"l" + key.encode(), checkpoint.encode())
 
     def high_watermark(self, key: LogKey) -> int | None:
@@ -321,18 +325,23 @@ class Checkpoints:
         A snapshot covers all records below its offset.
         """
         return sorted(
-            _OFFSET.unpack(name[-_OFFSET.size :])[0] for name in self._read_snapshots(key)
+            _OFFSET_STRUCT.unpack(name[-_OFFSET_STRUCT.size :])[0]
+            for name in self._read_snapshots(key)
         )
 
     def snapshot(self, key: LogKey, offset: int) -> bytes | None:
         """Return the snapshot taken at `offset`, or None if it is missing or damaged."""
         data = self._read(_snapshot_key(key, offset))
-        if data is None or len(data) < _CRC.size or _CRC.unpack_from(data)[0] != crc32c(data[4:]):
+        if (
+            data is None
+            or len(data) < _CRC_STRUCT.size
+            or _CRC_STRUCT.unpack_from(data)[0] != crc32c(data[4:])
+        ):
             return None
-        return data[_CRC.size :]
+        return data[_CRC_STRUCT.size :]
 
     def note_snapshot(self, key: LogKey, offset: int, data: bytes) -> None:
-        self._set(_snapshot_key(key, offset), _CRC.pack(crc32c(data)) + data)
+        self._set(_snapshot_key(key, offset), _CRC_STRUCT.pack(crc32c(data)) + data)
 
     def drop_snapshots(self, key: LogKey, offsets: Iterable[int]) -> None:
         for offset in offsets:
@@ -368,7 +377,7 @@ class Checkpoints:
                     self._uncommitted = {**changes, **self._uncommitted}
                 if (
                     not isinstance(error, OSError)
-                    or error.errno in DISK_FULL
+                    or error.errno in DISK_FULL_ERRNOS
                     or self.on_store_failed is None
                 ):
                     raise
@@ -406,7 +415,7 @@ class Checkpoints:
 
     def _index_snapshot_key(self, key: bytes) -> None:
         if key.startswith(b"p"):
-            self._snapshot_keys.setdefault(key[: -_OFFSET.size], set()).add(key)
+            self._snapshot_keys.setdefault(key[: -_OFFSET_STRUCT.size], set()).add(key)
 
     def _rebuild_snapshot_index(self) -> None:
         self._snapshot_keys = {}
@@ -458,4 +467,4 @@ class Checkpoints:
 
 
 def _snapshot_key(key: LogKey, offset: int) -> bytes:
-    return b"p" + key.encode() + _OFFSET.pack(offset)
+    return b"p" + key.encode() + _OFFSET_STRUCT.pack(offset)

@@ -38,7 +38,7 @@ from typing import Any
 import lmdb
 from crc32c import crc32c
 
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.checkpoints.cache import FORMAT_VERSION, VERSION_KEY
 from storage.errors import NewerFormat
 from storage.process.descriptors import retry_on_descriptor_shortage
@@ -46,7 +46,7 @@ from storage.vfs import OsVfs, disable_copy_on_write_in
 
 _log = logging.getLogger(__name__)
 
-MAP_SIZE_START = 1 << 20
+INITIAL_MAP_BYTES = 1 << 20
 _MAP_SIZE_STEP_MAX = 64 << 20
 # The disk counts as full below this; a short write leaves only a few bytes free.
 _FULL_DISK_FREE_BYTES_MAX = 64 << 10
@@ -64,14 +64,14 @@ _DATA_FILE = "data.mdb"
 _INTEGRITY_RECORD_KEY = b"s"
 """The key of the seal."""
 _INTEGRITY_RECORD_STRUCT = Struct(">QI")
-_LMDB_FORMAT = 1
+_LMDB_FORMAT_VERSION = 1
 """The version of LMDB's own file format, in the library's releases 0.9."""
 _LMDB_MAGIC = 0xBEEFC0DE
-_LMDB_HEADER = Struct("=II")  # magic, format
+_LMDB_HEADER_STRUCT = Struct("=II")  # magic, format
 _LMDB_HEADER_POSITIONS = (
     16,
     24,
-)  # the position of `_LMDB_HEADER` in a file of LMDB 0.9, and of 1.0
+)  # the position of `_LMDB_HEADER_STRUCT` in a file of LMDB 0.9, and of 1.0
 _MAP_RESIZES_MAX = 64  # for one write; from 1 MB, they add more than 3 GB
 
 
@@ -82,7 +82,7 @@ class LmdbStore:
     Raises NewerFormat if a newer release wrote it.
     """
 
-    def __init__(self, path: str, map_size: int = MAP_SIZE_START) -> None:
+    def __init__(self, path: str, map_size: int = INITIAL_MAP_BYTES) -> None:
         self._path = path
         self._environment, self._checksum = _open(path, map_size)
         self._lock = threading.Lock()  # guards `_entries_by_prefix`
@@ -127,7 +127,7 @@ class LmdbStore:
     def write(self, changes: Mapping[bytes, bytes | None]) -> None:
         with self._write_lock:
             write = partial(self._write, changes)
-            with_ballast(OsVfs(), os.path.dirname(self._path), write, is_routine=True)
+            retry_freeing_ballast(OsVfs(), os.path.dirname(self._path), write, is_routine=True)
 
     def _write(self, changes: Mapping[bytes, bytes | None]) -> None:
         if self._failure is not None:
@@ -178,7 +178,7 @@ class LmdbStore:
         self._was_disk_full = False
         self._environment.close()
         try:
-            self._environment, self._checksum = _open_environment(self._path, MAP_SIZE_START)
+            self._environment, self._checksum = _open_environment(self._path, INITIAL_MAP_BYTES)
         except (OSError, lmdb.Error) as error:
             self._failure = OSError(errno.EIO, f"LMDB: {error}", self._path)
             raise self._failure from error
@@ -202,7 +202,7 @@ class LmdbStore:
             try:
                 os.rename(f"{file}.tmp", file)
                 retry_on_descriptor_shortage(OsVfs().fsync_dir, self._path)
-                self._environment, self._checksum = _open_environment(self._path, MAP_SIZE_START)
+                self._environment, self._checksum = _open_environment(self._path, INITIAL_MAP_BYTES)
                 if self._checksum != checksum:
                     raise lmdb.CorruptedError("the new file has other entries")
             except (OSError, lmdb.Error) as error:
@@ -234,7 +234,7 @@ def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)
     size = 4 * sum(len(key) + len(value) for key, value in entries)  # pages may be half empty
-    map_size = (size // MAP_SIZE_START + 2) * MAP_SIZE_START
+    map_size = (size // INITIAL_MAP_BYTES + 2) * INITIAL_MAP_BYTES
     checksum = 0
     try:
         with (
@@ -291,14 +291,14 @@ def refuse_newer_lmdb(path: str) -> None:
     file = os.path.join(path, _DATA_FILE)
     try:
         with open(file, "rb") as data:
-            start = data.read(_LMDB_HEADER_POSITIONS[-1] + _LMDB_HEADER.size)
+            start = data.read(_LMDB_HEADER_POSITIONS[-1] + _LMDB_HEADER_STRUCT.size)
     except OSError:
         return
     for position in _LMDB_HEADER_POSITIONS:
-        if len(start) >= position + _LMDB_HEADER.size:
-            magic, version = _LMDB_HEADER.unpack_from(start, position)
-            if magic == _LMDB_MAGIC and version > _LMDB_FORMAT:
-                raise NewerFormat(file, f"{version} of LMDB", _LMDB_FORMAT)
+        if len(start) >= position + _LMDB_HEADER_STRUCT.size:
+            magic, version = _LMDB_HEADER_STRUCT.unpack_from(start, position)
+            if magic == _LMDB_MAGIC and version > _LMDB_FORMAT_VERSION:
+                raise NewerFormat(file, f"{version} of LMDB", _LMDB_FORMAT_VERSION)
 
 
 def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
@@ -306,7 +306,7 @@ def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
     file = os.path.join(path, _DATA_FILE)
     if os.path.exists(file):
         # A map smaller than the file's contents cannot be opened for writing.
-        map_size = max(map_size, -(-os.path.getsize(file) // MAP_SIZE_START) * MAP_SIZE_START)
+        map_size = max(map_size, -(-os.path.getsize(file) // INITIAL_MAP_BYTES) * INITIAL_MAP_BYTES)
     environment = lmdb.open(
         path, map_size=map_size, mode=0o600, lock=False, readahead=False, writemap=False
     )

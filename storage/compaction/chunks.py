@@ -32,22 +32,26 @@ from ottla.record.batch import (
 )
 from storage import names
 from storage.compaction.job import CompactionJob, SourceSegment
-from storage.segments.checked_batches import BatchWalker, Damage, epoch_span, fits_epochs
-from storage.segments.checksums import RunningChecksums, has_lost_blocks, load_blocks
-from storage.segments.entries import DIGEST_FIELDS, DIGEST_MASK
-from storage.segments.saved_offsets import SavedOffsets, read_entries
-from storage.segments.scan import read_pages
+from storage.segments.checked_batches import BatchWalker, Damage, epoch_span, matches_leader_epochs
+from storage.segments.checksums import (
+    RunningChecksums,
+    has_lost_block_boundaries,
+    load_block_checksums,
+)
+from storage.segments.entries import DIGEST_FIELDS_STRUCT, DIGEST_MASK
+from storage.segments.saved_offsets import OffsetsFileReader, read_entries
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import Buffer, OpenMode, Vfs
 
 CHUNK_BYTES = 256 << 10
 """The size of a chunk. Only a chunk's last batch or block may extend beyond this size."""
 # A larger batch is not read at once, since its length field may be wrong.
-_UNCHECKED_BYTES_MAX: Final = 16 << 20
+_UNCHECKED_READ_BYTES_MAX: Final = 16 << 20
 # The most boundaries that are cached: 5 MB of memory, for 8 GiB of segments. Further segments are
 # verified again in each reading.
 _BOUNDARIES_MAX: Final = 32_768
 # base offset, length, leader epoch, magic, CRC, last offset delta
-_HEADER_FIELDS: Final = Struct(">qiibI2xi")
+_BATCH_HEADER_STRUCT: Final = Struct(">qiibI2xi")
 
 
 class Chunk(NamedTuple):
@@ -58,7 +62,7 @@ class Chunk(NamedTuple):
     next_offset: int
 
 
-class _Boundary(NamedTuple):
+class _ChunkBoundary(NamedTuple):
     """The end of a batch, and the CRC-32C of the file up to there."""
 
     position: int
@@ -80,7 +84,7 @@ class ChunkReader:
         self._vfs = vfs
         self._job = job
         self.source = job.sources[0]
-        self._boundaries: dict[SourceSegment, list[_Boundary]] = {}
+        self._boundaries: dict[SourceSegment, list[_ChunkBoundary]] = {}
         self._boundary_count = 0
         self._digests = {source: source.digest for source in job.sources}
         """The expected digest (checksum) of each source.
@@ -105,21 +109,21 @@ class ChunkReader:
                 epochs=self._job.epochs,
                 window_bytes=CHUNK_BYTES,
             )
-            start = _Boundary(0, source.base_offset, 0)
-            for end in self._boundaries_of(batches):
+            start = _ChunkBoundary(0, source.base_offset, 0)
+            for end in self._chunk_boundaries_of(batches):
                 size = end.position - start.position
-                data = read_pages(file, size, start.position)
+                data = read_filling_bad_pages(file, size, start.position)
                 if len(data) != size or crc32c(data, start.crc) != end.crc:
                     break
                 yield Chunk(data, start.next_offset, end.next_offset)
                 start = end
             if start.next_offset < source.next_offset:
-                yield from self._chunks_from_walk(batches, start.next_offset)
+                yield from self._chunks_verifying_each_batch(batches, start.next_offset)
 
     def _path(self, suffix: str) -> str:
         return os.path.join(self._job.folder, names.segment_name(self.source.base_offset) + suffix)
 
-    def _boundaries_of(self, batches: BatchWalker) -> list[_Boundary]:
+    def _chunk_boundaries_of(self, batches: BatchWalker) -> list[_ChunkBoundary]:
         """Return the end of each chunk, or an empty list if the source needs the slow walk."""
         boundaries = self._boundaries.get(self.source) or self._block_boundaries()
         if boundaries is None:
@@ -129,7 +133,7 @@ class ChunkReader:
                 self._boundary_count += len(boundaries)
         return boundaries
 
-    def _block_boundaries(self) -> list[_Boundary] | None:
+    def _block_boundaries(self) -> list[_ChunkBoundary] | None:
         """Return the ends of the chunks from the source's block checksums, or None if it
         has none.
         """
@@ -137,13 +141,13 @@ class ChunkReader:
         if not source.has_blocks or source.digest is None:
             return None
         offsets = source.base_offset, source.next_offset
-        blocks = load_blocks(self._vfs, path, *offsets, source.size, source.digest)
-        if has_lost_blocks(blocks):
+        blocks = load_block_checksums(self._vfs, path, *offsets, source.size, source.digest)
+        if has_lost_block_boundaries(blocks):
             return None
         boundaries, position = [], 0
         while position < source.size:
             position, offset, crc, _ = blocks.ceiling(position + CHUNK_BYTES) or blocks.last
-            boundaries.append(_Boundary(position, offset, crc))
+            boundaries.append(_ChunkBoundary(position, offset, crc))
         return boundaries
 
     def _is_expected_digest(self, digest: int) -> bool:
@@ -155,24 +159,24 @@ class ChunkReader:
             self._digests[self.source] = digest
         return self._digests[self.source] == digest
 
-    def _check_all_batches(self, batches: BatchWalker) -> list[_Boundary]:
+    def _check_all_batches(self, batches: BatchWalker) -> list[_ChunkBoundary]:
         """Check all batches of the source, and return its boundaries.
 
         Returns an empty list if any batch is not flawless.
         """
         source, epochs = self.source, self._job.epochs
-        unpack, pack_digest = _HEADER_FIELDS.unpack_from, DIGEST_FIELDS.pack
+        unpack, pack_digest = _BATCH_HEADER_STRUCT.unpack_from, DIGEST_FIELDS_STRUCT.pack
         # An earlier compaction saved the base offsets of the batches next to gaps, because no CRC
         # covers a base offset. Each such batch must still have its saved offset.
         saved_entries = read_entries(self._vfs, self._path(names.OFFSETS_SUFFIX), batches, 0)
         no_entry = source.size, 0, 0
         saved_position, saved_offset, _ = next(saved_entries, no_entry)
-        boundaries: list[_Boundary] = []
+        boundaries: list[_ChunkBoundary] = []
         position = file_crc = digest = 0
         offset = source.base_offset
         checked_epoch, checked_epoch_end = None, 0
         while position < source.size:
-            data = _read_unchecked(batches, position)
+            data = _read_unchecked_bytes(batches, position)
             start, data_size, saved_start = 0, len(data), saved_position - position
             while start + HEADER_SIZE <= data_size:
                 base_offset, size, leader_epoch, magic, crc, delta = unpack(data, start)
@@ -185,7 +189,7 @@ class ChunkReader:
                 if crc32c(data[start + ATTRIBUTES_POSITION : end]) != crc:
                     return []
                 if leader_epoch != checked_epoch or base_offset >= checked_epoch_end:
-                    if not fits_epochs(epochs, leader_epoch, base_offset):
+                    if not matches_leader_epochs(epochs, leader_epoch, base_offset):
                         return []
                     checked_epoch, checked_epoch_end = (
                         leader_epoch,
@@ -202,13 +206,13 @@ class ChunkReader:
                 return []
             position += start
             file_crc = crc32c(memoryview(data)[:start], file_crc)
-            boundaries.append(_Boundary(position, offset, file_crc))
+            boundaries.append(_ChunkBoundary(position, offset, file_crc))
         digest = file_crc if source.has_blocks else digest & DIGEST_MASK
         return (
             boundaries if offset == source.next_offset and self._is_expected_digest(digest) else []
         )
 
-    def _chunks_from_walk(self, batches: BatchWalker, offset: int) -> Iterator[Chunk]:
+    def _chunks_verifying_each_batch(self, batches: BatchWalker, offset: int) -> Iterator[Chunk]:
         """Yield the chunks from `offset` on, verifying each batch separately."""
         # Verify the digest of the whole segment first, because the caller may stop reading before
         # the end.
@@ -228,7 +232,7 @@ class ChunkReader:
         Raises DigestMismatch at the end if the checksum of the whole segment is wrong.
         """
         path = self._path(names.LOG_SUFFIX)
-        saved = SavedOffsets(self._vfs, self._path(names.OFFSETS_SUFFIX), batches)
+        saved = OffsetsFileReader(self._vfs, self._path(names.OFFSETS_SUFFIX), batches)
         sums = RunningChecksums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
         batch: Buffer | None
         for position, header in batches.walk():
@@ -243,12 +247,12 @@ class ChunkReader:
             raise DigestMismatch(f"{path} has other batches than were written")
 
 
-def _read_unchecked(batches: BatchWalker, position: int) -> bytes:
+def _read_unchecked_bytes(batches: BatchWalker, position: int) -> bytes:
     """Read a chunk's worth of unchecked bytes, or the batch at `position` if that is larger."""
     bytes_left = batches.size - position
-    data = read_pages(batches.file, min(CHUNK_BYTES, bytes_left), position)
+    data = read_filling_bad_pages(batches.file, min(CHUNK_BYTES, bytes_left), position)
     if len(data) >= HEADER_SIZE:
-        size = _HEADER_FIELDS.unpack_from(data)[1] + LENGTH_OVERHEAD
-        if len(data) < size <= min(bytes_left, _UNCHECKED_BYTES_MAX):
-            return read_pages(batches.file, size, position)
+        size = _BATCH_HEADER_STRUCT.unpack_from(data)[1] + LENGTH_OVERHEAD
+        if len(data) < size <= min(bytes_left, _UNCHECKED_READ_BYTES_MAX):
+            return read_filling_bad_pages(batches.file, size, position)
     return data

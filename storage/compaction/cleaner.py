@@ -44,21 +44,21 @@ from storage.compaction.job import (
     Outcome,
     SourceSegment,
 )
-from storage.compaction.key_scan import KeyScan
+from storage.compaction.key_scan import KeyScanner
 from storage.compaction.latest_offsets import (
-    KeyMap,
+    DiskSortedKeys,
+    InMemoryOffsetMap,
     LatestOffsets,
     OffsetWithTombstoneBit,
-    SortedKeys,
-    record_mark,
+    encode_offset_and_tombstone,
 )
-from storage.compaction.runs import RunFilter
+from storage.compaction.runs import ChunkFilter
 from storage.compaction.unreadable import UnreadableBatches
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.producers.markers import read_marker
 from storage.segments import swap
 from storage.segments.indexes import OFFSET_ENTRY_SIZE, RELATIVE_OFFSET_MAX
-from storage.segments.saved_offsets import OffsetsWriter
+from storage.segments.saved_offsets import OffsetsFileWriter
 from storage.segments.segment import BatchExpectations, Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -82,8 +82,8 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
         second_reading = _FilterPhase(job, reader, known_keys)
         aborted = {transaction.last_offset: transaction for transaction in job.aborted}
         bytes_before = bytes_after = 0
-        for group in group_sources(job, known_keys.end_offset):
-            cleaned = _clean_group(vfs, job, group, second_reading, aborted)
+        for group in group_source_segments(job, known_keys.end_offset):
+            cleaned = _clean_segment_group(vfs, job, group, second_reading, aborted)
             bytes_before += sum(source.size for source in group)
             bytes_after += cleaned.content.size
             yield cleaned
@@ -104,7 +104,7 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
         yield Damaged(str(error), source.base_offset, source.next_offset, is_foreign)
 
 
-def group_sources(job: CompactionJob, end_offset: int) -> list[list[SourceSegment]]:
+def group_source_segments(job: CompactionJob, end_offset: int) -> list[list[SourceSegment]]:
     """Group the sources that begin below `end_offset`, so that each group fits into one segment."""
     grouped: list[list[SourceSegment]] = []
     size = index_size = 0
@@ -140,17 +140,17 @@ def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _
 
     If neither the memory nor the disk has room for all keys, the pass covers only the first ones.
     """
-    collected = _collect_keys(job, reader, KeyMap(job.keys_max), job.dirty_offset)
+    collected = _collect_keys(job, reader, InMemoryOffsetMap(job.keys_max), job.dirty_offset)
     keys_end = collected.end_offset
     if keys_end >= min(job.end_offset, job.sources[-1].next_offset) or not job.sort_bytes_max:
         return collected
     del collected  # free the first dictionary: the memory limit allows only one
-    return _sort_keys(vfs, job, reader, keys_end) or _collect_keys(
-        job, reader, KeyMap(job.keys_max), job.dirty_offset
+    return _sort_keys_on_disk(vfs, job, reader, keys_end) or _collect_keys(
+        job, reader, InMemoryOffsetMap(job.keys_max), job.dirty_offset
     )
 
 
-def _sort_keys(
+def _sort_keys_on_disk(
     vfs: Vfs, job: CompactionJob, reader: ChunkReader, keys_end: int
 ) -> _CollectedKeys | None:
     """Sort the keys on the disk.
@@ -159,13 +159,13 @@ def _sort_keys(
     has too little space to reach beyond that offset.
     """
     try:
-        keys = SortedKeys(_open_unlinked_file(vfs, job), job.keys_max, job.sort_bytes_max)
+        keys = DiskSortedKeys(_open_unlinked_file(vfs, job), job.keys_max, job.sort_bytes_max)
         collected = _collect_keys(job, reader, keys, job.sources[0].base_offset)
         if collected.end_offset > keys_end:
             keys.finish()
             return collected
     except OSError as error:
-        if error.errno not in DISK_FULL:
+        if error.errno not in DISK_FULL_ERRNOS:
             raise
     return None
 
@@ -177,7 +177,7 @@ def _collect_keys(
     also contain some keys of the next batch.
     """
     transactions = TransactionFilter(job.aborted, first_offset)
-    scan = KeyScan(transactions, _marker_type_of, first_offset, job.end_offset)
+    scan = KeyScanner(transactions, _marker_type_of, first_offset, job.end_offset)
     sources = (
         source
         for source in job.sources
@@ -186,7 +186,7 @@ def _collect_keys(
     for chunk in reader.read(sources):
         if chunk.next_offset <= first_offset:
             continue
-        for chunk_keys, marks in scan.keys_in(chunk.data):
+        for chunk_keys, marks in scan.iter_keys_and_offsets(chunk.data):
             if (count := keys.put(chunk_keys, marks)) < len(chunk_keys):
                 end_offset = max(
                     first_offset, _header_of_batch_containing(chunk, marks[count]).base_offset
@@ -200,7 +200,9 @@ def _collect_keys(
 
 def _header_of_batch_containing(chunk: Chunk, mark: OffsetWithTombstoneBit) -> BatchHeader:
     return next(
-        header for _, header in iter_headers(chunk.data) if record_mark(header.next_offset) > mark
+        header
+        for _, header in iter_headers(chunk.data)
+        if encode_offset_and_tombstone(header.next_offset) > mark
     )
 
 
@@ -240,14 +242,14 @@ class _FilterPhase:
         )
         self._reader = reader
         self._known = known
-        self._runs = RunFilter(self.batches, known.end_offset, job.producers)
+        self._runs = ChunkFilter(self.batches, known.end_offset, job.producers)
         transactions = TransactionFilter(job.aborted, base_offset)
-        self._scan = KeyScan(transactions, control_type_of, base_offset, known.end_offset)
+        self._scan = KeyScanner(transactions, control_type_of, base_offset, known.end_offset)
         self._scan.unreadable = known.unreadable
         self._has_known_marks = False
         self._only_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
 
-    def retained_runs(self, group: Sequence[SourceSegment]) -> Iterator[Buffer]:
+    def retained_batch_runs(self, group: Sequence[SourceSegment]) -> Iterator[Buffer]:
         """Yield the retained parts of the source segments, as runs of whole batches."""
         self._runs.begin_segment(group[-1].next_offset, self._only_epoch)
         for chunk in self._reader.read(group):
@@ -261,18 +263,22 @@ class _FilterPhase:
         """Give the run filter the marks of the chunk's records that are the latest of their key."""
         keys = self._known.keys
         if chunk.base_offset < self._known.first_offset:
-            assert isinstance(keys, KeyMap)  # SortedKeys always covers the log from its start
+            assert isinstance(
+                keys, InMemoryOffsetMap
+            )  # DiskSortedKeys always covers the log from its start
             latest = array("Q")
-            for chunk_keys, marks in self._scan.keys_in(chunk.data):
-                latest.extend(keys.marks_not_superseded(chunk_keys, marks))
-            self._runs.use_marks(iter(latest))
+            for chunk_keys, marks in self._scan.iter_keys_and_offsets(chunk.data):
+                latest.extend(keys.offsets_not_superseded(chunk_keys, marks))
+            self._runs.use_latest_offsets(iter(latest))
         elif not self._has_known_marks:
-            first_mark = record_mark(chunk.base_offset)
-            self._runs.use_marks(dropwhile(first_mark.__gt__, keys.latest_marks()))
+            first_mark = encode_offset_and_tombstone(chunk.base_offset)
+            self._runs.use_latest_offsets(
+                dropwhile(first_mark.__gt__, keys.latest_encoded_offsets())
+            )
             self._has_known_marks = True
 
 
-def _clean_group(
+def _clean_segment_group(
     vfs: Vfs,
     job: CompactionJob,
     group: Sequence[SourceSegment],
@@ -286,7 +292,7 @@ def _clean_group(
     base_offset, next_offset = group[0].base_offset, group[-1].next_offset
     swap.discard(vfs, _path(job, base_offset))
     writer = _SegmentWriter(vfs, job, base_offset, aborted)
-    for run in reading.retained_runs(group):
+    for run in reading.retained_batch_runs(group):
         writer.write(run)
     segment, batches = writer.finish(), reading.batches
     segment.seal()
@@ -318,7 +324,7 @@ class _SegmentWriter:
         )
         self._segment.expected = BatchExpectations(has_blocks=job.has_blocks)
         path = self._segment.file_path(names.OFFSETS_SUFFIX)
-        self._offsets = OffsetsWriter(vfs, path, base_offset)
+        self._offsets = OffsetsFileWriter(vfs, path, base_offset)
         self._pending: list[Buffer] = []
         self._pending_bytes = 0
 

@@ -11,9 +11,9 @@ damage is left alone until it is repaired. A pass and a repair exclude each othe
 `Rewrites.is_running`.
 
 *Deletions* are tombstones and transaction markers. A pass may remove an expired deletion only if
-the other replicas no longer need it; `DeletionLimits` describes what they allow. The *clean offset*
-is the offset below which the log has been compacted. An `ArchiveHold` covers the records that must
-stay because the archive still needs them.
+the other replicas no longer need it; `TombstoneRemovalLimits` describes what they allow. The *clean
+offset* is the offset below which the log has been compacted. An `ArchiveRetentionConstraint` covers
+the records that must stay because the archive still needs them.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ from storage.compaction.job import (
     CompactionJob,
     Damaged,
     Finished,
-    LastBatch,
     Outcome,
+    ProducerLastBatch,
     SourceSegment,
 )
 from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
@@ -52,14 +52,14 @@ from storage.compaction.plan import (
 from storage.compaction.worker_process import WorkerProcess
 from storage.config import NEVER, LogConfig
 from storage.failing_work import Task
-from storage.log.expiry import age_start_ms
+from storage.log.expiry import age_reference_timestamp_ms
 from storage.log.log import Log
 from storage.log.reclaiming import replace_segments
-from storage.log.retention import ArchiveHold
+from storage.log.retention import ArchiveRetentionConstraint
 from storage.lookups import run_lookup
-from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits
+from storage.manifest.deletions import NO_REPLICA_LIMITS, TombstoneRemovalLimits
 from storage.process.memory import budget
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 from storage.segments import swap
 from storage.segments.locating import load_first_timestamp
 from storage.segments.segment import Segment
@@ -69,7 +69,7 @@ from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
 
-BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
+CLEANER_BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
 _RETRY_MS_MIN = 1_000  # a failure may be transient; the pause doubles each time
 _RETRY_MS_MAX = 3_600_000
@@ -78,10 +78,10 @@ _LOOKUP_OFFSETS_MIN = 10_000
 """The aborted transactions are looked up in steps of at least this many offsets."""
 _LOOKUPS_MAX = 256
 """For a long log, the steps grow so that there are only about this many."""
-_VALIDITY_CHECK_SECONDS = 0.5
-_INTERNAL_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
+_PASS_VALIDITY_POLL_SECONDS = 0.5
+_INTERNAL_TOPIC_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
-JobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
+CompactionJobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
 """Runs a compaction job, usually in another process. Raises OSError if the job fails."""
 
 
@@ -90,7 +90,7 @@ class Logs(Protocol):
 
     def compacted_logs(self) -> Iterable[Log]: ...
     def high_watermark(self, log: Log) -> int: ...
-    def hold(self, log: Log) -> ArchiveHold: ...
+    def hold(self, log: Log) -> ArchiveRetentionConstraint: ...
 
 
 class _RetryPause(NamedTuple):
@@ -115,9 +115,9 @@ class Compactor:
         vfs: Vfs,
         clock: Clock,
         *,
-        run_job: JobRunner | None = None,
-        limits: Callable[[Log], DeletionLimits] = lambda _: NO_REPLICA_LIMITS,
-        backoff_ms: int = BACKOFF_MS,
+        run_job: CompactionJobRunner | None = None,
+        limits: Callable[[Log], TombstoneRemovalLimits] = lambda _: NO_REPLICA_LIMITS,
+        backoff_ms: int = CLEANER_BACKOFF_MS,
         dedupe_buffer_bytes: int = DEDUPE_BUFFER_SIZE,
     ) -> None:
         self._logs = logs
@@ -150,7 +150,9 @@ class Compactor:
             await asyncio.sleep(self.idle_ms() / 1000)
             async with self._workers[is_internal]:
                 # While the process is short of memory, only internal topics are compacted.
-                while (is_internal or not budget.is_short) and await self._compact_one(is_internal):
+                while (is_internal or not budget.is_short) and await self._compact_most_urgent_log(
+                    is_internal
+                ):
                     pass
 
     def idle_ms(self) -> int:
@@ -161,11 +163,15 @@ class Compactor:
         ]
         return min([self._backoff_ms, *retry_delays_ms])
 
-    async def compact_one(self, among: Container[Log] | None = None) -> bool:
+    async def compact_most_urgent_log(self, among: Container[Log] | None = None) -> bool:
         """Run a pass over the log that needs it most. Returns whether any log needed one."""
-        return await self._compact_one(True, among) or await self._compact_one(False, among)
+        return await self._compact_most_urgent_log(
+            True, among
+        ) or await self._compact_most_urgent_log(False, among)
 
-    async def _compact_one(self, is_internal: bool, among: Container[Log] | None = None) -> bool:
+    async def _compact_most_urgent_log(
+        self, is_internal: bool, among: Container[Log] | None = None
+    ) -> bool:
         async with self._pass_locks[is_internal]:
             self._paused = {
                 log: pause
@@ -202,13 +208,13 @@ class Compactor:
         def consider(log: Log) -> None:
             if not self._is_ready(log) or self._has_nothing_to_compact(log):
                 return
-            if self._must_seal(log) or _segments_without_first_timestamp(log):
+            if self._must_seal_active_segment(log) or _segments_without_first_timestamp(log):
                 unprepared.append(log)
             else:
                 rate(log)
 
-        # `for_each` lets other tasks run between the logs.
-        await for_each(logs, consider)
+        # `for_each_in_slices` lets other tasks run between the logs.
+        await for_each_in_slices(logs, consider)
         for log in unprepared:
             await self._prepare(log)
             rate(log)
@@ -219,9 +225,9 @@ class Compactor:
         needs that.
         """
         try:
-            if self._must_seal(log):
+            if self._must_seal_active_segment(log):
                 log.seal(log.active_segment)
-                await asyncio.to_thread(log.flush_sealed)
+                await asyncio.to_thread(log.flush_sealed_segments)
             for segment in _segments_without_first_timestamp(log):
                 try:
                     await run_lookup(partial(_load_first_timestamp, log, segment))
@@ -259,12 +265,12 @@ class Compactor:
             <= log.rewrites.clean_offset
         )
 
-    def _must_seal(self, log: Log) -> bool:
+    def _must_seal_active_segment(self, log: Log) -> bool:
         """Whether another replica waits for the compaction of records in the active segment."""
         wanted_offset = self._limits(log).wanted_offset
-        return log.active_segment.base_offset < wanted_offset <= self._stable_offset(log)
+        return log.active_segment.base_offset < wanted_offset <= self._compactable_end_offset(log)
 
-    def _stable_offset(self, log: Log) -> int:
+    def _compactable_end_offset(self, log: Log) -> int:
         """Return the offset below which records are committed, decided and free to be compacted."""
         high_watermark = self._logs.high_watermark(log)
         offsets = (
@@ -275,7 +281,7 @@ class Compactor:
         )
         return min(offset for offset in offsets if offset is not None)
 
-    def _limits_for_pass(self, log: Log) -> DeletionLimits:
+    def _deletion_limits_for_pass(self, log: Log) -> TombstoneRemovalLimits:
         """Return the limits for a pass, lowered so that it removes only deletions below the clean
         offset.
 
@@ -297,11 +303,11 @@ class Compactor:
             [_segment_facts(log, segment) for segment in log.segments],
             log.config,
             clean_offset=log.rewrites.clean_offset,
-            last_stable_offset=self._stable_offset(log),
+            last_stable_offset=self._compactable_end_offset(log),
             timestamp_ms=timestamp_ms,
             needed_offset=target_offset_for_tombstone_removal(
                 log.deletions.pending,
-                self._limits_for_pass(log),
+                self._deletion_limits_for_pass(log),
                 clean_offset=log.rewrites.clean_offset,
                 timestamp_ms=timestamp_ms,
             ),
@@ -348,7 +354,7 @@ class Compactor:
             # Sync the renames before storing the clean offset. Otherwise a power cut could bring
             # back the old segments below that offset, and no later pass would apply their
             # tombstones again.
-            await asyncio.to_thread(log.flush_sealed)
+            await asyncio.to_thread(log.flush_sealed_segments)
             if log.truncations != truncations or not log.health.usable:
                 raise OSError(_LOG_CHANGED_MESSAGE)
         except (OSError, ProtocolError) as error:
@@ -412,7 +418,7 @@ class Compactor:
         self, log: Log, plan: CompactionPlan, aborted: Iterable[AbortedTransaction]
     ) -> CompactionJob:
         config, free_space = log.config, log.directory.free_space
-        keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_MEMORY_DIVISOR
+        keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_TOPIC_MEMORY_DIVISOR
         if not _is_internal(log):
             keys_bytes = self._dedupe_buffer_bytes - keys_bytes
         # The two times can differ. Existing delete horizons are compared with the earlier time, and
@@ -423,7 +429,7 @@ class Compactor:
             sources=plan.sources,
             dirty_offset=plan.dirty_offset,
             producers={
-                producer_id: LastBatch(last_offset, producer_epoch)
+                producer_id: ProducerLastBatch(last_offset, producer_epoch)
                 for producer_id, last_offset, producer_epoch in log.producers.last_batches()
             },
             aborted=tuple(aborted),
@@ -433,7 +439,7 @@ class Compactor:
             segment_index_bytes=config.segment_index_bytes,
             index_interval_bytes=config.index_interval_bytes,
             keys_max=max(1, keys_bytes // MEMORY_BYTES_PER_KEY),
-            limits=self._limits_for_pass(log),
+            limits=self._deletion_limits_for_pass(log),
             end_offset=plan.end_offset,
             epochs=tuple(log.epochs.entries),
             sort_bytes_max=max(0, free_space.free - free_space.reserve) // 4,
@@ -452,7 +458,7 @@ class Compactor:
         pause = self._paused.get(log)
         backoff = pause.backoff if pause else Backoff(_RETRY_MS_MIN, _RETRY_MS_MAX)
         self._paused[log] = _RetryPause(
-            self._clock.now_ms() + backoff.next_ms(), backoff, log.config
+            self._clock.now_ms() + backoff.next_delay_ms(), backoff, log.config
         )
 
     def _report_failure(self, log: Log, error: Exception) -> None:
@@ -481,12 +487,12 @@ async def _next_outcome(
     def watch() -> None:
         nonlocal timer
         if is_valid():
-            timer = loop.call_later(_VALIDITY_CHECK_SECONDS, watch)
+            timer = loop.call_later(_PASS_VALIDITY_POLL_SECONDS, watch)
         else:
             deadline.reschedule(loop.time())
 
     outcome = None
-    timer = loop.call_later(_VALIDITY_CHECK_SECONDS, watch)
+    timer = loop.call_later(_PASS_VALIDITY_POLL_SECONDS, watch)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None) as deadline:
@@ -540,7 +546,7 @@ def _load_first_timestamp(log: Log, segment: Segment) -> None:
     if not segment.removed:
         load_first_timestamp(segment)
         if not log.writes.has_slow_steps:
-            segment.drop_files()
+            segment.close_files_until_needed()
 
 
 def _segment_facts(log: Log, segment: Segment) -> SegmentFacts:
@@ -549,6 +555,6 @@ def _segment_facts(log: Log, segment: Segment) -> SegmentFacts:
     return SegmentFacts(
         SourceSegment(segment.base_offset, segment.next_offset, segment.size, digest, has_blocks),
         segment.sealed and not segment.dirty and segment.next_offset <= log.recovery_point,
-        age_start_ms(log, segment, segment.first_timestamp),
-        age_start_ms(log, segment, segment.max_timestamp),
+        age_reference_timestamp_ms(log, segment, segment.first_timestamp),
+        age_reference_timestamp_ms(log, segment, segment.max_timestamp),
     )

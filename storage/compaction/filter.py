@@ -8,13 +8,13 @@ time after which its tombstones or its marker may be removed (KIP-534). The rule
   tombstone sets the horizon to now + `delete.retention.ms`.
 - A marker gets its horizon when the log has no batch of its transaction. Until the horizon,
   consumers that lag need the marker to learn that the transaction ended.
-- After their horizon, tombstones and markers stay for as long as the `DeletionLimits` of the other
-  replicas demand.
+- After their horizon, tombstones and markers stay for as long as the `TombstoneRemovalLimits` of
+  the other replicas demand.
 - Records of aborted transactions and records without a key are removed.
 - The base offset, last offset, producer and sequence of a batch never change.
 - A batch without records is removed. The last batch of an active producer keeps its header, because
   the producer's sequence would otherwise be forgotten. After the producer has expired, that header
-  is removed only when the `DeletionLimits` allow it.
+  is removed only when the `TombstoneRemovalLimits` allow it.
 
 Two rules are Ottla's own:
 
@@ -55,16 +55,16 @@ from ottla.record.compression import (
 )
 from ottla.record.control import ControlRecordType, control_record_type
 from ottla.record.spans import RecordSpan, iter_spans
-from storage.compaction.job import LastBatch
+from storage.compaction.job import ProducerLastBatch
 from storage.config import NEVER
-from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits, PendingDeletions
+from storage.manifest.deletions import NO_REPLICA_LIMITS, PendingTombstones, TombstoneRemovalLimits
 from storage.segments.transaction_index import AbortedTransaction
 
 _CODECS = {codec.value: codec for codec in Compression}
 _EXPECTED_COMPRESSION_RATIO = 16  # sizes the first output buffer, which costs time even if unused
-_EXPECTED_BYTES_MAX = 64 << 10
+_DECOMPRESSED_SIZE_HINT_MAX = 64 << 10
 _RECORD_COUNT_POSITION = HEADER_SIZE - 4
-_STANDARD_MARKER = re.compile(
+_STANDARD_MARKER_PATTERN = re.compile(
     rb"""
     \x00\x00\x00\x01                           # one record
     . \x00 [\x80-\xff]{0,6}[\x00-\x7f] \x00    # length, attributes, timestamp and offset delta
@@ -153,11 +153,11 @@ class BatchFilter:
         self,
         keys_end: int,
         transactions: TransactionFilter,
-        producers: Mapping[int, LastBatch],
+        producers: Mapping[int, ProducerLastBatch],
         *,
         timestamp_ms: int,
         delete_retention_ms: int,
-        limits: DeletionLimits = NO_REPLICA_LIMITS,
+        limits: TombstoneRemovalLimits = NO_REPLICA_LIMITS,
         unreadable: Container[int] = (),
     ) -> None:
         self._unreadable = unreadable
@@ -173,7 +173,7 @@ class BatchFilter:
         self.records_before = 0
         self.records_after = 0
         # The tombstones and markers that this pass keeps, but that a later pass may remove.
-        self.pending = PendingDeletions()
+        self.pending = PendingTombstones()
         self.removed_offset = 0
         """The offset after the last batch that has lost an expired tombstone or marker."""
         self.unreadable_offset: int | None = None
@@ -227,7 +227,7 @@ class BatchFilter:
             if self._removes_deletions(header):
                 kept_spans = [span for span in kept_spans if span[5]]
             elif header.delete_horizon_ms is None:
-                return self._rebuild_batch(header, data, kept_spans, self._new_horizon_ms())
+                return self._rebuild_batch(header, data, kept_spans, self._new_delete_horizon_ms())
         if not kept_spans:
             return self._remove_all_records(batch, header, must_stay)
         return (
@@ -247,14 +247,18 @@ class BatchFilter:
         self.producers_with_kept_batches.discard(header.producer_id)
         if not self.transactions.is_marker_obsolete(header, control_type):
             if not (keeps_batches or must_stay):  # the next pass will set its horizon
-                self._note_pending(header, self._new_horizon_ms())
+                self._note_pending_deletions(header, self._new_delete_horizon_ms())
             return batch
         if not must_stay and self._removes_deletions(header):
             return None
         if header.delete_horizon_ms is not None:
             return batch
         data, spans = read_record_spans(batch, header)
-        return self._rebuild_batch(header, data, spans, self._new_horizon_ms()) if spans else batch
+        return (
+            self._rebuild_batch(header, data, spans, self._new_delete_horizon_ms())
+            if spans
+            else batch
+        )
 
     def _removes_deletions(self, header: BatchHeader) -> bool:
         """Return whether the batch's tombstones or marker may be removed.
@@ -270,7 +274,9 @@ class BatchFilter:
         ):
             self.removed_offset = header.next_offset
             return True
-        self._note_pending(header, self._new_horizon_ms() if horizon_ms is None else horizon_ms)
+        self._note_pending_deletions(
+            header, self._new_delete_horizon_ms() if horizon_ms is None else horizon_ms
+        )
         return False
 
     def _replicas_allow_removal(self, header: BatchHeader, horizon_ms: int) -> bool:
@@ -283,11 +289,11 @@ class BatchFilter:
             and self._timestamp_ms - horizon_ms >= limits.wait_ms_max
         )
 
-    def _note_pending(self, header: BatchHeader, horizon_ms: int) -> None:
+    def _note_pending_deletions(self, header: BatchHeader, horizon_ms: int) -> None:
         """Add the batch to `pending`: its tombstones or its marker wait for a later pass."""
         old_pending = self.pending
         if header.next_offset <= self._keys_end:
-            self.pending = PendingDeletions(
+            self.pending = PendingTombstones(
                 header.next_offset,
                 header.next_offset
                 if horizon_ms <= self._timestamp_ms
@@ -307,7 +313,7 @@ class BatchFilter:
             return header.is_control and header.producer_epoch == last.producer_epoch
         return header.last_offset == last.last_offset
 
-    def _new_horizon_ms(self) -> int:
+    def _new_delete_horizon_ms(self) -> int:
         return min(self._timestamp_ms + self._delete_retention_ms, NEVER)
 
     def _remove_all_records(
@@ -376,7 +382,7 @@ def decompress_records(packed: Buffer, attributes: int) -> bytes:
     codec = _CODECS.get(attributes & COMPRESSION_MASK)
     if codec is None:
         raise DecodeError(f"compression type {attributes & COMPRESSION_MASK} does not exist")
-    expected_bytes = min(len(packed) * _EXPECTED_COMPRESSION_RATIO, _EXPECTED_BYTES_MAX)
+    expected_bytes = min(len(packed) * _EXPECTED_COMPRESSION_RATIO, _DECOMPRESSED_SIZE_HINT_MAX)
     return bytes(
         decompress_to_view(packed, codec, DECOMPRESSED_BYTES_MAX, expected_bytes=expected_bytes)
     )
@@ -428,7 +434,7 @@ def standard_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType
 
     Returns None if the marker is not encoded as coordinators usually encode it.
     """
-    match = _STANDARD_MARKER.fullmatch(batch, _RECORD_COUNT_POSITION)
+    match = _STANDARD_MARKER_PATTERN.fullmatch(batch, _RECORD_COUNT_POSITION)
     if match is None or header.attributes & COMPRESSION_MASK:
         return None
     has_right_length = batch[HEADER_SIZE] == 2 * (len(batch) - HEADER_SIZE - 1)

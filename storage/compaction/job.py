@@ -9,8 +9,12 @@ from typing import TypeAlias
 
 from ottla.core.errors import DecodeError
 from storage.config import NEVER
-from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits, PendingDeletions
-from storage.segments.entries import SegmentContent, SegmentEntry, TransactionIndexChecksum
+from storage.manifest.deletions import NO_REPLICA_LIMITS, PendingTombstones, TombstoneRemovalLimits
+from storage.segments.entries import (
+    ManifestSegmentEntry,
+    SegmentFingerprint,
+    TransactionIndexChecksum,
+)
 from storage.segments.transaction_index import AbortedTransaction
 
 
@@ -28,7 +32,7 @@ class SourceSegment:
 
 
 @dataclass(frozen=True, slots=True)
-class LastBatch:
+class ProducerLastBatch:
     """Identifies the batch that compaction must keep, so that a producer's state can be rebuilt.
 
     It is the producer's last data batch, or its last transaction marker if `last_offset` is None.
@@ -52,7 +56,7 @@ class CompactionJob:
     folder: str
     sources: tuple[SourceSegment, ...]
     dirty_offset: int
-    producers: Mapping[int, LastBatch]
+    producers: Mapping[int, ProducerLastBatch]
     aborted: tuple[AbortedTransaction, ...]
     timestamp_ms: int
     delete_retention_ms: int
@@ -60,7 +64,7 @@ class CompactionJob:
     segment_index_bytes: int
     index_interval_bytes: int
     keys_max: int
-    limits: DeletionLimits = NO_REPLICA_LIMITS
+    limits: TombstoneRemovalLimits = NO_REPLICA_LIMITS
     end_offset: int = NEVER
     """Keys from this offset on are left to a later pass."""
     epochs: tuple[tuple[int, int], ...] = ()
@@ -83,10 +87,10 @@ class CompactionJob:
                 AbortedTransaction(**transaction) for transaction in fields["aborted"]
             )
             fields["producers"] = {
-                int(producer_id): LastBatch(**last)
+                int(producer_id): ProducerLastBatch(**last)
                 for producer_id, last in fields["producers"].items()
             }
-            fields["limits"] = DeletionLimits(*fields["limits"])
+            fields["limits"] = TombstoneRemovalLimits(*fields["limits"])
             fields["epochs"] = tuple(map(tuple, fields["epochs"]))
             return cls(**fields)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
@@ -99,14 +103,16 @@ class CleanedSegment:
 
     base_offset: int
     next_offset: int
-    content: SegmentContent
+    content: SegmentFingerprint
     transactions: TransactionIndexChecksum
     removed_offset: int = 0
     """The offset after the last expired tombstone or marker that the pass removed here, or 0."""
 
     @property
-    def entry(self) -> SegmentEntry:
-        return SegmentEntry(self.base_offset, self.next_offset, self.content, self.transactions)
+    def entry(self) -> ManifestSegmentEntry:
+        return ManifestSegmentEntry(
+            self.base_offset, self.next_offset, self.content, self.transactions
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +124,7 @@ class Finished:
     bytes_after: int
     records_before: int
     records_after: int
-    pending: PendingDeletions = field(default_factory=PendingDeletions)
+    pending: PendingTombstones = field(default_factory=PendingTombstones)
     unreadable_offset: int | None = None
     """The base offset of the last batch that stays because its records cannot be read."""
 
@@ -158,9 +164,9 @@ def decode_outcome(line: str | bytes) -> Outcome:
     try:
         fields = json.loads(line)
         if "pending" in fields:
-            fields["pending"] = PendingDeletions(*fields["pending"])
+            fields["pending"] = PendingTombstones(*fields["pending"])
         if "content" in fields:
-            fields["content"] = SegmentContent(*fields["content"])
+            fields["content"] = SegmentFingerprint(*fields["content"])
             fields["transactions"] = TransactionIndexChecksum(*fields["transactions"])
         return _OUTCOMES[fields.pop("kind")](**fields)
     except (ValueError, TypeError, KeyError, AttributeError) as error:

@@ -27,14 +27,14 @@ from ottla.record.batch import (
 )
 from ottla.record.control import ControlRecordType
 from storage.compaction.filter import TransactionFilter, decompress_records, read_record_spans
-from storage.compaction.latest_offsets import OffsetWithTombstoneBit, record_mark
+from storage.compaction.latest_offsets import OffsetWithTombstoneBit, encode_offset_and_tombstone
 from storage.compaction.unreadable import UnreadableBatches
 
 # base offset, length, attributes, last offset delta, producer id, record count
-_BATCH_HEADER_FIELDS: Final = Struct(">qi9xhi16xq6xi")
-_SLOW_PATH_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
+_BATCH_HEADER_STRUCT: Final = Struct(">qi9xhi16xq6xi")
+_SLOW_PATH_ATTRIBUTE_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
 _DECOMPRESSED_BYTES_MAX: Final = 256 << 10  # for the batches whose keys are yielded together
-_NULL_LENGTH: Final = 1  # the varint -1
+_ZIGZAG_NULL_LENGTH: Final = 1  # the varint -1
 _VARINT_FIRST_BYTE_VALUES: Final = tuple(
     -(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte in range(256)
 )
@@ -44,7 +44,7 @@ A negative varint maps to a huge negative number, so that every later bounds che
 """
 
 
-class KeyScan:
+class KeyScanner:
     """Extracts the record keys from the chunks of a compaction pass, which it receives in order.
 
     It scans the records from `first_offset` (inclusive) on, in the batches that begin below
@@ -66,10 +66,12 @@ class KeyScan:
         """The offset after the last batch that was scanned."""
         self.unreadable = UnreadableBatches()
 
-    def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[OffsetWithTombstoneBit]]]:
+    def iter_keys_and_offsets(
+        self, chunk: bytes
+    ) -> Iterator[tuple[list[bytes], list[OffsetWithTombstoneBit]]]:
         """Yield keys and the marks of their records. Errors of `control_type_of` propagate."""
         unpack, first_offset, end_offset = (
-            _BATCH_HEADER_FIELDS.unpack_from,
+            _BATCH_HEADER_STRUCT.unpack_from,
             self._first_offset,
             self._end_offset,
         )
@@ -87,7 +89,7 @@ class KeyScan:
                 break
             last_offset = base_offset + last_delta
             data, at, stop = chunk, start + HEADER_SIZE, end
-            if attributes & _SLOW_PATH_BITS:
+            if attributes & _SLOW_PATH_ATTRIBUTE_BITS:
                 if attributes & CONTROL_BIT:
                     self._note_marker(chunk[start:end])
                     continue
@@ -146,7 +148,7 @@ class KeyScan:
                         break
                     mark = (base_offset + delta) * 2
                     byte = data[key_end]  # the value's length
-                    if byte == _NULL_LENGTH:
+                    if byte == _ZIGZAG_NULL_LENGTH:
                         mark += 1
                         value_end = key_end + 1
                     elif byte < 0x80:
@@ -195,4 +197,4 @@ class KeyScan:
             offset = header.base_offset + offset_delta
             if key is not None and offset >= self._first_offset:
                 keys.append(key)
-                marks.append(record_mark(offset, is_tombstone=not has_value))
+                marks.append(encode_offset_and_tombstone(offset, is_tombstone=not has_value))

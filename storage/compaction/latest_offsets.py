@@ -1,8 +1,8 @@
 """Finds the last record of each key, in limited memory.
 
-`KeyMap` is a dictionary. If the keys do not fit into it, `SortedKeys` sorts them on the disk, so
-that one pass still compacts the whole log. One pass for each full dictionary would take a time that
-grows with the square of the number of keys.
+`InMemoryOffsetMap` is a dictionary. If the keys do not fit into it, `DiskSortedKeys` sorts them on
+the disk, so that one pass still compacts the whole log. One pass for each full dictionary would
+take a time that grows with the square of the number of keys.
 
 A record is identified by its *mark*: twice its offset, plus one for a tombstone. Marks therefore
 sort like offsets, and the marks alone show which batches compaction keeps unchanged, without
@@ -30,17 +30,21 @@ dictionary grows. Sorting the marks afterwards needs less than the dictionary ha
 """
 _LONG_KEY_SIZE = 31  # the longest bytes object that fits into 64 bytes of memory
 _HASH_SIZE = 16
-_RECORD_MARK_BYTES = 8
-_ENTRY_SIZE = _HASH_SIZE + _RECORD_MARK_BYTES
-_BLOCK_ENTRIES = 64
+_ENCODED_OFFSET_BYTES = 8
+_ENTRY_SIZE = _HASH_SIZE + _ENCODED_OFFSET_BYTES
+_ENTRIES_PER_READ_BLOCK = 64
 """The entries of a run are written and read in blocks of this many, each with a CRC."""
-_RUN_BYTES = 3 << 10  # the memory of one run during a merge: a block, and its iterator
+_MEMORY_BYTES_PER_SORT_RUN = (
+    3 << 10
+)  # the memory of one run during a merge: a block, and its iterator
 _SORT_RUNS_MIN = 16
 
 OffsetWithTombstoneBit: TypeAlias = int
 
 
-def record_mark(offset: int, *, is_tombstone: bool = False) -> OffsetWithTombstoneBit:
+def encode_offset_and_tombstone(
+    offset: int, *, is_tombstone: bool = False
+) -> OffsetWithTombstoneBit:
     """Encode a record as one integer that sorts like its offset and has a bit for tombstones."""
     return offset * 2 + is_tombstone
 
@@ -55,12 +59,12 @@ class LatestOffsets(Protocol):
         """
         ...
 
-    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
+    def latest_encoded_offsets(self) -> Iterator[OffsetWithTombstoneBit]:
         """Return the last mark of each key, ascending. Call this once, after the last `put`."""
         ...
 
 
-class KeyMap:
+class InMemoryOffsetMap:
     """Maps at most `keys_max` keys to their last marks. An unknown key has no later record."""
 
     __slots__ = ("_keys_max", "_marks")
@@ -80,10 +84,10 @@ class KeyMap:
             marks_by_key[key] = mark
         return len(keys)
 
-    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
+    def latest_encoded_offsets(self) -> Iterator[OffsetWithTombstoneBit]:
         return iter(sorted(self._marks.values()))
 
-    def marks_not_superseded(
+    def offsets_not_superseded(
         self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]
     ) -> list[OffsetWithTombstoneBit]:
         """Return the marks of the records whose keys have no later mark in the map."""
@@ -98,21 +102,21 @@ def _hash_long_keys(keys: Sequence[bytes]) -> Sequence[bytes]:
     return [key if len(key) < size else blake2b(key, digest_size=size).digest() for key in keys]
 
 
-class SortedKeys:
+class DiskSortedKeys:
     """An external merge sort in `file`, which grows to at most `file_bytes_max`.
 
     It must receive every record of the pass, also the records that earlier passes have compacted.
     Each full dictionary becomes a sorted *run* of (hash, mark). `finish` merges the runs, and sorts
-    the last mark of each hash in the same way. It uses as much memory as a KeyMap of `keys_max`
-    keys.
+    the last mark of each hash in the same way. It uses as much memory as a InMemoryOffsetMap of
+    `keys_max` keys.
     """
 
     def __init__(self, file: VfsFile, keys_max: int, file_bytes_max: int) -> None:
         self._file = file
         self._keys_max = keys_max
         self._runs_max = min(
-            file_bytes_max // (keys_max * (_ENTRY_SIZE + _RECORD_MARK_BYTES + 1)),
-            max(_SORT_RUNS_MIN, keys_max * MEMORY_BYTES_PER_KEY // 2 // _RUN_BYTES),
+            file_bytes_max // (keys_max * (_ENTRY_SIZE + _ENCODED_OFFSET_BYTES + 1)),
+            max(_SORT_RUNS_MIN, keys_max * MEMORY_BYTES_PER_KEY // 2 // _MEMORY_BYTES_PER_SORT_RUN),
         )
         self._marks: dict[bytes, int] = {}
         self._runs: list[Iterator[bytes]] = []
@@ -134,7 +138,7 @@ class SortedKeys:
     def finish(self) -> None:
         """Merge the runs, and keep the last mark of each key.
 
-        Call this between the last `put` and `latest_marks`.
+        Call this between the last `put` and `latest_encoded_offsets`.
         """
         self._write_keys()
         latest = (
@@ -143,10 +147,10 @@ class SortedKeys:
             if entry[:_HASH_SIZE] != following[:_HASH_SIZE]
         )
         while marks := list(islice(latest, self._keys_max)):
-            self._latest_runs.append(self._write_run(marks, _RECORD_MARK_BYTES))
+            self._latest_runs.append(self._write_run(marks, _ENCODED_OFFSET_BYTES))
             marks.clear()
 
-    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
+    def latest_encoded_offsets(self) -> Iterator[OffsetWithTombstoneBit]:
         return map(int.from_bytes, heapq.merge(*self._latest_runs))
 
     def _write_keys(self) -> None:
@@ -154,7 +158,7 @@ class SortedKeys:
         entries = []
         while self._marks:  # one by one, so that no key is in memory twice
             digest, mark = self._marks.popitem()
-            entries.append(digest + mark.to_bytes(_RECORD_MARK_BYTES))
+            entries.append(digest + mark.to_bytes(_ENCODED_OFFSET_BYTES))
         self._marks = {}
         self._runs.append(self._write_run(entries, _ENTRY_SIZE))
 
@@ -162,13 +166,13 @@ class SortedKeys:
         """Sort and write the entries, and return an iterator that reads them back."""
         entries.sort()
         start = self._file.size()
-        for first in range(0, len(entries), _BLOCK_ENTRIES):
-            block = b"".join(entries[first : first + _BLOCK_ENTRIES])
+        for first in range(0, len(entries), _ENTRIES_PER_READ_BLOCK):
+            block = b"".join(entries[first : first + _ENTRIES_PER_READ_BLOCK])
             write_all(self._file, crc32c(block).to_bytes(4) + block)
         return self._read_run(start, self._file.size(), entry_size)
 
     def _read_run(self, start: int, end: int, entry_size: int) -> Iterator[bytes]:
-        block_size = 4 + _BLOCK_ENTRIES * entry_size
+        block_size = 4 + _ENTRIES_PER_READ_BLOCK * entry_size
         for position in range(start, end, block_size):
             size = min(block_size, end - position)
             block = self._file.pread(size, position)

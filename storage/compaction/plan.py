@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from storage.compaction.job import SourceSegment
 from storage.config import NEVER, LogConfig
-from storage.manifest.deletions import DeletionLimits, PendingDeletions
+from storage.manifest.deletions import PendingTombstones, TombstoneRemovalLimits
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,11 @@ def plan_compaction(
 
 
 def target_offset_for_tombstone_removal(
-    pending: PendingDeletions, limits: DeletionLimits, *, clean_offset: int, timestamp_ms: int
+    pending: PendingTombstones,
+    limits: TombstoneRemovalLimits,
+    *,
+    clean_offset: int,
+    timestamp_ms: int,
 ) -> int:
     """Return the offset that a pass must reach so that this or another replica can remove
     deletions.

@@ -17,26 +17,26 @@ from ottla.record.batch import CONTROL_BIT, LENGTH_OVERHEAD, TRANSACTIONAL_BIT, 
 from ottla.record.compression import Buffer
 from storage.compaction.chunks import Chunk
 from storage.compaction.filter import BatchFilter
-from storage.compaction.job import LastBatch
+from storage.compaction.job import ProducerLastBatch
 from storage.compaction.latest_offsets import OffsetWithTombstoneBit
 
 # base offset, length, leader epoch, attributes, last offset delta, producer id, record count
-_BATCH_HEADER_FIELDS: Final = Struct(">qii5xhi16xq6xi")
-_NO_RECORD_MARK: Final = 1 << 64
+_BATCH_HEADER_STRUCT: Final = Struct(">qii5xhi16xq6xi")
+_END_OF_OFFSETS_SENTINEL: Final = 1 << 64
 """A mark above all real ones, which means that no latest record is left."""
 
 
-class RunFilter:
+class ChunkFilter:
     """Filters all chunks of a pass, in order. `keys_end` must equal the `keys_end` of `batches`."""
 
     def __init__(
-        self, batches: BatchFilter, keys_end: int, producers: Mapping[int, LastBatch]
+        self, batches: BatchFilter, keys_end: int, producers: Mapping[int, ProducerLastBatch]
     ) -> None:
         self._batches = batches
         self._keys_end = keys_end
         self._last_offsets = {last.last_offset for last in producers.values()}
         self._marks: Iterator[OffsetWithTombstoneBit] = iter(())
-        self._mark = _NO_RECORD_MARK
+        self._mark = _END_OF_OFFSETS_SENTINEL
         self._leader_epoch: int | None = None
         self._segment_end = 0
 
@@ -47,13 +47,13 @@ class RunFilter:
         """
         self._segment_end, self._leader_epoch = next_offset, leader_epoch
 
-    def use_marks(self, marks: Iterator[OffsetWithTombstoneBit]) -> None:
+    def use_latest_offsets(self, marks: Iterator[OffsetWithTombstoneBit]) -> None:
         """Set the ascending marks of the latest records, from the next chunk on."""
-        self._marks, self._mark = marks, next(marks, _NO_RECORD_MARK)
+        self._marks, self._mark = marks, next(marks, _END_OF_OFFSETS_SENTINEL)
 
     def apply(self, chunk: Chunk, *, may_be_unreadable: bool) -> Iterator[Buffer]:
         """Yield the retained batches, as runs. Errors of `BatchFilter.apply` propagate."""
-        batches, data, unpack = self._batches, chunk.data, _BATCH_HEADER_FIELDS.unpack_from
+        batches, data, unpack = self._batches, chunk.data, _BATCH_HEADER_STRUCT.unpack_from
         marks, mark, last_offsets = self._marks, self._mark, self._last_offsets
         current_epoch, keys_end = self._leader_epoch, self._keys_end
         # The last batch must stay, since it marks where the segment ends and the next one begins.
@@ -89,7 +89,7 @@ class RunFilter:
             while mark <= last_mark:
                 latest_offsets.append(mark >> 1)
                 value_count += not mark & 1
-                mark = next(marks, _NO_RECORD_MARK)
+                mark = next(marks, _END_OF_OFFSETS_SENTINEL)
             if (is_fast_path and value_count == count) or base_offset >= keys_end:
                 if attributes & TRANSACTIONAL_BIT:
                     batches.producers_with_kept_batches.add(producer_id)

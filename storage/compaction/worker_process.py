@@ -17,7 +17,7 @@ _WORKER_START_CODE: Final = (
     "import runpy; runpy.run_module('storage.compaction.worker', run_name='__main__')"
 )
 _LINE_BYTES_MAX: Final = 1 << 16
-_ERROR_BYTES_MAX: Final = 1 << 16
+_STDERR_BYTES_MAX: Final = 1 << 16
 
 
 class WorkerProcess:
@@ -84,7 +84,7 @@ async def _receive(process: Process) -> Outcome:
             return decode_outcome(line)
         except DecodeError as error:
             raise OSError(str(error)) from error
-    error_output = (await process.stderr.read(_ERROR_BYTES_MAX)).decode("utf-8", "replace").strip()
+    error_output = (await process.stderr.read(_STDERR_BYTES_MAX)).decode("utf-8", "replace").strip()
     await process.wait()
     raise OSError(
         error_output.splitlines()[-1] if error_output else f"exit code {process.returncode}"

@@ -22,13 +22,13 @@ from storage.segments.checksums import RunningChecksums
 from storage.segments.segment import Segment
 
 # Base offset, length, last offset delta, largest timestamp.
-_HEADER: Final = Struct(">qI11xi8xq")
+_BATCH_HEADER_STRUCT: Final = Struct(">qI11xi8xq")
 DIFFERING_BYTES_MAX: Final = 8 << 20
 """The longest span of adjacent blocks with wrong checksums that is treated as damage.
 
 If a longer span differs although its batches are valid, the whole file is treated as foreign.
 """
-FLIP_SEARCH_BYTES_MAX: Final = 512 << 20
+BIT_FLIP_SEARCH_BYTES_MAX: Final = 512 << 20
 """The search for a flipped offset ends after it has checksummed this many bytes (about 0.1 s)."""
 
 
@@ -56,7 +56,7 @@ def read_matching_blocks(
     added to it. If `sums` contradicts the block checksums, the rest of the segment is walked too.
     The caller then compares the final sums with the log's manifest.
     """
-    start = blocks.floor_offset(offset)
+    start = blocks.floor_by_offset(offset)
     first_end = blocks.ceiling(start.position + 1)
     if (
         first_end is None
@@ -86,7 +86,7 @@ def first_differing_block(
     """Return the start and end of the first block in [`offset`, `end_offset`) that differs from its
     checksum although it has no `known` damage, or None.
     """
-    start = blocks.floor_offset(offset)
+    start = blocks.floor_by_offset(offset)
     while start.offset < end_offset:
         end = blocks.ceiling(start.position + 1)
         if end is None or end.position > batches.size:
@@ -138,7 +138,7 @@ def find_differing_range(
     return None
 
 
-def find_flipped_offset(
+def find_bit_flipped_base_offset(
     batches: BatchWalker,
     start: BlockBoundary,
     end: BlockBoundary,
@@ -161,7 +161,9 @@ def find_flipped_offset(
         data_position = position - start.position
         for offset in (header.base_offset ^ 1 << bit for bit in range(63)):
             if low <= offset < limit - header.last_offset_delta:
-                if (tried_bytes := tried_bytes + len(data) - data_position) > FLIP_SEARCH_BYTES_MAX:
+                if (
+                    tried_bytes := tried_bytes + len(data) - data_position
+                ) > BIT_FLIP_SEARCH_BYTES_MAX:
                     return {}
                 if (
                     checksum(data[data_position + 8 :], checksum(offset.to_bytes(8), crc))
@@ -172,7 +174,7 @@ def find_flipped_offset(
     return {}
 
 
-def matches_after_write(
+def would_match_after_write(
     batches: BatchWalker, blocks: BlockChecksums, position: int, data: bytes
 ) -> bool | None:
     """Whether the blocks match their checksums once `data` is written at `position`.
@@ -189,16 +191,16 @@ def matches_after_write(
     return batches.crc_of(stop, end.position, crc) == end.crc
 
 
-def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:
+def indexes_match_blocks(segment: Segment, found: MatchingBlocks) -> bool:
     """Whether the segment's index entries for these blocks are right. Raises DecodeError."""
     start, end, data = found
-    last_header = len(data) - _HEADER.size
+    last_header = len(data) - _BATCH_HEADER_STRUCT.size
     # The verified offset index entries, as (last offset of a batch, its position in `data`).
     indexed = [(start.offset - 1, 0)]
     for offset, position in segment.indexes.offsets.between(start.offset, end.offset):
         if not 0 <= (at := position - start.position) <= last_header:
             return False
-        base_offset, _, delta, _ = _HEADER.unpack_from(data, at)
+        base_offset, _, delta, _ = _BATCH_HEADER_STRUCT.unpack_from(data, at)
         if base_offset + delta != offset:
             return False
         indexed.append((offset, at))
@@ -215,8 +217,8 @@ def _find_batch(data: memoryview, at: int, offset: int) -> tuple[int, int] | Non
 
     The search begins at byte `at`. Returns None if `data` has no such batch.
     """
-    while at <= len(data) - _HEADER.size:
-        base_offset, length, delta, timestamp = _HEADER.unpack_from(data, at)
+    while at <= len(data) - _BATCH_HEADER_STRUCT.size:
+        base_offset, length, delta, timestamp = _BATCH_HEADER_STRUCT.unpack_from(data, at)
         if base_offset + delta >= offset:
             return base_offset + delta, timestamp
         at += length + LENGTH_OVERHEAD

@@ -6,7 +6,7 @@ This runs after a read has failed, and during a *scrub*, the periodic read of al
 - A *block* is about 32 KiB of a segment's batches, with one checksum.
 - A *walk* reads and checks a segment's batches one by one. A piece whose block checksums match
   needs no walk (block_check.py).
-- A segment's *content* is its expected size and checksums (`SegmentContent`), as the manifest
+- A segment's *content* is its expected size and checksums (`SegmentFingerprint`), as the manifest
   records them.
 - A file is *foreign* if its batches are valid, but are not the batches that this log wrote: it is
   another log's file, or an older copy. Such a file is *set aside*: it is renamed, and all its
@@ -36,10 +36,10 @@ from ottla.record.batch import BatchHeader
 from storage import names
 from storage.damage import replaying
 from storage.damage.block_check import (
+    find_bit_flipped_base_offset,
     find_differing_range,
-    find_flipped_offset,
     first_differing_block,
-    indexes_agree,
+    indexes_match_blocks,
     read_matching_blocks,
 )
 from storage.damage.log_damage import DamagedLog, DamageJobs, close_surplus_files
@@ -48,12 +48,12 @@ from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
 from storage.segments.blocks import BlockBoundary, BlockChecksums
 from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage, MissingFile
-from storage.segments.checksums import RunningChecksums, has_lost_blocks
-from storage.segments.entries import SegmentContent
+from storage.segments.checksums import RunningChecksums, has_lost_block_boundaries
+from storage.segments.entries import SegmentFingerprint
 from storage.segments.indexes import OffsetIndex, TimeIndex
-from storage.segments.indexing import build_indexes, check_index_files, install_indexes
+from storage.segments.indexing import check_index_files, copy_with_rebuilt_indexes, install_indexes
 from storage.segments.locating import find_walk_start
-from storage.segments.saved_offsets import SavedOffsets
+from storage.segments.saved_offsets import OffsetsFileReader
 from storage.segments.segment import ScrubProgress, Segment
 from storage.vfs import VfsFile
 
@@ -61,11 +61,11 @@ logger = logging.getLogger(__name__)
 
 FileReopener: TypeAlias = Callable[[VfsFile], VfsFile]
 
-_PIECE_BYTES: Final = 8 << 20
+_BYTES_PER_CHECK_STEP: Final = 8 << 20
 
 
 @dataclass(slots=True)
-class _PieceResult:
+class _RangeCheckResult:
     """The result of checking one piece of a segment."""
 
     next_offset: int
@@ -83,16 +83,16 @@ class _PieceResult:
 
     Such a batch looks valid if the wrong offset lies within a gap that compaction left.
     """
-    confirmed_positions: set[int] = field(default_factory=set)
+    confirmed_offset_fix_positions: set[int] = field(default_factory=set)
     """The positions in `moved` whose offsets the checksum of their block confirms."""
 
 
 class _ExpectedContent(NamedTuple):
     """The checksums and offsets that were recorded when a segment was written, if known."""
 
-    content: SegmentContent | None
+    content: SegmentFingerprint | None
     blocks: BlockChecksums | None
-    saved_offsets: Callable[[], SavedOffsets]
+    saved_offsets: Callable[[], OffsetsFileReader]
     """Creates a reader of the base offsets that compaction saved.
 
     Each walk needs its own reader.
@@ -110,7 +110,9 @@ class _ExpectedContent(NamedTuple):
         """Describe the segment. This ends its last block, so that all batches have a checksum."""
         segment.checksums.end_block()
         content = None if segment.damage else segment.content
-        saved = partial(SavedOffsets, log.vfs, segment.file_path(names.OFFSETS_SUFFIX), batches)
+        saved = partial(
+            OffsetsFileReader, log.vfs, segment.file_path(names.OFFSETS_SUFFIX), batches
+        )
         return cls(content, blocks, saved, not (segment.damage or log.damage.is_opening))
 
 
@@ -130,7 +132,7 @@ async def examine(log: DamagedLog, offset: int, end_offset: int) -> None:
         if not _record_damage(log, segment, changes, piece):
             continue
         if piece.moved and not segment.damage:
-            await _restore_offsets(log, segment, piece)
+            await _repair_base_offsets(log, segment, piece)
         offset = piece.next_offset
 
 
@@ -143,14 +145,16 @@ async def _load_blocks(log: DamagedLog, segment: Segment) -> BlockChecksums | No
     if log.damage.is_busy:  # otherwise the work runs without an event loop
         return await run_lookup(lambda: segment.checksums.blocks)
     blocks = segment.checksums.blocks
-    return None if blocks and log.damage.is_opening and has_lost_blocks(blocks) else blocks
+    return (
+        None if blocks and log.damage.is_opening and has_lost_block_boundaries(blocks) else blocks
+    )
 
 
 def _read_and_compare(
     segment: Segment, batches: BatchWalker, written: _ExpectedContent, offset: int, end_offset: int
-) -> _PieceResult:
+) -> _RangeCheckResult:
     """Walk one piece, and compare its batches with those that were written. Blocks."""
-    piece = _walk_piece(segment, batches, offset, end_offset, _PIECE_BYTES)
+    piece = _check_batches_in_range(segment, batches, offset, end_offset, _BYTES_PER_CHECK_STEP)
     _compare_with_written_batches(segment, batches, written, offset, piece)
     return piece
 
@@ -160,7 +164,7 @@ def _compare_with_written_batches(
     batches: BatchWalker,
     written: _ExpectedContent,
     offset: int,
-    piece: _PieceResult,
+    piece: _RangeCheckResult,
 ) -> None:
     """Check that the intact batches of a walk from `offset` on are the batches that were written.
 
@@ -182,7 +186,7 @@ def _compare_with_written_batches(
     if piece.is_foreign or blocks is None:
         return
     if piece.damage:  # an older copy may differ only near its end
-        offset = min(offset, blocks.floor_offset(piece.damage[0].base_offset).offset - 1)
+        offset = min(offset, blocks.floor_by_offset(piece.damage[0].base_offset).offset - 1)
     while not piece.is_foreign and (
         difference := first_differing_block(
             batches, blocks, offset, piece.next_offset, [*batches.known, *piece.damage]
@@ -203,7 +207,7 @@ def _find_faulty_batches(
     written: _ExpectedContent,
     start: BlockBoundary,
     end: BlockBoundary,
-    piece: _PieceResult,
+    piece: _RangeCheckResult,
 ) -> bool:
     """Find the batches of a mismatching block that are damaged or have a corrupt base offset.
 
@@ -217,17 +221,19 @@ def _find_faulty_batches(
         if isinstance(item, BatchHeader) and start.position <= position < end.position:
             headers.append((position, item))
 
-    block = _walk_piece(segment, batches, start.offset, end.offset, batches.size, visit)
+    block = _check_batches_in_range(segment, batches, start.offset, end.offset, batches.size, visit)
     new_damage = [
         damage for damage in block.damage if damage not in (*batches.known, *piece.damage)
     ]
     piece.damage += new_damage
     # Only a log that was compacted on this broker has a file with saved base offsets. A replica
     # that copied a compacted log must search for the flipped bit by the block checksums.
-    proven_offsets = {} if new_damage else find_flipped_offset(batches, start, end, headers)
+    proven_offsets = (
+        {} if new_damage else find_bit_flipped_base_offset(batches, start, end, headers)
+    )
     if written.may_change_file:
         piece.moved |= entries.moved | proven_offsets
-        piece.confirmed_positions.update(proven_offsets)
+        piece.confirmed_offset_fix_positions.update(proven_offsets)
     return bool(new_damage or entries.moved or proven_offsets)
 
 
@@ -236,19 +242,19 @@ def _mark_blocks_damaged(
     blocks: BlockChecksums,
     start: BlockBoundary,
     end: BlockBoundary,
-    piece: _PieceResult,
+    piece: _RangeCheckResult,
 ) -> bool:
     """Mark a block that differs as damaged. Returns False if the whole file may be foreign."""
     if (differing := find_differing_range(batches, blocks, start, end)) is None:
         return False
     start, end = differing
-    size, path = end.position - start.position, names.final_path(batches.file.path)
+    size, path = end.position - start.position, names.path_without_cleaned_suffix(batches.file.path)
     reason = f"the {size} bytes at byte {start.position} of {path} differ from their checksum"
     piece.damage.append(Damage(start.offset, end.offset, start.position, size, reason))
     return True
 
 
-def _first_batch_differs(batches: BatchWalker, content: SegmentContent) -> bool:
+def _first_batch_differs(batches: BatchWalker, content: SegmentFingerprint) -> bool:
     """Whether the file's first batch is intact, but differs from the batch that was written."""
     fields = batches.unchecked_header_at(0)
     if fields is None or fields.crc == content.first_crc:
@@ -275,7 +281,7 @@ async def rebuild_indexes(log: DamagedLog, segment: Segment) -> None:
     while not segment.removed:
         log.seal(segment)
         changes, interval = segment.changes, log.config.index_interval_bytes
-        build = partial(build_indexes, segment, segment.batches(CHUNK_BYTES), interval)
+        build = partial(copy_with_rebuilt_indexes, segment, segment.batches(CHUNK_BYTES), interval)
         built = await log.damage.in_thread(build)
         if segment.is_unchanged(changes):
             install_indexes(segment, built)
@@ -286,7 +292,7 @@ async def rebuild_indexes(log: DamagedLog, segment: Segment) -> None:
             return
 
 
-async def check_piece(
+async def check_segment_range(
     log: DamagedLog,
     offset: int,
     bytes_max: int,
@@ -323,7 +329,7 @@ async def check_piece(
         if piece.damage and segment.sealed:
             segment.has_unchecked_entries = True
         if piece.moved and not segment.damage:  # a damaged range may end at the wrong offset
-            await _restore_offsets(log, segment, piece)
+            await _repair_base_offsets(log, segment, piece)
         elif piece.has_wrong_index:
             log.damage.note_damaged_index(f"an index of {segment.path}.log")
             log.damage.rebuild_indexes(segment)
@@ -331,11 +337,11 @@ async def check_piece(
         is_whole = scrubbed is not None and scrubbed.blocks.size == batches.size
         segment.scrubbed = None if is_whole else scrubbed
         if scrubbed and is_whole and not segment.damage and segment.is_unchanged(changes):
-            _compare_content(log, segment, recorded, blocks, scrubbed)
+            _compare_segment_checksums(log, segment, recorded, blocks, scrubbed)
         if blocks is not None and offset == segment.base_offset:
-            await _check_checksum_file(log, segment, blocks, reopen)
+            await _resave_checksums_if_different(log, segment, blocks, reopen)
         if not segment.removed and (piece.aborted or offset == segment.base_offset):
-            await _check_transactions(log, segment, piece, reopen)
+            await _check_transaction_index(log, segment, piece, reopen)
     except OSError as error:
         if not segment.removed:
             log.reader.fail_reading(error)
@@ -368,10 +374,10 @@ def _has_aborted_index_checksum(segment: Segment) -> bool:
     return index.is_checked and index.checksum is not None
 
 
-def _compare_content(
+def _compare_segment_checksums(
     log: DamagedLog,
     segment: Segment,
-    recorded: SegmentContent | None,
+    recorded: SegmentFingerprint | None,
     blocks: BlockChecksums | None,
     scrubbed: ScrubProgress,
 ) -> None:
@@ -381,16 +387,16 @@ def _compare_content(
     existed at that moment are checked.
     """
     if recorded not in (None, scrubbed.headers.content, scrubbed.blocks.content):
-        _set_segment_aside(log, segment)
+        _quarantine_segment(log, segment)
         return
     if not segment.expected.has_blocks:
         _note_content(log, segment, scrubbed.headers)
-    elif (blocks is None or has_lost_blocks(blocks)) and segment.content == recorded:
+    elif (blocks is None or has_lost_block_boundaries(blocks)) and segment.content == recorded:
         _adopt_checksums(log, segment, scrubbed.blocks)
     if segment.transactions.is_unknown and scrubbed.has_abort_marker:
         log.damage.rebuild_transactions(segment)
     elif segment.transactions.is_unknown and segment.size == scrubbed.blocks.size:
-        segment.replace_aborted(segment.base_offset, segment.next_offset, [])
+        segment.replace_aborted_transactions(segment.base_offset, segment.next_offset, [])
         log.on_change(log)
 
 
@@ -420,13 +426,13 @@ async def compute_missing_checksums(log: DamagedLog) -> None:
         if segment.content is None and not segment.damage:
             changes, interval = segment.changes, log.config.index_interval_bytes
             built = await log.damage.in_thread(
-                partial(build_indexes, segment, segment.batches(), interval)
+                partial(copy_with_rebuilt_indexes, segment, segment.batches(), interval)
             )
             if (sums := built.checksums.sums) is not None and segment.is_unchanged(changes):
                 _note_content(log, segment, sums)
 
 
-async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResult) -> None:
+async def _repair_base_offsets(log: DamagedLog, segment: Segment, piece: _RangeCheckResult) -> None:
     """Overwrite the corrupt base offsets in the file with the correct values in `piece.moved`."""
     file, path = segment.file, segment.file_path(names.LOG_SUFFIX)
 
@@ -440,10 +446,10 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResul
         segment.dirty = True
 
     log.directory.damage_count += 1
-    if piece.moved.keys() != piece.confirmed_positions:
+    if piece.moved.keys() != piece.confirmed_offset_fix_positions:
         # The checksums may have been computed from the wrong offsets.
         log.facts.forget_checksums(segment)
-    log.queue_change(write)  # queued, so that a later truncation cannot run before this write
+    log.queue_file_change(write)  # queued, so that a later truncation cannot run before this write
     try:
         await log.damage.in_thread(log.flush)
     finally:
@@ -452,7 +458,7 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResul
         log.damage.rebuild_indexes(segment)  # an earlier rebuild may have used the wrong offsets
 
 
-async def _check_checksum_file(
+async def _resave_checksums_if_different(
     log: DamagedLog, segment: Segment, blocks: BlockChecksums, reopen: FileReopener
 ) -> None:
     """Save the segment's checksum file again if it differs from `blocks`.
@@ -460,21 +466,21 @@ async def _check_checksum_file(
     A crash or a full disk may explain a difference, so it does not count as damage.
     """
     if not await log.damage.in_thread(partial(segment.checksums.is_file_intact, blocks, reopen)):
-        segment.checksums.save_again()
+        segment.checksums.mark_for_rewrite()
         if segment.sealed:  # the active segment's file is saved with its indexes
             segment.dirty = True
             log.on_change(log)
 
 
-async def _check_transactions(
-    log: DamagedLog, segment: Segment, piece: _PieceResult, reopen: FileReopener
+async def _check_transaction_index(
+    log: DamagedLog, segment: Segment, piece: _RangeCheckResult, reopen: FileReopener
 ) -> None:
     """Check the segment's index of aborted transactions, and save or rebuild it if it is wrong."""
     index, changes = segment.transactions, segment.changes
     is_intact = await log.damage.in_thread(partial(index.is_file_intact, reopen))
     if not segment.is_unchanged(changes):
         return
-    if not is_intact and index.save_again():
+    if not is_intact and index.mark_for_rewrite():
         log.damage.note_damaged_index(segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
         segment.dirty = True
         await log.damage.in_thread(log.flush)
@@ -483,12 +489,14 @@ async def _check_transactions(
     is_lacking = indexed is not None and not piece.aborted <= indexed
     if is_lacking and log.damage.replay_offset is None:
         index.note_damaged()
-    # `_compare_content` handles an index that `is_unknown`.
+    # `_compare_segment_checksums` handles an index that `is_unknown`.
     if not (index.is_checked or index.is_unknown):
         log.damage.rebuild_transactions(segment)
 
 
-def _record_damage(log: DamagedLog, segment: Segment, changes: int, piece: _PieceResult) -> bool:
+def _record_damage(
+    log: DamagedLog, segment: Segment, changes: int, piece: _RangeCheckResult
+) -> bool:
     """Mark the damage in a piece.
 
     Returns False if the segment has changed and must be read again.
@@ -498,30 +506,30 @@ def _record_damage(log: DamagedLog, segment: Segment, changes: int, piece: _Piec
     if not segment.is_unchanged(changes):
         return False
     if piece.is_foreign:
-        _set_segment_aside(log, segment)
+        _quarantine_segment(log, segment)
         return False
     if segment.add_damage(piece.damage):
         log.damage.refresh()
     return True
 
 
-def _set_segment_aside(log: DamagedLog, segment: Segment) -> None:
+def _quarantine_segment(log: DamagedLog, segment: Segment) -> None:
     log.rewrites.set_aside(segment, f"{segment.path}.log has other batches than were written")
 
 
-def _walk_piece(
+def _check_batches_in_range(
     segment: Segment,
     batches: BatchWalker,
     offset: int,
     end_offset: int,
     bytes_max: int,
     visit: Callable[[int, BatchHeader | Damage], None] | None = None,
-) -> _PieceResult:
+) -> _RangeCheckResult:
     """Walk the batches from `offset` up to `end_offset` or `bytes_max`, and collect the damage.
 
     `visit` receives each batch header or damaged range, with its position in the file.
     """
-    piece = _PieceResult(end_offset)
+    piece = _RangeCheckResult(end_offset)
     for position, item in batches.walk(*find_walk_start(segment, batches, offset), resolves=True):
         if isinstance(item, Damage):
             piece.damage.append(item)
@@ -545,7 +553,7 @@ def _check_blocks_or_walk(
     reopen: FileReopener,
     *,
     must_walk: bool,
-) -> _PieceResult:
+) -> _RangeCheckResult:
     """Check a piece by its blocks, or else by a walk. This adds to `scrubbed`."""
     if not isinstance(batches.file, MissingFile):
         batches.file = reopen(batches.file)
@@ -555,14 +563,17 @@ def _check_blocks_or_walk(
         and not must_walk
         and (matching := read_matching_blocks(batches, blocks, offset, size, sums))
     ):
-        piece = _PieceResult(matching.end.offset, len(matching.data))
-        agree = partial(indexes_agree, segment, matching)
+        piece = _RangeCheckResult(matching.end.offset, len(matching.data))
+        agree = partial(indexes_match_blocks, segment, matching)
     else:
         entries = _IndexEntryCollector(segment, batches, written.saved_offsets(), scrubbed)
-        piece = _walk_piece(segment, batches, offset, batches.end_offset or 0, size, entries.visit)
+        piece = _check_batches_in_range(
+            segment, batches, offset, batches.end_offset or 0, size, entries.visit
+        )
         piece.aborted, piece.moved = entries.aborted, entries.moved
-        # Without block checksums, `_compare_content` checks the whole segment once at its end.
-        if blocks is not None and has_lost_blocks(blocks):
+        # Without block checksums, `_compare_segment_checksums` checks the whole segment once at its
+        # end.
+        if blocks is not None and has_lost_block_boundaries(blocks):
             written = written._replace(blocks=None)
         _compare_with_written_batches(segment, batches, written, offset, piece)
         agree = partial(entries.match_segment_indexes, piece.damage, offset, piece.next_offset)
@@ -582,7 +593,7 @@ class _IndexEntryCollector:
         self,
         segment: Segment,
         batches: BatchWalker,
-        saved: SavedOffsets,
+        saved: OffsetsFileReader,
         scrubbed: ScrubProgress | None,
     ) -> None:
         self.aborted: set[int] = set()
@@ -634,7 +645,7 @@ class _IndexEntryCollector:
         wrong_offsets += [
             at
             for timestamp, at in segment.indexes.times.between(offset, end_offset)
-            if self._times.floor_offset(at) != (timestamp, at)
+            if self._times.floor_by_offset(at) != (timestamp, at)
         ]
         last_entry = self._times.last()
         last_timestamp = last_entry[0] if last_entry else -1

@@ -36,10 +36,10 @@ from ottla.core.errors import ProtocolError
 from ottla.record.batch import BatchHeader
 from storage.config import LogConfig
 from storage.directories.directory import LogDirectory
-from storage.lookups import NotDownloaded, Waiters, wake
+from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import ManifestEdit, ManifestRecorder
-from storage.producers.replayer import Replayer, UnreplayedRange
+from storage.producers.replayer import ProducerStateReplayer, UnreplayedRange
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import Damage
 from storage.segments.segment import Segment
@@ -61,31 +61,31 @@ PRODUCER_WAIT_MS: Final = 15_000
 
 This exceeds the pause between repair attempts.
 """
-RETRY_WAIT_MS: Final = 600_000
+OLD_BATCH_REPAIR_WAIT_MS: Final = 600_000
 """How long a produced batch that is older than the damage is delayed for a repair. This is twice
 the time for which librdkafka retries by default, and five times that of the Java client.
 """
 FUTURE_TIMESTAMP_MS_MAX: Final = 1_000
 """If a batch's timestamp is further in the future than this, the batch's age is treated as unknown.
 """
-SUSPICIONS_MAX: Final = 64
+QUEUED_DAMAGE_CHECKS_MAX: Final = 64
 """The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
 """
-MANIFEST_RANGES_MAX: Final = 64
+MANIFEST_DAMAGED_RANGES_MAX: Final = 64
 """The most damaged ranges whose offsets are stored in the manifest."""
 RETRY_MS: Final = 1_000
 """The pause after a job has failed."""
 _IDLE_WAKE_DELAY_MS: Final = 10
 
 
-class NotRepaired(NotDownloaded):
+class NotRepaired(DataNotAvailableYet):
     """A look-up needs a damaged range. The reader may wait `wait_ms` for the repair and retry.
 
     `damage` is None if the look-up only waits for a background check.
     """
 
     def __init__(
-        self, message: str, waiters: Waiters, wait_ms: int, damage: Damage | None = None
+        self, message: str, waiters: WaiterCallbacks, wait_ms: int, damage: Damage | None = None
     ) -> None:
         super().__init__(message, waiters, wait_ms)
         self.damage = damage
@@ -108,7 +108,7 @@ class _ManifestUpdater(Protocol):
 
 class _Snapshots(Protocol):
     def request_snapshot(self) -> None: ...
-    def replayer_at(self, offset: int) -> Replayer: ...
+    def replayer_at(self, offset: int) -> ProducerStateReplayer: ...
 
 
 class _Rewrites(Protocol):
@@ -155,7 +155,7 @@ class DamagedLog(Protocol):
     def rewrites(self) -> _Rewrites: ...
     def segment_at(self, offset: int) -> Segment: ...
     def seal(self, segment: Segment) -> None: ...
-    def queue_change(self, step: Callable[[], object]) -> None: ...
+    def queue_file_change(self, step: Callable[[], object]) -> None: ...
     def write_queued(self) -> None: ...
     def flush(self) -> None: ...
 
@@ -186,7 +186,7 @@ class LogDamage:
 
         The producer state and the aborted transactions are provisional from there on.
         """
-        self.has_snapshot_producers = False
+        self.has_producers_from_snapshot = False
         """Whether the log's first segments were removed, so that their producers are known only
         from a snapshot.
 
@@ -206,7 +206,7 @@ class LogDamage:
         self._producers_wait_since_ms: int | None = None
         # All unreplayed ranges were written before this time.
         self._unreplayed_timestamp_ms = client_timestamp_ms(clock)
-        self._waiters: Waiters = {}
+        self._waiters: WaiterCallbacks = {}
         self._jobs: dict[Hashable, _Job] = {}
         self._task: asyncio.Task[None] | None = None
         # While `_is_inline` is set, jobs run in the calling thread, without an event loop.
@@ -221,19 +221,19 @@ class LogDamage:
         log = self._log
         assert log is not None
         for offset in suspects:
-            _run_now(self._implementation.examine(log, offset, offset + 1))
-        self.note_unreplayed(unreplayed)
+            _run_coroutine_synchronously(self._implementation.examine(log, offset, offset + 1))
+        self.note_unreplayed_ranges(unreplayed)
         if replay_offset is not None:
             self.replay_offset = min(
                 [replay_offset, *(skipped.base_offset for skipped in unreplayed)]
             )
-            _run_now(self._implementation.replay(log))
-        _run_now(self._implementation.rebuild_at_start(log))
+            _run_coroutine_synchronously(self._implementation.replay(log))
+        _run_coroutine_synchronously(self._implementation.rebuild_at_start(log))
         for segment in log.segments:
             segment.has_unindexed_damage = bool(segment.damage)
         self._jobs.clear()
         if log.directory.has_manifests:
-            _run_now(self._implementation.compute_missing_checksums(log))
+            _run_coroutine_synchronously(self._implementation.compute_missing_checksums(log))
         self._save(partial(log.recorder.try_change, is_durable=False))
         self._is_inline = self.is_opening = False
 
@@ -270,7 +270,7 @@ class LogDamage:
         """
         latest_ms = client_timestamp_ms(self.clock) + FUTURE_TIMESTAMP_MS_MAX
         if max_timestamp is not None and max_timestamp <= self._unreplayed_timestamp_ms:
-            wait_ms = RETRY_WAIT_MS
+            wait_ms = OLD_BATCH_REPAIR_WAIT_MS
         elif max_timestamp is None or max_timestamp > latest_ms:
             wait_ms = PRODUCER_WAIT_MS
         else:
@@ -296,7 +296,7 @@ class LogDamage:
             )  # the work has already ended
         return NotRepaired(f"{self._name}: {what}", self._waiters, wait_ms, damage)
 
-    def check_aborted_known(self, end_offset: int) -> None:
+    def require_aborted_txns_known(self, end_offset: int) -> None:
         """Raise NotRepaired unless the aborted transactions below `end_offset` are known."""
         offset = self.aborted_unknown_offset
         if offset is None or end_offset <= offset:
@@ -323,7 +323,7 @@ class LogDamage:
 
     def _examine(self, base_offset: int, end_offset: int, *, is_reported: bool = False) -> None:
         log, key = self._log, (base_offset, end_offset)
-        if log is None or len(self._jobs) >= SUSPICIONS_MAX:
+        if log is None or len(self._jobs) >= QUEUED_DAMAGE_CHECKS_MAX:
             return
 
         async def examine() -> None:
@@ -336,7 +336,7 @@ class LogDamage:
             self.reported[key] = None
         self._queue_job(key, examine)
 
-    def suspect_failed_lookup(self, offset: int) -> None:
+    def queue_failed_lookup_check(self, offset: int) -> None:
         """Queue an examination after a batch or an index has made a look-up near `offset` fail."""
         if (log := self._log) is not None:
             segment = log.segment_at(offset)
@@ -377,7 +377,9 @@ class LogDamage:
         if self._log is not None:
             self._log.directory.damage_count += 1
 
-    def note_unreplayed(self, found: Iterable[UnreplayedRange], *, is_local: bool = True) -> None:
+    def note_unreplayed_ranges(
+        self, found: Iterable[UnreplayedRange], *, is_local: bool = True
+    ) -> None:
         """Remember the ranges that a replay has skipped. `refresh` describes `is_local`."""
         for skipped in found:
             if skipped not in self.unreplayed:
@@ -446,7 +448,7 @@ class LogDamage:
 
     def _save(self, record: Callable[[ManifestEdit], None]) -> None:
         """Pass the damaged offsets and the replay offset to `record`, if they have changed."""
-        offsets = tuple(damage.base_offset for damage in self.ranges[:MANIFEST_RANGES_MAX])
+        offsets = tuple(damage.base_offset for damage in self.ranges[:MANIFEST_DAMAGED_RANGES_MAX])
         if (offsets, self.replay_offset) != self._saved_in_manifest:
             self._saved_in_manifest = offsets, self.replay_offset
             record(
@@ -487,7 +489,7 @@ class LogDamage:
         self._is_inline = True
         try:
             with allow_disk_reads():
-                _run_now(self._run_jobs())
+                _run_coroutine_synchronously(self._run_jobs())
         finally:
             self._is_inline = False
 
@@ -535,7 +537,7 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def _run_now(work: _Coroutine) -> None:
+def _run_coroutine_synchronously(work: _Coroutine) -> None:
     """Run a coroutine that never waits."""
     with contextlib.suppress(StopIteration):
         work.send(None)

@@ -16,9 +16,9 @@ from typing import Final
 from storage import names
 from storage.damage.log_damage import DamagedLog, close_surplus_files
 from storage.directories.directory import StopState
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.producers.markers import is_abort
-from storage.producers.replayer import Replayer, marker_at
+from storage.producers.replayer import ProducerStateReplayer, marker_at
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import Damage
 from storage.segments.segment import Segment
@@ -35,11 +35,11 @@ _FINAL_READ_BYTES_MAX: Final = 128 << 10
 """If at most this many bytes were appended during a round of `_catch_up`, the rest is read on the
 event loop.
 """
-_CATCH_UPS_MAX: Final = 32
+_CATCH_UP_ROUNDS_MAX: Final = 32
 """The most rounds in which a thread replays the batches that were appended meanwhile."""
 
 
-async def replay_up_to(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
+async def replay_up_to(replayer: ProducerStateReplayer, log: DamagedLog, end_offset: int) -> bool:
     """Apply the batches below `end_offset` in a thread. Returns False if they changed meanwhile."""
     rewrite_count = log.rewrites.count
     while replayer.offset < end_offset:
@@ -66,24 +66,24 @@ async def replay(log: DamagedLog) -> None:
         for segment, aborted in replayer.aborted.items():
             if segment.next_offset > offset and not segment.removed:
                 first = max(offset, segment.base_offset)
-                segment.replace_aborted(first, segment.next_offset, aborted)
+                segment.replace_aborted_transactions(first, segment.next_offset, aborted)
         oldest = log.segments[0]
         lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
         # Keep the present producer state if it came from a snapshot with producers that the replay
         # could not find.
-        if not (damage.has_snapshot_producers or lacks_start):
+        if not (damage.has_producers_from_snapshot or lacks_start):
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset may have changed
         log.on_change(log)
         damage.unreplayed = []
-        damage.note_unreplayed(replayer.unreplayed)
+        damage.note_unreplayed_ranges(replayer.unreplayed)
         if not damage.unreplayed:
             # The result must be durable before the next start relies on it.
             await damage.in_thread(
                 partial(_save_transaction_indexes, log) if damage.is_opening else log.flush
             )
             if not damage.unreplayed:
-                damage.replay_offset, damage.has_snapshot_producers = None, False
+                damage.replay_offset, damage.has_producers_from_snapshot = None, False
                 damage.refresh()
                 log.snapshots.request_snapshot()
         return
@@ -95,13 +95,13 @@ def _save_transaction_indexes(log: DamagedLog) -> None:
     log.vfs.fsync_dir(log.folder)
 
 
-async def _catch_up(log: DamagedLog, replayer: Replayer) -> bool:
+async def _catch_up(log: DamagedLog, replayer: ProducerStateReplayer) -> bool:
     """Replay up to the end of a growing log. Returns False if replayed batches changed meanwhile.
 
     The last batches are read on the event loop, so that no append can follow them before the caller
     uses the result.
     """
-    for _ in range(_CATCH_UPS_MAX):
+    for _ in range(_CATCH_UP_ROUNDS_MAX):
         appended_bytes = log.writes.appended_bytes
         if not await replay_up_to(replayer, log, log.log_end_offset):
             return False
@@ -126,7 +126,7 @@ async def rebuild_at_start(log: DamagedLog) -> None:
         try:
             log.segments[-1].transactions.save()
         except OSError as error:
-            if error.errno not in DISK_FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
 
 
@@ -154,8 +154,8 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
             # The replay skipped damage, so keep the old entries, which may cover it.
             if unreplayed and index.unchecked_entries():
                 aborted, unreplayed = index.unchecked_entries(), []
-            log.damage.note_unreplayed(unreplayed)
-            segment.replace_aborted(segment.base_offset, end_offset, aborted)
+            log.damage.note_unreplayed_ranges(unreplayed)
+            segment.replace_aborted_transactions(segment.base_offset, end_offset, aborted)
             log.on_change(log)
 
 
@@ -175,13 +175,13 @@ async def _has_no_abort_marker(log: DamagedLog, segment: Segment) -> bool:
 
     if await log.damage.in_thread(may_have_one) or not segment.is_unchanged(changes):
         return False
-    segment.replace_aborted(segment.base_offset, end_offset, [])
+    segment.replace_aborted_transactions(segment.base_offset, end_offset, [])
     close_surplus_files(log)
     log.on_change(log)
     return True
 
 
-def replayer_before_segment(log: DamagedLog, segment: Segment) -> Replayer:
+def replayer_before_segment(log: DamagedLog, segment: Segment) -> ProducerStateReplayer:
     """Return a replayer that begins before every transaction that reaches into `segment`."""
     index, offset = segment.transactions, segment.base_offset
     entries = [] if index.is_checked or index.is_damaged else index.unchecked_entries()
@@ -203,4 +203,4 @@ def replayer_before_segment(log: DamagedLog, segment: Segment) -> Replayer:
         margin_bytes += previous.size if previous.next_offset <= lowest_offset else 0
         if margin_bytes >= REPLAY_LOOK_BACK_BYTES:
             break
-    return Replayer(offset, ProducerState(), 0)
+    return ProducerStateReplayer(offset, ProducerState(), 0)

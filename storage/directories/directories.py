@@ -35,7 +35,7 @@ from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.marks import MarkState
 from storage.directories.startup import open_directories
-from storage.errors import DISK_FULL, is_resource_shortage
+from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.vfs import OpenMode, Vfs, VfsLock, commit_freed_space
 
 _log = logging.getLogger(__name__)
@@ -71,7 +71,8 @@ class Directories:
         self.wants_manifests = self.wants_block_checksums = False
         """Whether the finalized `metadata.version` enables log manifests, and block checksums."""
         self._meta_lock = threading.Lock()
-        # The number of unplanned copies that `choose_for_copy` has placed in each directory.
+        # The number of unplanned copies that `choose_for_replica_copy` has placed in each
+        # directory.
         self._copy_counts: Counter[LogDirectory] = Counter()
         self._broker_epoch = -1
         self._mark_lock = threading.Lock()  # one mark at a time, whichever thread writes it
@@ -100,7 +101,7 @@ class Directories:
         home = store = None
         try:
             if checkpoints is None:
-                home, store = _open_store(directories)
+                home, store = _open_checkpoint_store(directories)
                 checkpoints = Checkpoints(store)
             _drop_stale_checkpoints(directories, checkpoints)
         except BaseException:
@@ -123,7 +124,7 @@ class Directories:
             if directory.offline:
                 continue
             try:
-                self._write_mark(directory, MarkState.RUNNING)
+                self._write_state_mark(directory, MarkState.RUNNING)
             except OSError as error:
                 directory.fail(error)
             else:
@@ -159,7 +160,7 @@ class Directories:
     def mark(self, directory: LogDirectory, state: MarkState) -> None:
         """Write the mark durably. If that fails, log an error."""
         try:
-            self._write_mark(directory, state)
+            self._write_state_mark(directory, state)
         except OSError as error:
             _log.error("%s could not be marked %s: %s", directory.path, state.value, error)
 
@@ -177,7 +178,7 @@ class Directories:
         meta_path = os.path.join(directory.path, names.META_PROPERTIES)
         mark_path = os.path.join(directory.path, names.STOP_MARK_FILE)
         with self._meta_lock:
-            is_damaged = marks.repair(self._vfs, meta_path, marks.meta_text(meta))
+            is_damaged = marks.repair(self._vfs, meta_path, marks.meta_properties_text(meta))
         damaged = [meta_path] if is_damaged else []
         with self._mark_lock:
             mark = self._running_marks.get(directory)
@@ -193,7 +194,7 @@ class Directories:
         Blocks. If the disk is full, the logs continue without them, and the next call tries again.
         """
         with self._meta_lock:
-            if self.is_upgraded(directory) or not directory.appendable:
+            if self.uses_finalized_formats(directory) or not directory.appendable:
                 return
             meta = marks.MetaProperties(
                 *self._owner,
@@ -202,21 +203,21 @@ class Directories:
                 has_blocks=self.wants_block_checksums,
             )
             try:
-                marks.write_meta(self._vfs, directory.path, meta)
+                marks.write_meta_properties(self._vfs, directory.path, meta)
             except OSError as error:
-                if error.errno not in DISK_FULL and not is_resource_shortage(error):
+                if error.errno not in DISK_FULL_ERRNOS and not is_resource_shortage(error):
                     directory.fail(error)
             else:
                 directory.has_manifests, directory.has_blocks = True, meta.has_blocks
 
-    def track_used_logs(self) -> None:
+    def start_recording_used_logs(self) -> None:
         """Start to record in `used-logs` each log that receives its first batch."""
         self.tracks_used_logs = True
         for directory in self.all:
             if directory.used_logs is not None:
                 directory.used_logs.is_enabled = True
 
-    def is_upgraded(self, directory: LogDirectory) -> bool:
+    def uses_finalized_formats(self, directory: LogDirectory) -> bool:
         """Whether the directory uses all formats that the cluster has finalized."""
         return directory.has_manifests >= self.wants_manifests and (
             directory.has_blocks >= self.wants_block_checksums
@@ -227,7 +228,7 @@ class Directories:
         for lock in self._locks:
             lock.release()
 
-    def _write_mark(self, directory: LogDirectory, state: MarkState) -> None:
+    def _write_state_mark(self, directory: LogDirectory, state: MarkState) -> None:
         with self._mark_lock:
             checkpoints_id = directory.checkpoints_id or ""
             self._running_marks.pop(directory, None)
@@ -256,7 +257,7 @@ class Directories:
             directory.checkpoints_id = ""
             if directory.running and not directory.offline:
                 try:
-                    self._write_mark(directory, MarkState.RUNNING)
+                    self._write_state_mark(directory, MarkState.RUNNING)
                 except OSError as fault:
                     directory.fail(fault)
 
@@ -275,7 +276,7 @@ class Directories:
                     directory.fail(error)
         return measured
 
-    def maintain_free_space(self, directory: LogDirectory) -> None:
+    def maintain_ballast(self, directory: LogDirectory) -> None:
         """Refill the ballast: filler files that are deleted when an essential write needs their
         space.
 
@@ -318,7 +319,7 @@ class Directories:
             ),
         )
 
-    def choose_for_copy(self, planned_id: Uuid | None) -> LogDirectory:
+    def choose_for_replica_copy(self, planned_id: Uuid | None) -> LogDirectory:
         """Choose the directory for a copy of another broker's log, preferably the planned one.
 
         `planned_id` is the directory that the controller has planned, if any. Without a plan, the
@@ -359,15 +360,15 @@ class Directories:
             )
 
 
-def _open_store(directories: Sequence[LogDirectory]) -> tuple[LogDirectory, LmdbStore]:
+def _open_checkpoint_store(directories: Sequence[LogDirectory]) -> tuple[LogDirectory, LmdbStore]:
     """Open the environment in the first directory where that works."""
     for directory in directories:
         if directory.offline:
             continue
         try:
-            store = LmdbStore(os.path.join(directory.path, names.CHECKPOINTS))
+            store = LmdbStore(os.path.join(directory.path, names.CHECKPOINTS_FOLDER))
         except OSError as error:
-            if error.errno in DISK_FULL:
+            if error.errno in DISK_FULL_ERRNOS:
                 raise ConfigError(
                     f"{directory.path} has no room for the checkpoints ({error}): free some space"
                 ) from error
@@ -386,7 +387,7 @@ def _drop_stale_checkpoints(directories: Sequence[LogDirectory], checkpoints: Ch
     Their recovery point may date from before a truncation, and would be above what is synced.
     """
     try:
-        identity = checkpoints.ensure_identity()
+        identity = checkpoints.ensure_environment_id()
     except OSError as error:
         _log.error("the checkpoints have no identity, since it could not be written: %s", error)
         identity = ""

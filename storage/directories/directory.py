@@ -16,11 +16,11 @@ from weakref import WeakKeyDictionary
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
-from storage.directories.headroom import IncomingCopies
-from storage.directories.used_logs import UsedLogs
+from storage.directories.headroom import IncomingReplicaCopies
+from storage.directories.used_logs import WrittenLogRegistry
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
-from storage.failing_work import FailingWork
+from storage.failing_work import BackgroundFailureTracker
 from storage.losses import RecentLosses
 from storage.segments.open_segments import OpenSegments
 
@@ -35,10 +35,10 @@ class StopState(Enum):
     UNCLEAN = "unclean"  # anything else, a new directory included: unsynced data may be lost
 
 
-class DependentLog(Protocol):
+class DirectoryHealthListener(Protocol):
     """A log whose health depends on the state of its directory."""
 
-    def update_usable(self) -> None: ...
+    def recompute_is_usable(self) -> None: ...
 
 
 class LogDirectory:
@@ -104,7 +104,7 @@ class LogDirectory:
         self.directory_id = directory_id
         self.stop_state = stop_state
         self.health_lock = threading.RLock()
-        self._logs: WeakKeyDictionary[DependentLog, None] = WeakKeyDictionary()
+        self._logs: WeakKeyDictionary[DirectoryHealthListener, None] = WeakKeyDictionary()
         self.appendable = False
         """Whether logs may change: the directory is online, and its mark says `running`."""
         self.is_full_or_stuck = False
@@ -126,15 +126,17 @@ class LogDirectory:
         self.has_older_checkpoints = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
         self.has_blocks = False  # whether meta.properties says that they use block checksums
-        self.used_logs: UsedLogs | None = None  # None if the start could not read the directory
+        self.used_logs: WrittenLogRegistry | None = (
+            None  # None if the start could not read the directory
+        )
         self._running = False
         self.failure: str | None = None
         self.failure_errno: int | None = None
         self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
         # The background tasks, such as retention and compaction, that fail for logs here.
-        self.failing_work = FailingWork()
+        self.failing_work = BackgroundFailureTracker()
         # The replicas that are being copied into this directory.
-        self.incoming = IncomingCopies()
+        self.incoming = IncomingReplicaCopies()
         self.losses = RecentLosses()
         self.open_segments = OpenSegments()
         # The `*.cut` files, which keep the truncated ends of damaged logs. The scrubber prunes this
@@ -151,7 +153,7 @@ class LogDirectory:
         self.set_free_space(free_space or FreeSpace(path))
 
     @property
-    def can_detect_short_logs(self) -> bool:
+    def can_detect_lost_log_tails(self) -> bool:
         """Whether a start notices every log that is shorter than at the last stop."""
         has_checkpoints = not (self.checkpoints_lost or self.has_older_checkpoints)
         return self.stop_state is StopState.CLEAN and has_checkpoints
@@ -187,11 +189,11 @@ class LogDirectory:
         free_space.on_change = self._update_health
         self._update_health()
 
-    def add_log(self, log: DependentLog) -> None:
+    def add_log(self, log: DirectoryHealthListener) -> None:
         """Register `log`, so that its health is updated whenever `appendable` changes."""
         with self.health_lock:
             self._logs[log] = None
-            log.update_usable()
+            log.recompute_is_usable()
 
     def _update_health(self) -> None:
         with self.health_lock:
@@ -202,7 +204,7 @@ class LogDirectory:
                 # unusable log in an appendable directory would treat the log as damaged.
                 self.appendable = False
                 for log in [*self._logs]:
-                    log.update_usable()
+                    log.recompute_is_usable()
                 self.appendable = appendable
 
     @property

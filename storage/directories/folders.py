@@ -22,7 +22,7 @@ from ottla.core.health.remedies import salvage_steps
 from ottla.core.health.steps import Step
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.directories import marks
 from storage.directories.directory import LogDirectory
 from storage.errors import NewerFormat
@@ -32,7 +32,7 @@ from storage.vfs import OpenMode, Vfs, replace_file, write_all
 logger = logging.getLogger(__name__)
 
 
-class Folders:
+class PartitionFolders:
     """Finds, creates and renames partition folders. Its methods raise OSError if the disk fails."""
 
     def __init__(self, vfs: Vfs) -> None:
@@ -41,7 +41,7 @@ class Folders:
 
     def list_partitions(self, directory: LogDirectory) -> list[tuple[str, int]]:
         """Return (topic, partition) of each folder that is named like a log."""
-        parsed = (names.parse_folder(name) for name in self._vfs.listdir(directory.path))
+        parsed = (names.parse_log_folder_name(name) for name in self._vfs.listdir(directory.path))
         return [topic_partition for topic_partition in parsed if topic_partition is not None]
 
     def list_deleted(self, directory: LogDirectory) -> list[str]:
@@ -95,7 +95,7 @@ class Folders:
             if stored_topic_id is not None and displace is not None:
                 displace(directory, topic, partition, stored_topic_id)
                 continue
-            path = self.rename_with_ending(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
+            path = self.rename_with_suffix(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
             why = "has no topic id" if stored_topic_id is None else "belongs to another topic"
             logger.warning("%s %s: renamed to %s", folder, why, path)
         return None
@@ -118,7 +118,7 @@ class Folders:
             if (kept := names.parse_kept_folder_name(name)) is not None:
                 _, partition, kept_topic_id = kept
                 yield kept_topic_id, partition
-            if (parsed := names.parse_folder(name)) is not None:
+            if (parsed := names.parse_log_folder_name(name)) is not None:
                 topic, partition = parsed
                 if topic_id := self.topic_id(directory, topic, partition):
                     yield topic_id, partition
@@ -171,7 +171,7 @@ class Folders:
         if self.topic_id(directory, topic, partition) is None and not self.has_records(folder):
             self._vfs.rmtree(folder)
             return
-        path = self.rename_with_ending(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
+        path = self.rename_with_suffix(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
         logger.warning("%s is in the way of a log that is moved: renamed to %s", folder, path)
 
     def _check_name_letter_case(self, directory: LogDirectory, topic: str, partition: int) -> None:
@@ -224,7 +224,7 @@ class Folders:
         path = os.path.join(folder, names.PARTITION_METADATA)
         replace_file(self._vfs, path, marks.partition_metadata_text(topic_id))
 
-    def rename_with_ending(
+    def rename_with_suffix(
         self, directory: LogDirectory, topic: str, partition: int, ending: str
     ) -> str:
         """Rename a partition's folder to a unique name with this ending. Returns its new path."""
@@ -232,10 +232,13 @@ class Folders:
 
     def rename(self, source: str, topic: str, partition: int, ending: str) -> str:
         """Give a folder a unique name with this ending. Returns its new path."""
-        name = names.retired_name(topic, partition, random_uuid(self._random), ending)
+        name = names.retired_folder_name(topic, partition, random_uuid(self._random), ending)
         target = os.path.join(os.path.dirname(source), name)
-        # On a full disk, `with_ballast` deletes reserved filler files to make room for the rename.
-        with_ballast(self._vfs, os.path.dirname(source), partial(self._vfs.rename, source, target))
+        # On a full disk, `retry_freeing_ballast` deletes reserved filler files to make room for the
+        # rename.
+        retry_freeing_ballast(
+            self._vfs, os.path.dirname(source), partial(self._vfs.rename, source, target)
+        )
         return target
 
     def has_records(self, folder: str) -> bool:
@@ -312,7 +315,7 @@ class DivergedFolders:
 
     def _operator_steps(self, path: str) -> list[Step]:
         """Return the advice for saving a diverged folder's records, or for deleting the folder."""
-        topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
+        topic, index = names.parse_set_aside_folder_name(os.path.basename(path)) or ("records", 0)
         steps = salvage_steps(path, topic)
         replicas = (
             os.path.join(directory.path, f"{topic}-{index}") for directory in self.by_directory()

@@ -21,14 +21,14 @@ from typing import Final
 
 from ottla.core.clock import Clock
 from storage.errors import DiskFull
-from storage.vfs import Capacity
+from storage.vfs import FileSystemCapacity
 
 _log = logging.getLogger(__name__)
 
-UNLIMITED: Final = 1 << 62
+UNLIMITED_FREE_BYTES: Final = 1 << 62
 RESUME_BYTES_MIN: Final = 1 << 20
 """The smallest margin above the reserve at which a full directory accepts appends again."""
-REFUSAL_BACKOFF_MS: Final = 5_000
+FAILED_WRITE_BACKOFF_MS: Final = 5_000
 """How long appends stay refused after a failed write. Free space does not show a quota, so only a
 retry can find out whether there is room."""
 
@@ -64,15 +64,15 @@ class FreeSpace:
 
         With a `reserve` of 0, appends are refused only after the disk refuses a write.
         """
-        self.left = UNLIMITED
+        self.left = UNLIMITED_FREE_BYTES
         """Bytes that may be appended before the next measurement; negative while full."""
         self.full = False
         self.on_change: Callable[[], object] = lambda: None
         """Called when `full` has changed."""
         self.reserve = reserve
-        self.free = UNLIMITED
+        self.free = UNLIMITED_FREE_BYTES
         """Free bytes at the last measurement."""
-        self.capacity = Capacity()
+        self.capacity = FileSystemCapacity()
         """The size and the inodes of the disk at the last measurement."""
         self._path = path
         self._measure = measure
@@ -90,12 +90,12 @@ class FreeSpace:
 
     def measure(self) -> int:
         """Return the free bytes. May run in any thread. Raises OSError if the disk fails."""
-        return UNLIMITED if self._measure is None else self._measure()
+        return UNLIMITED_FREE_BYTES if self._measure is None else self._measure()
 
     def note(self, free: int) -> bool:
         """Apply a measurement. Returns whether the directory is full."""
         self.free = free
-        appendable_bytes = free - self.reserve if self.reserve else UNLIMITED
+        appendable_bytes = free - self.reserve if self.reserve else UNLIMITED_FREE_BYTES
         if self.full:
             if self.lacking_bytes or self._now_ms() < self._refuse_until_ms:
                 return True
@@ -125,7 +125,7 @@ class FreeSpace:
         if self._measure is not None:
             with contextlib.suppress(OSError):
                 self.free = self._measure()
-            self._refuse_until_ms = self._now_ms() + REFUSAL_BACKOFF_MS
+            self._refuse_until_ms = self._now_ms() + FAILED_WRITE_BACKOFF_MS
             self._set_full(True, "refused a write and accepts no appends")
         return self.error()
 
@@ -140,7 +140,7 @@ class FreeSpace:
     def error(self) -> DiskFull:
         """Return the error for an append to this full directory."""
         keeps = f"; ottla.log.min.free.bytes reserves {self.reserve:,}" if self.reserve else ""
-        free = "" if self.free == UNLIMITED else f" ({self.free:,} bytes free{keeps})"
+        free = "" if self.free == UNLIMITED_FREE_BYTES else f" ({self.free:,} bytes free{keeps})"
         return DiskFull(
             f"the disk is full: {self._path} accepts no appends{free}. Free some space, delete "
             "topics or shorten their retention; appends then resume without a restart"

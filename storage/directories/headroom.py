@@ -16,10 +16,10 @@ from typing import Final
 
 from ottla.core.identifiers import Uuid
 from ottla.core.text.units import bytes_text
-from storage.vfs import Capacity
+from storage.vfs import FileSystemCapacity
 
-LOW_BYTES: Final = 2_000_000_000
-LOW_INODES: Final = 20_000
+LOW_FREE_BYTES_THRESHOLD: Final = 2_000_000_000
+LOW_FREE_INODES_THRESHOLD: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,13 +27,13 @@ class Headroom:
     """The state of the disk of one log directory or metadata folder."""
 
     path: str
-    capacity: Capacity
+    capacity: FileSystemCapacity
     appendable_bytes: int
     """The free bytes above the reserve. Negative if a part of the reserve is used."""
     reserve_bytes: int = 0
     incoming_bytes: int = 0
     """The bytes that partition moves and catching-up replicas still have to copy to this disk."""
-    accepted_bytes: int = 0
+    incoming_bytes_total: int = 0
     """The running total of all bytes that were ever added to `incoming_bytes` in this process."""
 
     @property
@@ -45,14 +45,16 @@ class Headroom:
     def lacking_bytes(self) -> int:
         """How many bytes must be freed before the disk is not low."""
         usable_bytes = max(self.capacity.size_bytes - self.reserve_bytes, 0)
-        return max(0, _low_threshold(usable_bytes, LOW_BYTES) - self.left_bytes)
+        return max(0, _low_threshold(usable_bytes, LOW_FREE_BYTES_THRESHOLD) - self.left_bytes)
 
     @property
     def lacking_inodes(self) -> int:
         """How many inodes must be freed before the disk is not low."""
         inodes = self.capacity.inodes
         return (
-            0 if inodes is None else max(0, _low_threshold(inodes.total, LOW_INODES) - inodes.free)
+            0
+            if inodes is None
+            else max(0, _low_threshold(inodes.total, LOW_FREE_INODES_THRESHOLD) - inodes.free)
         )
 
     @property
@@ -78,7 +80,7 @@ def _low_threshold(total: int, amount: int) -> int:
     return min(total // 10, max(amount, total // 100))
 
 
-class IncomingCopies:
+class IncomingReplicaCopies:
     """Tracks the replicas that are being copied into one log directory, and their final sizes.
 
     Only the event loop's thread uses it.
@@ -87,10 +89,10 @@ class IncomingCopies:
     def __init__(self) -> None:
         self.sizes: dict[tuple[Uuid, int], int] = {}
         """The size of each copy's source, by (topic id, partition)."""
-        self.accepted_bytes = 0
+        self.incoming_bytes_total = 0
 
     def expect(self, key: tuple[Uuid, int], *, size_bytes: int, stored_bytes: int) -> None:
         """Note that a log of `stored_bytes` will grow to `size_bytes`."""
         known_bytes = max(self.sizes.get(key, 0), stored_bytes)
-        self.accepted_bytes += max(0, size_bytes - known_bytes)
+        self.incoming_bytes_total += max(0, size_bytes - known_bytes)
         self.sizes[key] = size_bytes

@@ -32,9 +32,9 @@ from functools import partial
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.directories.directory import StopState
-from storage.errors import DISK_FULL, NewerFormat
+from storage.errors import DISK_FULL_ERRNOS, NewerFormat
 from storage.vfs import OpenMode, Vfs, read_file, read_uncached, replace_file
 
 FORMAT_VERSION = 1
@@ -43,7 +43,7 @@ PARTITION_METADATA_VERSION = 0
 MOVING_FILE_VERSION = 0
 """In the first release, the file `moving` has no version. Later formats begin with `version=1`."""
 _VERSION_DIGITS_MAX = 9
-MARK_BYTES = 512
+MARK_FILE_BYTES = 512
 """The size of a mark: one sector, which a disk writes completely or not at all."""
 
 
@@ -58,7 +58,7 @@ class MetaProperties:
     has_blocks: bool = False
 
 
-def read_meta(vfs: Vfs, directory: str) -> MetaProperties | None:
+def read_meta_properties(vfs: Vfs, directory: str) -> MetaProperties | None:
     """Return the identity of a directory, or None if it has none yet.
 
     Raises ConfigError if the file is damaged or of an unsupported version.
@@ -68,7 +68,7 @@ def read_meta(vfs: Vfs, directory: str) -> MetaProperties | None:
         return None
     values = _parse_properties(read_file(vfs, path))
     version = values.get("version", "")
-    _refuse_newer(path, version, FORMAT_VERSION)
+    _refuse_newer_version(path, version, FORMAT_VERSION)
     try:
         if int(version) != FORMAT_VERSION:
             raise ValueError(f"format version {version}")
@@ -85,11 +85,11 @@ def read_meta(vfs: Vfs, directory: str) -> MetaProperties | None:
         ) from error
 
 
-def write_meta(vfs: Vfs, directory: str, meta: MetaProperties) -> None:
-    replace_file(vfs, os.path.join(directory, names.META_PROPERTIES), meta_text(meta))
+def write_meta_properties(vfs: Vfs, directory: str, meta: MetaProperties) -> None:
+    replace_file(vfs, os.path.join(directory, names.META_PROPERTIES), meta_properties_text(meta))
 
 
-def meta_text(meta: MetaProperties) -> bytes:
+def meta_properties_text(meta: MetaProperties) -> bytes:
     values = {
         "version": str(FORMAT_VERSION),
         "cluster.id": meta.cluster_id,
@@ -186,7 +186,7 @@ def _read_mark(vfs: Vfs, directory: str) -> dict[str, str]:
     if not vfs.exists(path):
         return {}
     values = _parse_properties(read_file(vfs, path))
-    _refuse_newer(path, values.get("version", ""), FORMAT_VERSION)
+    _refuse_newer_version(path, values.get("version", ""), FORMAT_VERSION)
     return values
 
 
@@ -207,13 +207,13 @@ def write_mark(
         "mount.identity": vfs.mount_identity(directory),
         "checkpoints.id": checkpoints_id,
     }
-    data = _format_properties(values).ljust(MARK_BYTES, b"\n")
+    data = _format_properties(values).ljust(MARK_FILE_BYTES, b"\n")
     try:
         replace_file(vfs, path, data)
     except OSError as error:
-        if error.errno not in DISK_FULL or not vfs.exists(path):
+        if error.errno not in DISK_FULL_ERRNOS or not vfs.exists(path):
             raise
-        with_ballast(vfs, directory, partial(_overwrite_in_place, vfs, path, data))
+        retry_freeing_ballast(vfs, directory, partial(_overwrite_in_place, vfs, path, data))
     return data
 
 
@@ -223,7 +223,7 @@ def read_partition_metadata(vfs: Vfs, folder: str) -> Uuid | None:
     if not vfs.exists(path):
         return None
     values = _parse_properties(read_file(vfs, path), ":")
-    _refuse_newer(path, values.get("version", ""), PARTITION_METADATA_VERSION)
+    _refuse_newer_version(path, values.get("version", ""), PARTITION_METADATA_VERSION)
     try:
         return uuid_from_text(values.get("topic_id", ""))
     except ValueError:
@@ -241,20 +241,20 @@ def refuse_newer_format(vfs: Vfs, directory: str) -> None:
 
     This only reads.
     """
-    read_meta(vfs, directory)
+    read_meta_properties(vfs, directory)
     _read_mark(vfs, directory)
     for name in vfs.listdir(directory):
-        if names.parse_folder(name) is None:
+        if names.parse_log_folder_name(name) is None:
             continue
         folder = os.path.join(directory, name)
         read_partition_metadata(vfs, folder)
         moving = os.path.join(folder, names.MOVING_MARKER)
         if vfs.exists(moving):
             values = _parse_properties(read_file(vfs, moving))
-            _refuse_newer(moving, values.get("version", ""), MOVING_FILE_VERSION)
+            _refuse_newer_version(moving, values.get("version", ""), MOVING_FILE_VERSION)
 
 
-def _refuse_newer(path: str, version: str, known: int) -> None:
+def _refuse_newer_version(path: str, version: str, known: int) -> None:
     """Raise NewerFormat if `version` is above `known`.
 
     A version that is no number means a damaged file, which the caller handles.

@@ -15,13 +15,13 @@ from ottla.core.system.operating_system import read_ahead
 from storage import names
 from storage.vfs import OpenMode, Vfs, is_cached
 
-LOGS_PER_SAMPLE: Final = 32
+LOGS_PER_PAGE_CACHE_PROBE: Final = 32
 """The logs are handled in groups of this size.
 
 If the first log of a group is in the page cache, the whole group is skipped, since preloading
 cached files only costs time.
 """
-SEGMENT_FILES_MAX: Final = 8
+PRELOADED_FILES_PER_LOG_MAX: Final = 8
 """The most files preloaded for one log: the newest two segments with their indexes and checksums.
 """
 PRELOAD_BYTES_PER_FILE_END: Final = 8 << 10
@@ -35,16 +35,19 @@ def preload_logs(vfs: Vfs, directory: str) -> None:
 
     Blocks while it lists folders, but does not wait for the content of files.
     """
-    folders = [name for name in vfs.listdir(directory) if names.parse_folder(name)]
-    for first in range(0, len(folders), LOGS_PER_SAMPLE):
-        group = [os.path.join(directory, name) for name in folders[first : first + LOGS_PER_SAMPLE]]
-        if _is_cold(vfs, group[0]):
+    folders = [name for name in vfs.listdir(directory) if names.parse_log_folder_name(name)]
+    for first in range(0, len(folders), LOGS_PER_PAGE_CACHE_PROBE):
+        group = [
+            os.path.join(directory, name)
+            for name in folders[first : first + LOGS_PER_PAGE_CACHE_PROBE]
+        ]
+        if _is_absent_from_page_cache(vfs, group[0]):
             for folder in group:
                 with contextlib.suppress(OSError):
                     _preload(vfs, folder)
 
 
-def _is_cold(vfs: Vfs, folder: str) -> bool:
+def _is_absent_from_page_cache(vfs: Vfs, folder: str) -> bool:
     """Whether the page cache lacks the folder's partition.metadata, and so probably its other
     files.
     """
@@ -58,7 +61,11 @@ def _is_cold(vfs: Vfs, folder: str) -> bool:
 
 def _preload(vfs: Vfs, folder: str) -> None:
     segment_files = [name for name in vfs.listdir(folder) if name.endswith(_SUFFIXES)]
-    for name in [names.PARTITION_METADATA, *segment_files[-SEGMENT_FILES_MAX:], names.MANIFEST]:
+    for name in [
+        names.PARTITION_METADATA,
+        *segment_files[-PRELOADED_FILES_PER_LOG_MAX:],
+        names.MANIFEST_FILE,
+    ]:
         with contextlib.closing(vfs.open(os.path.join(folder, name), OpenMode.READ)) as file:
             read_ahead(file.fileno(), 0, PRELOAD_BYTES_PER_FILE_END)
             if (size := file.size()) > PRELOAD_BYTES_PER_FILE_END:

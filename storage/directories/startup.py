@@ -20,7 +20,7 @@ from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.free_space import FreeSpace
 from storage.directories.preloading import preload_logs
-from storage.directories.used_logs import UsedLogs
+from storage.directories.used_logs import WrittenLogRegistry
 from storage.vfs import Vfs, VfsLock
 
 
@@ -52,7 +52,7 @@ def open_directories(
                 locks.append(_lock(vfs, path))
                 # Ask the kernel to read ahead the files that opening the logs will need.
                 preload_logs(vfs, path)
-                directory_id = _check_owner(vfs, path, cluster_id, node_id)
+                directory_id = _check_owner_and_read_id(vfs, path, cluster_id, node_id)
             except OSError as error:
                 failures[path] = error
                 continue
@@ -93,20 +93,20 @@ def open_directories(
 def _lock(vfs: Vfs, path: str) -> VfsLock:
     vfs.mkdirs(path)
     try:
-        return vfs.lock(os.path.join(path, names.LOCK))
+        return vfs.lock(os.path.join(path, names.LOCK_FILE))
     except BlockingIOError as error:
         raise ConfigError(
             f"{path} is used by another process: stop it, or choose another folder in log.dirs"
         ) from error
 
 
-def _check_owner(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | None:
+def _check_owner_and_read_id(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | None:
     """Return the directory's id, or None if the directory is new. Changes nothing.
 
     Raises ConfigError if the directory belongs to another cluster or node.
     """
     marks.refuse_newer_format(vfs, path)
-    meta = marks.read_meta(vfs, path)
+    meta = marks.read_meta_properties(vfs, path)
     if meta is None:
         return None
     if meta.cluster_id != cluster_id:
@@ -124,11 +124,11 @@ def _check_owner(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | N
 
 def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
     """Read the identity of a locked directory. A new directory gets an identity."""
-    meta = marks.read_meta(vfs, path)
+    meta = marks.read_meta_properties(vfs, path)
     is_new = meta is None
     if meta is None:
         meta = marks.MetaProperties(cluster_id, node_id, random_uuid(random.SystemRandom()))
-        marks.write_meta(vfs, path, meta)
+        marks.write_meta_properties(vfs, path, meta)
     # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
     broker_epoch = marks.read_broker_epoch(vfs, path)
@@ -145,7 +145,7 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
     # If a used directory has lost meta.properties, it has just received a new id. Its checkpoints
     # are stored under the former id, and cannot be found.
     directory.checkpoints_lost = is_new and broker_epoch is not None
-    directory.used_logs = UsedLogs(vfs, path, meta.directory_id)
+    directory.used_logs = WrittenLogRegistry(vfs, path, meta.directory_id)
     directory.used_logs.load(keeps_unsynced=state is not StopState.UNCLEAN)
     return directory
 

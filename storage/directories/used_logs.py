@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 
 _SLOT_STRUCT: Final = Struct(">16sIq?3x")
 _SLOT_BYTES: Final = _SLOT_STRUCT.size + 4
-_FREE_SLOT: Final = bytes(_SLOT_BYTES)
+_EMPTY_SLOT_CONTENT: Final = bytes(_SLOT_BYTES)
 
 _Key: TypeAlias = tuple[Uuid, int]
 
@@ -49,7 +49,7 @@ class _Entry(NamedTuple):
     is_synced: bool
 
 
-class UsedLogs:
+class WrittenLogRegistry:
     """The entries of one directory, by (topic id, partition).
 
     Any thread may call the methods, and all but `first_offset` block. A failed write is only
@@ -59,7 +59,7 @@ class UsedLogs:
     def __init__(self, vfs: Vfs, directory_path: str, directory_id: Uuid) -> None:
         self._vfs = vfs
         self._directory_path = directory_path
-        self._path = os.path.join(directory_path, names.USED_LOGS)
+        self._path = os.path.join(directory_path, names.USED_LOGS_FILE)
         self._seed = crc32c(directory_id)
         self._entries: dict[_Key, _Entry] = {}
         self._free_positions: list[int] = []
@@ -130,7 +130,7 @@ class UsedLogs:
 
     def _free(self, position: int, *, is_durable: bool) -> None:
         self._free_positions.append(position)
-        self._write(_FREE_SLOT, position, is_durable=is_durable)
+        self._write(_EMPTY_SLOT_CONTENT, position, is_durable=is_durable)
 
     def _store(self, key: _Key, entry: _Entry, *, is_durable: bool) -> None:
         self._entries[key] = entry

@@ -3,12 +3,13 @@
 Each log has a queue of *steps*, such as a write or a truncation. The queues are passed to a thread
 in *rounds*. A round contains every log that changed while the previous round ran, so many appends
 share the cost of waking the thread. A *turn* is one iteration of the event loop. A round normally
-begins at the end of the current turn. Under load it begins a few turns later (GATHER_LOOP_TURNS),
-and for a single append it begins at once (`write_now_if_single_append`).
+begins at the end of the current turn. Under load it begins a few turns later
+(APPEND_LINGER_LOOP_TURNS), and for a single append it begins at once
+(`write_now_if_single_append`).
 
     thread       runs
     small        batches and new segments of logs that have little to write
-    large        batches of the other logs, up to ROUND_BYTES_MAX per log and round
+    large        batches of the other logs, up to WRITE_ROUND_BYTES_MAX per log and round
     changes      truncations, removals and other steps that sync or take long
     write-back   requests to the kernel to write dirty pages to the disk (write_queue.py)
 
@@ -52,23 +53,23 @@ T = TypeVar("T")
 _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 """The work, the callback for the event loop, and the flag `yielding` (see `WorkerThread.start`)."""
 
-SMALL_WRITES_THREAD: Final = "log-small"
+SMALL_WRITES_THREAD_NAME: Final = "log-small"
 CPU_YIELDS_MAX: Final = 3
 """How often the event loop yields its core while it waits for a small write."""
-GATHER_LOOP_TURNS: Final = 4
-GATHER_MS: Final = 4
+APPEND_LINGER_LOOP_TURNS: Final = 4
+APPEND_LINGER_MS_MAX: Final = 4
 """The longest time for which a round gathers small appends.
 
 While many small appends arrive together, a round waits for further turns of the loop until a turn
-adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. Gathering pays
-off because a round and its replication cost several times as much as an append.
+adds nothing, within APPEND_LINGER_LOOP_TURNS and this time. The loop never sleeps for that.
+Gathering pays off because a round and its replication cost several times as much as an append.
 """
 SINGLE_ITEM_ROUNDS_MIN: Final = 4
 """After a round with several appends, this many rounds with one must pass before a round starts at
 once again.
 """
 _SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
-ROUND_BYTES_MAX: Final = 1024 * 1024
+WRITE_ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
 """With more unwritten bytes than this, the writer *is behind*: produce requests wait before they
 append.
@@ -152,7 +153,9 @@ class WorkerThread:
         """Start the thread unless it runs, and return its semaphore."""
         if not self._is_started:
             self._is_started = True
-            self._semaphore = open_semaphore() if self._thread.name == SMALL_WRITES_THREAD else None
+            self._semaphore = (
+                open_semaphore() if self._thread.name == SMALL_WRITES_THREAD_NAME else None
+            )
             self._thread.start()
         return self._semaphore
 
@@ -197,7 +200,7 @@ def _pop_flag(items: list[bool]) -> bool:
         return False
 
 
-class DelayMeter:
+class DiskLatencyMeter:
     """Measures how long the operations on a disk take. One operation runs at a time."""
 
     __slots__ = ("_longest_ms", "_start")
@@ -216,20 +219,20 @@ class DelayMeter:
         self._start = None
 
     @property
-    def running_ms(self) -> int:
+    def current_operation_age_ms(self) -> int:
         """How long the current operation has been running, or 0 if none is."""
         began = self._start
         return 0 if began is None else began[0].now_ms() - began[1]
 
     def take_sample(self) -> tuple[int, int]:
         """Return the duration of the longest operation that has ended since the last call, and
-        `running_ms`.
+        `current_operation_age_ms`.
         """
         longest_ms, self._longest_ms = self._longest_ms, 0
-        return longest_ms, self.running_ms
+        return longest_ms, self.current_operation_age_ms
 
 
-class _RoundRunner(Generic[T]):
+class _ThreadedBatchRunner(Generic[T]):
     """Passes items to `work` in a thread, and afterwards to `done` on the event loop.
 
     An exception in either function is set on the future `crashed`, and ends the rounds.
@@ -245,7 +248,7 @@ class _RoundRunner(Generic[T]):
         gather_turns: int = 0,
     ) -> None:
         self.is_busy = False
-        self.meter = DelayMeter()
+        self.meter = DiskLatencyMeter()
         self.ended: asyncio.Event | None = None
         """An event that is set, and then dropped, at the end of the next round."""
         self._loop = crashed.get_loop()
@@ -267,7 +270,7 @@ class _RoundRunner(Generic[T]):
     def add(self, item: T) -> None:
         self.waiting[item] = None
         if not self._add_count:
-            self._loop.call_soon(self._end_turn)  # the rest of this turn may add more
+            self._loop.call_soon(self._on_loop_turn_end)  # the rest of this turn may add more
         self._add_count += 1
 
     def start_if_single_item(self) -> bool:
@@ -282,14 +285,16 @@ class _RoundRunner(Generic[T]):
         self.start()
         return True
 
-    def _end_turn(self) -> None:
+    def _on_loop_turn_end(self) -> None:
         if self._add_count > 1 or self._rounds_until_immediate_start or self.waiting:
             self._gather()
         else:  # a single item, whose round `start_if_single_item` has already begun
             self._add_count = 0
 
     def _gather(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
-        """Start the round, or wait one more turn if appends keep arriving (see GATHER_MS)."""
+        """Start the round, or wait one more turn if appends keep arriving (see
+        APPEND_LINGER_MS_MAX).
+        """
         if self._add_count > 1:
             self._rounds_until_immediate_start = SINGLE_ITEM_ROUNDS_MIN
         if (
@@ -298,16 +303,16 @@ class _RoundRunner(Generic[T]):
             and turns < self._gather_turns
         ):
             now_ms = self._clock.now_ms()
-            ends_ms = ends_ms if turns else now_ms + GATHER_MS
+            ends_ms = ends_ms if turns else now_ms + APPEND_LINGER_MS_MAX
             if now_ms < ends_ms:
                 self._loop.call_soon(self._gather, self._add_count, turns + 1, ends_ms)
                 return
         if self._add_count == 1 and self._rounds_until_immediate_start:
             self._rounds_until_immediate_start -= 1
         self._add_count = 0
-        self._start_waiting()
+        self._start_round_if_items_wait()
 
-    def _start_waiting(self) -> None:
+    def _start_round_if_items_wait(self) -> None:
         if self.waiting and not self.is_busy:
             self.start()
 
@@ -339,10 +344,10 @@ class _RoundRunner(Generic[T]):
             self.ended.set()
             self.ended = None
         if self.waiting:
-            self._loop.call_soon(self._start_waiting)
+            self._loop.call_soon(self._start_round_if_items_wait)
 
 
-class _WriteBack:
+class _WriteBackScheduler:
     """Decides when written bytes move from the page cache to the disk.
 
     Write-back begins at once, except during a *burst*, in which large appends queue up behind each
@@ -352,7 +357,9 @@ class _WriteBack:
     """
 
     def __init__(self, worker: Worker, clock: Clock, crashed: asyncio.Future[None]) -> None:
-        self._rounds = _RoundRunner(worker, clock, _write_back, self._on_round_finished, crashed)
+        self._rounds = _ThreadedBatchRunner(
+            worker, clock, _write_back, self._on_round_finished, crashed
+        )
         self._clock = clock
         self._files: dict[QueuedFile, None] = {}
         self._burst_ends_ms = clock.now_ms()
@@ -377,8 +384,8 @@ class _WriteBack:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        self._files = {file: None for file in self._files if file.write_backs_due}
-        due_count = sum(file.write_backs_due for file in self._files)
+        self._files = {file: None for file in self._files if file.pending_write_back_count}
+        due_count = sum(file.pending_write_back_count for file in self._files)
         left_ms = self._burst_ends_ms - self._clock.now_ms()
         # Dirty pages count against a container's limit, and cannot be freed.
         size_bytes = WRITE_BACK_BYTES * budget.log_directories
@@ -400,17 +407,17 @@ class DirectoryWriter:
         self.is_overloaded = False
         # Each directory has its own share of the memory budget, so that a disk that hangs does not
         # stop the others.
-        share_bytes = budget.bytes_for(BufferKind.UNWRITTEN) // budget.log_directories
+        share_bytes = budget.byte_limit_for(BufferKind.UNWRITTEN) // budget.log_directories
         self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
-        self._meters = (DelayMeter(), DelayMeter())
-        self.syncs = DelayMeter()
+        self._meters = (DiskLatencyMeter(), DiskLatencyMeter())
+        self.syncs = DiskLatencyMeter()
         """Measures the syncs that producers wait for. The code that runs those syncs updates it."""
         self._logs_to_retry: dict[WritableLog, None] = {}
         self._progress = asyncio.Event()
-        self._small: _RoundRunner[WritableLog]
-        self._large: _RoundRunner[WritableLog]
-        self._changes: _RoundRunner[WritableLog]
-        self._write_back: _WriteBack
+        self._small: _ThreadedBatchRunner[WritableLog]
+        self._large: _ThreadedBatchRunner[WritableLog]
+        self._changes: _ThreadedBatchRunner[WritableLog]
+        self._write_back: _WriteBackScheduler
 
     def _update_backlog_flags(self) -> None:
         """Update `is_behind` and `is_overloaded`.
@@ -425,7 +432,7 @@ class DirectoryWriter:
     @property
     def stalled_ms(self) -> int:
         """How long the disk has been busy with one round of appends."""
-        return max(meter.running_ms for meter in self._meters)
+        return max(meter.current_operation_age_ms for meter in self._meters)
 
     def take_sample(self) -> tuple[int, int]:
         """Return the time of the longest round of appends since the last call, and `stalled_ms`."""
@@ -449,7 +456,7 @@ class DirectoryWriter:
         responded = self._small.ended = self._small.ended or asyncio.Event()
         if not self._small.is_busy:
             self._small.start()
-        left_ms = delay_ms_max - self._small.meter.running_ms
+        left_ms = delay_ms_max - self._small.meter.current_operation_age_ms
         if left_ms > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(left_ms / 1000):
@@ -462,19 +469,19 @@ class DirectoryWriter:
         """Write until cancelled. `probe` makes one small write, which measures an idle disk."""
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         threads = [
-            *map(workers, (SMALL_WRITES_THREAD, "log-large", "log-changes", "log-write-back"))
+            *map(workers, (SMALL_WRITES_THREAD_NAME, "log-large", "log-changes", "log-write-back"))
         ]
         small = partial(_append_small, probe)
-        self._small = _RoundRunner(
-            threads[0], clock, small, self._on_round_finished, crashed, GATHER_LOOP_TURNS
+        self._small = _ThreadedBatchRunner(
+            threads[0], clock, small, self._on_round_finished, crashed, APPEND_LINGER_LOOP_TURNS
         )
-        self._large = _RoundRunner(
+        self._large = _ThreadedBatchRunner(
             threads[1], clock, _append_large, self._on_large_round_finished, crashed
         )
-        self._changes = _RoundRunner(
+        self._changes = _ThreadedBatchRunner(
             threads[2], clock, _run_slow_steps, self._on_round_finished, crashed
         )
-        self._write_back = _WriteBack(threads[3], clock, crashed)
+        self._write_back = _WriteBackScheduler(threads[3], clock, crashed)
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
@@ -570,7 +577,7 @@ def _append_small(probe: Callable[[], object], logs: Sequence[WritableLog]) -> N
 
 def _append_large(logs: Sequence[WritableLog]) -> None:
     for log in logs:
-        log.writes.run(ROUND_BYTES_MAX)
+        log.writes.run(WRITE_ROUND_BYTES_MAX)
 
 
 def _run_slow_steps(logs: Sequence[WritableLog]) -> None:

@@ -18,8 +18,13 @@ from google.protobuf.message import Message
 from ottla.core.errors import DecodeError
 from ottla.record.batch import crc_matches, iter_headers
 from storage.archive import layout
-from storage.archive.manifests import latest_manifest, read_location, read_message, read_page
-from storage.archive.points import find_point, select_cluster_ids, unknown_point_error
+from storage.archive.manifests import (
+    latest_manifest,
+    read_bytes_at_location,
+    read_message,
+    read_page,
+)
+from storage.archive.points import find_restore_point, select_cluster_ids, unknown_point_error
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Extent, Head, Manifest, Member, Partition, Pin
 from storage.inspection.batches import StoredBatch
@@ -50,7 +55,7 @@ def dump_archive(
             data = runner.run(store.get(name))
             kind = (
                 Member
-                if name.startswith(layout.MEMBERS_PREFIX)
+                if name.startswith(layout.CLUSTER_KEYS_PREFIX)
                 else _MESSAGE_TYPES.get(name.split("/")[1])
             )
             if kind is None:
@@ -76,7 +81,9 @@ def dump_archive(
             for extent in _iter_extents(runner, store, partition, first):
                 location = extent.location
                 batches = _iter_batches(
-                    location.key, runner.run(read_location(store, location)), location.position
+                    location.key,
+                    runner.run(read_bytes_at_location(store, location)),
+                    location.position,
                 )
                 yield {
                     "type": "extent",
@@ -97,7 +104,7 @@ async def _read_manifest(store: Store, cluster_id: str | None, point: str | None
         raise ArchiveError(f"{store.url} has no manifest yet")
     if point is None:
         return latest[1]
-    restore_point = find_point(latest[1], point)
+    restore_point = find_restore_point(latest[1], point)
     if restore_point is None:
         raise unknown_point_error(store, point)
     return await read_message(store, Manifest, restore_point.manifest_key)

@@ -81,7 +81,7 @@ def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
         yield f"its largest timestamp is {largest_ms}; the header says {header.max_timestamp}"
 
 
-def frame_fault(header: BatchHeader, data: Buffer) -> str | None:
+def java_decompression_fault(header: BatchHeader, data: Buffer) -> str | None:
     """Return why Java clients cannot decompress a batch, even if Ottla can, or None if they can."""
     if header.record_count:  # nobody decompresses a batch that compaction has emptied
         try:

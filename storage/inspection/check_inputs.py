@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from storage.directories.directory import StopState
 from storage.directories.kafka_directory import KafkaDirectory
 
-Progress = Callable[[int], None]
+ProgressCallback = Callable[[int], None]
 """Receives the number of bytes that were read since the last call."""
 
 

@@ -19,7 +19,7 @@ from typing import Any, TypeAlias
 from ottla.core.errors import DecodeError
 from storage import names
 from storage.inspection.batches import StoredBatch, walk_batches
-from storage.inspection.last_values import first_disagreement
+from storage.inspection.last_values import first_last_value_mismatch
 from storage.inspection.report import DirectoryReport, LogReport
 from storage.vfs import OpenMode, Vfs
 
@@ -40,7 +40,7 @@ _COMPARED_HEADER_FIELDS = (
 )
 
 
-def segment_offsets(vfs: Vfs, folder: str) -> list[int]:
+def segment_base_offsets(vfs: Vfs, folder: str) -> list[int]:
     """Return the base offsets of a log's segments, ascending. Raises OSError if the disk fails."""
     return sorted(
         offset for name in vfs.listdir(folder) if (offset := names.base_offset_of(name)) is not None
@@ -53,7 +53,7 @@ def replica_batches(vfs: Vfs, folder: str, start_offset: int) -> Iterator[tuple[
     Batches are borrowed until the next iteration. Raises Damage as `walk_batches` does, and OSError
     if the disk fails.
     """
-    bases = segment_offsets(vfs, folder)
+    bases = segment_base_offsets(vfs, folder)
     for number, base_offset in enumerate(bases):
         if number + 1 < len(bases) and bases[number + 1] <= start_offset:
             continue
@@ -68,7 +68,7 @@ def replica_batches(vfs: Vfs, folder: str, start_offset: int) -> Iterator[tuple[
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class ReplicaDifference:
     """The first batch that differs. `places` holds the path and position in each replica.
 
     `thinned` means that one of the two batches has fewer records than offsets, as compaction leaves
@@ -82,7 +82,7 @@ class Difference:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class ReplicaComparison:
     """The result for two replicas from `start_offset` to `end_offset` (exclusive).
 
     `harmless_reason` is the reason why the difference is not a fault, or None if it is a fault.
@@ -92,7 +92,7 @@ class Comparison:
     folders: tuple[str, str]
     start_offset: int
     end_offset: int
-    difference: Difference | None = None
+    difference: ReplicaDifference | None = None
     harmless_reason: str | None = None
 
     @property
@@ -162,7 +162,7 @@ def compare_replicas(
     *,
     group_of: GroupKeyFunction = group_by_topic_id,
     on_log: Callable[[str], None] = lambda name: None,
-) -> list[Comparison]:
+) -> list[ReplicaComparison]:
     """Compare the replicas of each partition: every other replica with the first one.
 
     Raises OSError if the disk fails.
@@ -182,47 +182,51 @@ def compare_replicas(
     return comparisons
 
 
-def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> Comparison:
+def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> ReplicaComparison:
     """Compare two replicas. Start again if a broker removes or replaces segments meanwhile."""
     folders = (first.folder, other.folder)
     for _ in range(_ATTEMPTS_MAX):
         try:
-            segments = [segment_offsets(vfs, folder) for folder in folders]
+            segments = [segment_base_offsets(vfs, folder) for folder in folders]
             first_offsets = [base_offsets[0] for base_offsets in segments if base_offsets]
             start = max(first.first_offset, other.first_offset, *first_offsets)
             comparison = _compare_once(vfs, name, (first, other), start)
             if (
                 not comparison.differs
-                or [segment_offsets(vfs, folder) for folder in folders] == segments
+                or [segment_base_offsets(vfs, folder) for folder in folders] == segments
             ):
                 return comparison
         except FileNotFoundError:
-            comparison = Comparison(name, folders, 0, 0)
+            comparison = ReplicaComparison(name, folders, 0, 0)
     return comparison
 
 
-def _compare_once(vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start: int) -> Comparison:
+def _compare_once(
+    vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start: int
+) -> ReplicaComparison:
     first, other = logs
     end = min(first.log_end_offset, other.log_end_offset)
     folders = (first.folder, other.folder)
     difference = _first_difference(vfs, folders, start, end) if start < end else None
     if difference is None:
-        return Comparison(name, folders, start, end)
+        return ReplicaComparison(name, folders, start, end)
     harmless_reason: str | None = None
     watermarks = [log.high_watermark for log in (first, other) if log.high_watermark is not None]
     if first.compacted or other.compacted or difference.thinned:
-        difference, harmless_reason = _compare_by_keys(vfs, folders, start, end, difference)
+        difference, harmless_reason = _compare_last_values_by_key(
+            vfs, folders, start, end, difference
+        )
     if harmless_reason is None and len(watermarks) == 2 and difference.offset >= max(watermarks):
         harmless_reason = (
             f"it lies above the high watermark {max(watermarks)}, and a replica truncates it "
             "when it follows the leader again"
         )
-    return Comparison(name, folders, start, end, difference, harmless_reason)
+    return ReplicaComparison(name, folders, start, end, difference, harmless_reason)
 
 
-def _compare_by_keys(
-    vfs: Vfs, folders: tuple[str, str], start: int, end: int, difference: Difference
-) -> tuple[Difference, str | None]:
+def _compare_last_values_by_key(
+    vfs: Vfs, folders: tuple[str, str], start: int, end: int, difference: ReplicaDifference
+) -> tuple[ReplicaDifference, str | None]:
     """Compare the last value of each key, because compaction may explain `difference`.
 
     Returns the difference to report, and the reason why it is harmless, or None.
@@ -232,21 +236,21 @@ def _compare_by_keys(
         return (batch for _, batch in replica_batches(vfs, folder, start))
 
     try:
-        disagreement = first_disagreement(
+        disagreement = first_last_value_mismatch(
             lambda: batches(folders[0]), lambda: batches(folders[1]), end
         )
     except DecodeError as error:
         what = f"{difference.what}; the last values of their keys cannot be compared: {error}"
-        return Difference(difference.offset, what, difference.places), None
+        return ReplicaDifference(difference.offset, what, difference.places), None
     if disagreement is None:
         return difference, "compaction explains it: the last value of every key is the same"
     offset, what = disagreement
-    return Difference(offset, what, difference.places), None
+    return ReplicaDifference(offset, what, difference.places), None
 
 
 def _first_difference(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int
-) -> Difference | None:
+) -> ReplicaDifference | None:
     """Return the first batch in [`start`, `end`) that differs between the replicas, or None."""
     first, other = (_batches_in_range(vfs, folder, start, end) for folder in folders)
     previous_places = [(folder, 0) for folder in folders]
@@ -256,13 +260,15 @@ def _first_difference(
             what = "one replica has no batch here"
             place = (path, batch.position)
             places = (place, previous_places[1]) if right is None else (previous_places[0], place)
-            return Difference(batch.header.base_offset, what, places)
+            return ReplicaDifference(batch.header.base_offset, what, places)
         description = _describe_difference(left[1], right[1])
         places = ((left[0], left[1].position), (right[0], right[1].position))
         if description is not None:
             headers = (left[1].header, right[1].header)
             thinned = any(h.record_count <= h.last_offset_delta for h in headers)
-            return Difference(min(h.base_offset for h in headers), description, places, thinned)
+            return ReplicaDifference(
+                min(h.base_offset for h in headers), description, places, thinned
+            )
         previous_places = list(places)
     return None
 

@@ -14,15 +14,15 @@ from storage.directories import marks
 from storage.directories.directory import StopState
 from storage.directories.kafka_directory import read_kafka_directory
 from storage.errors import NewerFormat
-from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, Progress
-from storage.inspection.leftovers import leftovers_of_directory
+from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, ProgressCallback
+from storage.inspection.leftovers import leftover_files_of_directory
 from storage.inspection.log_check import LogCheck
 from storage.inspection.report import DirectoryReport, LogReport, Severity
-from storage.inspection.selection import LogFolder, Selection
+from storage.inspection.selection import LogFolder, LogSelection
 from storage.inspection.stored import StoredCheckpoints, open_checkpoints
 from storage.vfs import OpenMode, Vfs
 
-OpenCheckpoints = Callable[[str], Checkpoints | None]
+CheckpointsOpener = Callable[[str], Checkpoints | None]
 """Opens the checkpoints in a log directory: the broker's database of each log's offsets and leader
 epochs.
 """
@@ -37,12 +37,12 @@ _STOP_STATE_NAMES = {
 
 def check_directories(
     vfs: Vfs,
-    selections: Sequence[Selection],
+    selections: Sequence[LogSelection],
     options: CheckOptions,
     *,
-    open_store: OpenCheckpoints = open_checkpoints,
+    open_store: CheckpointsOpener = open_checkpoints,
     on_log: Callable[[LogFolder], None] = lambda log: None,
-    progress: Progress = lambda count: None,
+    progress: ProgressCallback = lambda count: None,
 ) -> list[DirectoryReport]:
     """Check each selected directory and its selected logs. `on_log` is called before each log is
     read.
@@ -59,7 +59,7 @@ def check_directories(
             store = open_store(selection.directory)
         except DecodeError as error:
             message = f"not readable ({error}): the next start moves it aside and reads all logs"
-            path = os.path.join(selection.directory, names.CHECKPOINTS)
+            path = os.path.join(selection.directory, names.CHECKPOINTS_FOLDER)
             report.findings.add(Severity.WARNING, path, message)
             facts[-1] = replace(facts[-1], checkpoints_lost=True)
         else:
@@ -73,12 +73,12 @@ def check_directories(
     return reports
 
 
-def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) -> DirectoryFacts:
+def _check_directory(vfs: Vfs, selection: LogSelection, report: DirectoryReport) -> DirectoryFacts:
     """Check the identity of a directory, how it was last stopped, and which other files it has."""
     path, findings = selection.directory, report.findings
     kafka = read_kafka_directory(vfs, path)
     try:
-        meta = marks.read_meta(vfs, path)
+        meta = marks.read_meta_properties(vfs, path)
     except ConfigError as error:
         if kafka is None:  # older versions of Kafka write other properties
             findings.add(Severity.ERROR, os.path.join(path, names.META_PROPERTIES), str(error))
@@ -86,7 +86,7 @@ def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) ->
     if meta is not None:
         report.cluster_id, report.node_id = meta.cluster_id, meta.node_id
         report.directory_id = uuid_text(meta.directory_id)
-    report.in_use = vfs.lock_held(os.path.join(path, names.LOCK))
+    report.in_use = vfs.lock_held(os.path.join(path, names.LOCK_FILE))
     state = None
     if vfs.exists(os.path.join(path, names.STOP_MARK_FILE)):
         # `suspect` means that a sync failed during the last use of the directory.
@@ -105,7 +105,7 @@ def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) ->
         message = "it was not stopped cleanly: the next start scans from the recovery points"
         findings.add(Severity.INFO, path, message)
     if selection.whole:
-        for severity, name, message in leftovers_of_directory(vfs.listdir(path)):
+        for severity, name, message in leftover_files_of_directory(vfs.listdir(path)):
             findings.add(severity, os.path.join(path, name), message)
     return DirectoryFacts(
         state, bool(report.in_use), has_manifests=bool(meta and meta.has_manifests), kafka=kafka
@@ -119,7 +119,7 @@ def _check_log(
     stores: Sequence[Checkpoints],
     facts: DirectoryFacts,
     options: CheckOptions,
-    progress: Progress,
+    progress: ProgressCallback,
 ) -> LogReport:
     """Check one log.
 
@@ -129,7 +129,7 @@ def _check_log(
     try:
         for tries_left in reversed(range(_ATTEMPTS_MAX)):
             sizes_before = {} if stopped_cleanly else _segment_sizes(vfs, log.path)
-            stored = _load_stored_log(vfs, log, directory, stores)
+            stored = _load_log_checkpoints(vfs, log, directory, stores)
             try:
                 report = LogCheck(vfs, log, facts, stored, options, progress).run()
             except FileNotFoundError:  # the broker has deleted a segment and its index meanwhile
@@ -165,7 +165,7 @@ def _segment_sizes(vfs: Vfs, folder: str) -> dict[str, int]:
     return sizes
 
 
-def _load_stored_log(
+def _load_log_checkpoints(
     vfs: Vfs, log: LogFolder, directory: DirectoryReport, stores: Sequence[Checkpoints]
 ) -> StoredCheckpoints | None:
     """Return what the checkpoints contain about a log, or None if there are no checkpoints."""

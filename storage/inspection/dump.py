@@ -21,9 +21,9 @@ from storage import names
 from storage.checkpoints.cache import LogKey
 from storage.inspection.batches import Damage, StoredBatch, walk_batches
 from storage.inspection.index_files import (
-    OFFSET_ENTRY,
-    TIME_ENTRY,
-    TRANSACTION_ENTRY,
+    OFFSET_ENTRY_STRUCT,
+    TIME_ENTRY_STRUCT,
+    TRANSACTION_ENTRY_STRUCT,
     read_entries,
 )
 from storage.inspection.stored import StoredCheckpoints
@@ -32,8 +32,8 @@ from storage.vfs import OpenMode, Vfs
 
 Row: TypeAlias = dict[str, Any]
 
-_BASE_OFFSET = re.compile(r"(\d{20})\.")
-_CODECS = {int(codec): codec.name.lower() for codec in Compression}
+_BASE_OFFSET_PATTERN = re.compile(r"(\d{20})\.")
+_CODEC_NAMES = {int(codec): codec.name.lower() for codec in Compression}
 
 
 class DumpError(OttlaError):
@@ -61,7 +61,7 @@ def dump_file(
             rows = _time_index_rows(vfs, path, from_offset)
         case names.TRANSACTION_INDEX_SUFFIX:
             rows = _transaction_index_rows(vfs, path, from_offset)
-        case _ if os.path.basename(path) == names.MANIFEST:
+        case _ if os.path.basename(path) == names.MANIFEST_FILE:
             rows = _manifest_rows(vfs, path, from_offset)
         case _:
             raise DumpError(f"{path}: neither a segment nor an index (.log, .index, …)")
@@ -154,7 +154,7 @@ def _batch_row(batch: StoredBatch) -> Row:
         "last_offset": header.last_offset,
         "records": header.record_count,
         "leader_epoch": header.leader_epoch,
-        "compression": _CODECS.get(codec, str(codec)),
+        "compression": _CODEC_NAMES.get(codec, str(codec)),
         "timestamp_type": "LogAppendTime" if header.log_append_time else "CreateTime",
         "base_timestamp": header.base_timestamp,
         "max_timestamp": header.max_timestamp,
@@ -199,8 +199,8 @@ def _record_row(header: BatchHeader, record: Record) -> Row:
 
 def _offset_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
     base_offset = _base_offset_from_path(path)
-    _check_size(vfs, path, OFFSET_ENTRY.size)
-    for at, (relative, position) in read_entries(vfs, path, OFFSET_ENTRY):
+    _check_whole_index_entries(vfs, path, OFFSET_ENTRY_STRUCT.size)
+    for at, (relative, position) in read_entries(vfs, path, OFFSET_ENTRY_STRUCT):
         if base_offset + relative >= from_offset:
             yield {
                 "type": "offset",
@@ -212,8 +212,8 @@ def _offset_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
 
 def _time_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
     base_offset = _base_offset_from_path(path)
-    _check_size(vfs, path, TIME_ENTRY.size)
-    for at, (timestamp, relative) in read_entries(vfs, path, TIME_ENTRY):
+    _check_whole_index_entries(vfs, path, TIME_ENTRY_STRUCT.size)
+    for at, (timestamp, relative) in read_entries(vfs, path, TIME_ENTRY_STRUCT):
         if base_offset + relative >= from_offset:
             yield {
                 "type": "time",
@@ -224,9 +224,9 @@ def _time_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
 
 
 def _transaction_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
-    _check_size(vfs, path, TRANSACTION_ENTRY.size)
+    _check_whole_index_entries(vfs, path, TRANSACTION_ENTRY_STRUCT.size)
     for at, (version, producer_id, first, last, stable) in read_entries(
-        vfs, path, TRANSACTION_ENTRY
+        vfs, path, TRANSACTION_ENTRY_STRUCT
     ):
         if last >= from_offset:
             yield {
@@ -275,13 +275,13 @@ def _manifest_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
 
 
 def _base_offset_from_path(path: str) -> int:
-    match = _BASE_OFFSET.match(os.path.basename(path))
+    match = _BASE_OFFSET_PATTERN.match(os.path.basename(path))
     if match is None:
         raise DumpError(f"{path}: its name does not begin with the 20 digits of a base offset")
     return int(match[1])
 
 
-def _check_size(vfs: Vfs, path: str, entry_size: int) -> None:
+def _check_whole_index_entries(vfs: Vfs, path: str, entry_size: int) -> None:
     """Raise DumpError unless the index file consists of whole entries."""
     file = vfs.open(path, OpenMode.READ)
     try:

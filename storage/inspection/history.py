@@ -87,7 +87,7 @@ def _batch_summaries(producer: Producer, first_offset: int) -> list[tuple[int, i
     ]
 
 
-class LogHistory:
+class ProducerAndEpochRebuilder:
     """Rebuilds the producers and leader epochs of a log, whose batches it receives in order.
 
     The first segment begins at `first_offset`.
@@ -124,7 +124,7 @@ class LogHistory:
             return None, None
         marker = read_marker(data, 0, header)
         aborted = note_batch(self._producers, header, marker, 0)
-        self._producers.forget_decided(header.next_offset)
+        self._producers.forget_decided_transactions(header.next_offset)
         return marker, aborted
 
     def check_snapshots(self, next_offset: int, *, compacted: bool) -> None:

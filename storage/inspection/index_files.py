@@ -22,14 +22,14 @@ from ottla.record.batch import BatchHeader
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-OFFSET_ENTRY = Struct(">ii")
-TIME_ENTRY = Struct(">qi")
-TRANSACTION_ENTRY = Struct(">hqqqq")
-TRANSACTION_VERSION = 0
+OFFSET_ENTRY_STRUCT = Struct(">ii")
+TIME_ENTRY_STRUCT = Struct(">qi")
+TRANSACTION_ENTRY_STRUCT = Struct(">hqqqq")
+TRANSACTION_ENTRY_VERSION = 0
 _ENTRIES_AT_A_TIME = 4096
 _ZEROS = bytes(1 << 16)
 
-ReportFault = Callable[[int, str], None]
+FaultCallback = Callable[[int, str], None]
 """Receives a position in the index file and the fault there."""
 
 
@@ -75,7 +75,7 @@ class _AscendingEntries:
     `next` is (position in the file, first field, second field), or None at the end.
     """
 
-    def __init__(self, vfs: Vfs, path: str, entry: Struct, report: ReportFault) -> None:
+    def __init__(self, vfs: Vfs, path: str, entry: Struct, report: FaultCallback) -> None:
         self._report = report
         self._entries = read_entries(vfs, path, entry)
         self.last = (-1, -1)
@@ -111,12 +111,12 @@ class OffsetIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, base_offset: int, report: ReportFault, *, exact: bool
+        self, vfs: Vfs, path: str, base_offset: int, report: FaultCallback, *, exact: bool
     ) -> None:
         self._exact = exact
         self._base_offset = base_offset
         self._report = report
-        self._entries = _AscendingEntries(vfs, path, OFFSET_ENTRY, report)
+        self._entries = _AscendingEntries(vfs, path, OFFSET_ENTRY_STRUCT, report)
 
     def batch(self, position: int, header: BatchHeader) -> None:
         """Compare the next batch of the segment with the entries."""
@@ -154,12 +154,12 @@ class TimeIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, base_offset: int, report: ReportFault, *, exact: bool
+        self, vfs: Vfs, path: str, base_offset: int, report: FaultCallback, *, exact: bool
     ) -> None:
         self._exact = exact
         self._base_offset = base_offset
         self._report = report
-        self._entries = _AscendingEntries(vfs, path, TIME_ENTRY, report)
+        self._entries = _AscendingEntries(vfs, path, TIME_ENTRY_STRUCT, report)
         self.largest = -1  # the largest timestamp of the batches so far
 
     @property
@@ -207,12 +207,12 @@ class TransactionIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, first_known: int, end_offset: int | None, report: ReportFault
+        self, vfs: Vfs, path: str, first_known: int, end_offset: int | None, report: FaultCallback
     ) -> None:
         self._report = report
         self._first_known_offset = first_known
         self._end_offset = end_offset
-        self._entries = read_entries(vfs, path, TRANSACTION_ENTRY)
+        self._entries = read_entries(vfs, path, TRANSACTION_ENTRY_STRUCT)
         self._last_offset = -1
         self._next = self._advance()
 
@@ -278,7 +278,7 @@ class TransactionIndexCheck:
         """Return the next valid entry with its position in the file, and report invalid entries."""
         for at, (version, *fields) in self._entries:
             stored = AbortedTransaction(*fields)
-            if version != TRANSACTION_VERSION:
+            if version != TRANSACTION_ENTRY_VERSION:
                 self._report(at, f"the entry has version {version}")
             elif not 0 <= stored.first_offset <= stored.last_offset:
                 self._report(at, f"the entry {_format_entry(stored)} ends before it begins")

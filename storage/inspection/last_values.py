@@ -9,8 +9,8 @@ these exceptions:
 - if a key has a record above that offset, the record below it may have been removed;
 - transaction markers and the records of aborted transactions are ignored.
 
-Keys are stored as 16-byte digests, at most `KEYS_MAX` at a time. A log with more keys is read
-several times, each time for another part of the keys.
+Keys are stored as 16-byte digests, at most `KEYS_IN_MEMORY_MAX` at a time. A log with more keys is
+read several times, each time for another part of the keys.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from storage.inspection.batches import StoredBatch
 from storage.producers.markers import note_batch, read_marker
 from storage.producers.state import ProducerState
 
-KEYS_MAX = 500_000
+KEYS_IN_MEMORY_MAX = 500_000
 """The largest number of digests in memory for one replica, about 150 MB."""
 _DIGEST_SIZE = 16
 
@@ -51,8 +51,8 @@ class _TooManyKeys(Exception):
     pass
 
 
-def first_disagreement(
-    first: BatchSource, other: BatchSource, end_offset: int, keys_max: int = KEYS_MAX
+def first_last_value_mismatch(
+    first: BatchSource, other: BatchSource, end_offset: int, keys_max: int = KEYS_IN_MEMORY_MAX
 ) -> tuple[int, str] | None:
     """Return (offset, difference) of the lowest offset where last records differ, or None.
 
@@ -62,7 +62,7 @@ def first_disagreement(
     while True:
         try:
             disagreements = [
-                _disagreement_in_part(first, other, end_offset, part, parts, keys_max)
+                _disagreement_in_key_subset(first, other, end_offset, part, parts, keys_max)
                 for part in range(parts)
             ]
         except _TooManyKeys:
@@ -71,7 +71,7 @@ def first_disagreement(
         return min((item for item in disagreements if item is not None), default=None)
 
 
-def _disagreement_in_part(
+def _disagreement_in_key_subset(
     first: BatchSource, other: BatchSource, end_offset: int, part: int, parts: int, keys_max: int
 ) -> tuple[int, str] | None:
     left = _last_records(first, end_offset, part, parts, keys_max)

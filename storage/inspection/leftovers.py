@@ -29,13 +29,13 @@ _DAMAGE_FILE_FINDINGS = {
     names.REPLACED_SUFFIX: (Severity.INFO, "it had taken the place of an open segment; not used"),
 }
 
-Leftover = tuple[Severity, str, str]
+LeftoverFileFinding = tuple[Severity, str, str]
 """Severity, name, explanation."""
 
 
-def leftovers_of_log(
+def leftover_files_of_log(
     found: Collection[str], bases: Collection[int], *, completes_swap: bool = False
-) -> Iterator[Leftover]:
+) -> Iterator[LeftoverFileFinding]:
     """Find leftovers among the names in a log's folder. Its segments begin at `bases`.
 
     `completes_swap` means that the manifest records that a cleaned segment is replacing others.
@@ -44,7 +44,7 @@ def leftovers_of_log(
     groups: dict[tuple[Severity, str, str], list[str]] = {}
     for name in sorted(found):
         stem, suffix = os.path.splitext(name)
-        if name in (names.PARTITION_METADATA, names.MANIFEST):
+        if name in (names.PARTITION_METADATA, names.MANIFEST_FILE):
             continue
         if suffix == names.LOG_SUFFIX and stem in segments:
             continue
@@ -82,18 +82,18 @@ def _classify_file(name: str, suffix: str, file_names: Collection[str]) -> tuple
     return Severity.INFO, "not a file of a log; left alone"
 
 
-def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
+def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFileFinding]:
     """Find leftovers among the names in a log directory."""
     usual_names = (
         names.META_PROPERTIES,
         names.STOP_MARK_FILE,
-        names.LOCK,
-        names.CHECKPOINTS,
+        names.LOCK_FILE,
+        names.CHECKPOINTS_FOLDER,
         STATE_FILE_NAME,
     )
-    optional = (names.BALLAST, names.USED_LOGS, names.PENDING_MOVES)
+    optional = (names.BALLAST_FOLDER, names.USED_LOGS_FILE, names.PENDING_MOVES_FILE)
     for name in sorted(found):
-        if name in (*usual_names, *optional) or names.parse_folder(name) is not None:
+        if name in (*usual_names, *optional) or names.parse_log_folder_name(name) is not None:
             continue
         if name.endswith(names.DELETE_FOLDER_SUFFIX):
             yield Severity.INFO, name, "a deleted log; removed at the next start at the latest"
@@ -108,7 +108,7 @@ def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
         elif name.endswith(names.DIVERGED_FOLDER_SUFFIX):
             what = "a log with committed records that its leader lacked; never opened or removed"
             yield Severity.WARNING, name, what
-        elif name.startswith(f"{names.CHECKPOINTS}.damaged"):
+        elif name.startswith(f"{names.CHECKPOINTS_FOLDER}.damaged"):
             yield Severity.WARNING, name, "damaged checkpoints, moved aside; never opened again"
         elif name.endswith(names.TEMPORARY_SUFFIX):
             yield Severity.INFO, name, "an unfinished file; not used"

@@ -17,13 +17,13 @@ from ottla.core.identifiers import Uuid, uuid_text
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import StopState
-from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, Progress
-from storage.inspection.leftovers import leftovers_of_log
+from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, ProgressCallback
+from storage.inspection.leftovers import leftover_files_of_log
 from storage.inspection.report import LogReport, Severity
-from storage.inspection.segment_scan import SegmentScan
+from storage.inspection.segment_scan import LogSegmentsChecker
 from storage.inspection.selection import LogFolder
 from storage.inspection.stored import StoredCheckpoints
-from storage.inspection.verdicts import VerdictPredictor
+from storage.inspection.verdicts import RecoveryVerdictPredictor
 from storage.manifest import marker_files
 from storage.manifest.file import ManifestFile
 from storage.manifest.trust import LogTrust
@@ -46,7 +46,7 @@ class LogCheck:
         directory: DirectoryFacts,
         stored: StoredCheckpoints | None,
         options: CheckOptions,
-        progress: Progress,
+        progress: ProgressCallback,
     ) -> None:
         self._vfs = vfs
         self._folder = log.path
@@ -60,8 +60,12 @@ class LogCheck:
         if directory.kafka is not None:
             report.recovery_point = directory.kafka.recovery_point(log.topic, log.partition)
         circumstances = self._recovery_context(log, topic_id)
-        self._verdicts = VerdictPredictor(vfs, log.path, circumstances, report.recovery_point or 0)
-        self._scan = SegmentScan(vfs, report, self._verdicts, directory, stored, options, progress)
+        self._verdicts = RecoveryVerdictPredictor(
+            vfs, log.path, circumstances, report.recovery_point or 0
+        )
+        self._scan = LogSegmentsChecker(
+            vfs, report, self._verdicts, directory, stored, options, progress
+        )
 
     def _recovery_context(self, log: LogFolder, topic_id: Uuid | None) -> RecoveryContext:
         """Return what recovery would know about the log at the next start, judging by the disk."""
@@ -125,7 +129,7 @@ class LogCheck:
         """Return the base offsets of the segments, ascending, and whether each is to be read."""
         report, verdicts, survey = self._report, self._verdicts, self._verdicts.survey
         bases = dict.fromkeys(survey.files, True)
-        for verdict in verdicts.judge_files():
+        for verdict in verdicts.verdicts_on_files():
             is_before_first = verdict.path == self._folder and verdict.end_offset is not None
             if is_before_first and (self._checkpoint is None or self._scan.has_interrupted_swap):
                 continue  # nothing shows where the log should begin
@@ -135,7 +139,7 @@ class LogCheck:
             elif verdict.path != self._folder:
                 bases[verdict.base_offset] = False
         self._check_manifest()
-        for severity, name, message in leftovers_of_log(
+        for severity, name, message in leftover_files_of_log(
             survey.names, survey.files, completes_swap=survey.completes_swap
         ):
             self._report.note(severity, os.path.join(self._folder, name), message)
@@ -172,7 +176,7 @@ class LogCheck:
                 "missing, damaged, or older than its copy in the checkpoints: the next start uses "
                 "the copy, and the replica catches up with its leader before it may lead"
             )
-            path = os.path.join(self._folder, names.MANIFEST)
+            path = os.path.join(self._folder, names.MANIFEST_FILE)
             self._report.note(Severity.WARNING if is_unclean else Severity.ERROR, path, message)
         elif survey.source is ManifestSource.MARKERS:
             for path in marker_files.unreadable_paths(self._folder, survey.record):
@@ -186,7 +190,7 @@ class LogCheck:
         report, checkpoint = self._report, self._checkpoint
         end = report.log_end_offset
         self._scan.history.check_snapshots(end, compacted=report.compacted)
-        self._check_end(has_segments=has_segments)
+        self._check_log_end_offset(has_segments=has_segments)
         if checkpoint is None:
             if self._stored is not None and not self._directory.in_use:
                 message = "not in the checkpoints: the next start reads all of it"
@@ -207,7 +211,7 @@ class LogCheck:
             message = f"the producer snapshot at offset {offset}: {fault}"
             self._report.note(Severity.ERROR, self._folder, message, offset=offset)
 
-    def _check_end(self, *, has_segments: bool) -> None:
+    def _check_log_end_offset(self, *, has_segments: bool) -> None:
         """Report a log that ends below what was synced, unless a verdict explains that."""
         report, judgement = self._report, self._verdicts.judgement
         end, synced = report.log_end_offset, judgement.synced_offset

@@ -21,7 +21,7 @@ from typing import Any
 from storage.manifest.trust import LogTrust
 from storage.recovery.verdict import Verdict
 
-FINDINGS_MAX = 100
+FINDINGS_PER_SEVERITY_MAX = 100
 """The most findings of each severity in one folder. Further findings are counted but not kept."""
 
 
@@ -116,12 +116,14 @@ class Findings:
         offset: int | None = None,
     ) -> None:
         self.counts[severity] += 1
-        if self.counts[severity] <= FINDINGS_MAX:
+        if self.counts[severity] <= FINDINGS_PER_SEVERITY_MAX:
             self._kept.append(Finding(severity, path, message, position, offset))
 
     @property
     def kept(self) -> list[Finding]:
-        """Return the first `FINDINGS_MAX` findings of each severity, in order of discovery."""
+        """Return the first `FINDINGS_PER_SEVERITY_MAX` findings of each severity, in order of
+        discovery.
+        """
         return list(self._kept)
 
     @property

@@ -211,7 +211,7 @@ def dump_checkpoints(vfs: Vfs, path: str) -> Iterator[Row]:
     DumpError if the checkpoints are missing or damaged, or if a log has no topic id.
     """
     for selected in select_logs(vfs, [path]):
-        meta = marks.read_meta(vfs, selected.directory)
+        meta = marks.read_meta_properties(vfs, selected.directory)
         try:
             store = open_checkpoints(selected.directory)
             if meta is None or store is None:

@@ -15,11 +15,11 @@ from struct import Struct
 from ottla.record.batch import BatchHeader
 from storage import names
 from storage.inspection.index_files import (
-    OFFSET_ENTRY,
-    TIME_ENTRY,
-    TRANSACTION_ENTRY,
+    OFFSET_ENTRY_STRUCT,
+    TIME_ENTRY_STRUCT,
+    TRANSACTION_ENTRY_STRUCT,
+    FaultCallback,
     OffsetIndexCheck,
-    ReportFault,
     TimeIndexCheck,
     TransactionIndexCheck,
     size_without_trailing_zeros,
@@ -40,7 +40,7 @@ class IndexTrust(Enum):
 
 
 @dataclass(slots=True)
-class _Faults:
+class _FileFaultSummary:
     """The faults of one severity in one file: the first one, and the number of others."""
 
     message: str
@@ -48,7 +48,7 @@ class _Faults:
     more: int = 0
 
 
-class SegmentIndexes:
+class SegmentIndexChecker:
     """The indexes of one segment. Call `batch` for each batch, then `finish`, and always `close`.
 
     Only the first fault in each file is reported, with a count of the others, since one wrong byte
@@ -78,13 +78,13 @@ class SegmentIndexes:
         self._times: TimeIndexCheck | None = None
         self._transactions: TransactionIndexCheck | None = None
         self._aborted_count = 0
-        self._faults: dict[tuple[str, Severity], _Faults] = {}
-        if self._check_index_file(names.INDEX_SUFFIX, OFFSET_ENTRY):
+        self._faults: dict[tuple[str, Severity], _FileFaultSummary] = {}
+        if self._check_index_file(names.INDEX_SUFFIX, OFFSET_ENTRY_STRUCT):
             path = self._stem + names.INDEX_SUFFIX
             self._offsets = OffsetIndexCheck(
                 vfs, path, base_offset, self._reporter_for(path), exact=trust is IndexTrust.TRUSTED
             )
-        if self._check_index_file(names.TIME_INDEX_SUFFIX, TIME_ENTRY):
+        if self._check_index_file(names.TIME_INDEX_SUFFIX, TIME_ENTRY_STRUCT):
             path = self._stem + names.TIME_INDEX_SUFFIX
             self._times = TimeIndexCheck(
                 vfs, path, base_offset, self._reporter_for(path), exact=trust is IndexTrust.TRUSTED
@@ -92,7 +92,7 @@ class SegmentIndexes:
         self._transactions_end = recovery_point
         path = self._stem + names.TRANSACTION_INDEX_SUFFIX
         if vfs.exists(path) and self._check_index_file(
-            names.TRANSACTION_INDEX_SUFFIX, TRANSACTION_ENTRY
+            names.TRANSACTION_INDEX_SUFFIX, TRANSACTION_ENTRY_STRUCT
         ):
             self._transactions = TransactionIndexCheck(
                 vfs, path, first_known, recovery_point, self._add_transaction_fault
@@ -192,7 +192,7 @@ class SegmentIndexes:
     ) -> None:
         faults = self._faults.get((path, severity))
         if faults is None:
-            self._faults[path, severity] = _Faults(message, position)
+            self._faults[path, severity] = _FileFaultSummary(message, position)
         else:
             faults.more += 1
 
@@ -202,7 +202,7 @@ class SegmentIndexes:
         path = self._stem + names.TRANSACTION_INDEX_SUFFIX
         self._add_fault(Severity.ERROR, path, message, position=position)
 
-    def _reporter_for(self, path: str) -> ReportFault:
+    def _reporter_for(self, path: str) -> FaultCallback:
         return lambda position, message: self._report(path, message, position)
 
     def _report(self, path: str, message: str, position: int | None = None) -> None:

@@ -22,29 +22,29 @@ from ottla.record.control import ControlRecordType
 from storage import names
 from storage.directories.directory import StopState
 from storage.inspection.batch_faults import (
-    frame_fault,
     has_keyless_record,
     header_faults,
+    java_decompression_fault,
     record_faults,
 )
 from storage.inspection.batches import IN_MEMORY_BATCH_BYTES_MAX, Damage, StoredBatch, walk_batches
-from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, Progress
-from storage.inspection.history import LogHistory
+from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, ProgressCallback
+from storage.inspection.history import ProducerAndEpochRebuilder
 from storage.inspection.report import Findings, LogReport, LogVerdict, Severity
-from storage.inspection.segment_indexes import IndexTrust, SegmentIndexes
+from storage.inspection.segment_indexes import IndexTrust, SegmentIndexChecker
 from storage.inspection.stored import StoredCheckpoints
-from storage.inspection.verdicts import VerdictPredictor
+from storage.inspection.verdicts import RecoveryVerdictPredictor
 from storage.producers.state import ProducerState
 from storage.recovery.verdict import Verdict
 from storage.segments.checksums import RunningChecksums
-from storage.segments.entries import SegmentContent
+from storage.segments.entries import SegmentFingerprint
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _GAPS_EXAMINED_MAX = 64  # per segment, since each gap costs a decompression
 
 
-class SegmentScan:
+class LogSegmentsChecker:
     """The pass over the batches of one log. It adds its findings and counts to `report`.
 
     It tracks what the batches read so far imply: the next offset, the `history` of epochs and
@@ -55,11 +55,11 @@ class SegmentScan:
         self,
         vfs: Vfs,
         report: LogReport,
-        verdicts: VerdictPredictor,
+        verdicts: RecoveryVerdictPredictor,
         directory: DirectoryFacts,
         stored: StoredCheckpoints | None,
         options: CheckOptions,
-        progress: Progress,
+        progress: ProgressCallback,
     ) -> None:
         self._vfs = vfs
         self._folder = report.folder
@@ -97,7 +97,7 @@ class SegmentScan:
         `bases` has their base offsets in ascending order, and whether each segment is to be read.
         """
         self._next_offset = first_offset
-        self._restart_history(first_offset, snapshots)
+        self._reset_producers_and_epochs(first_offset, snapshots)
         is_contiguous = True
         for base_offset, following in zip_longest(bases, [*bases][1:]):
             if not bases[base_offset]:
@@ -105,14 +105,16 @@ class SegmentScan:
                 continue
             if not is_contiguous:
                 self._next_offset = base_offset
-                self._restart_history(base_offset, {})
+                self._reset_producers_and_epochs(base_offset, {})
             is_contiguous = self._check_segment(base_offset, following)
         return self._next_offset
 
-    def _restart_history(self, offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
+    def _reset_producers_and_epochs(
+        self, offset: int, snapshots: Mapping[int, ProducerState | None]
+    ) -> None:
         """Start a new history at `offset`, since nothing is known about earlier batches."""
         self._first_known_offset = offset
-        self.history = LogHistory(offset, snapshots)
+        self.history = ProducerAndEpochRebuilder(offset, snapshots)
 
     # Batches
 
@@ -132,7 +134,9 @@ class SegmentScan:
             self._next_offset = max(self._next_offset, base_offset)
             self._gaps_examined, self._unreported_verdicts = 0, []
             self._get_bad_batch_verdicts = cache(
-                lambda: self._judge_batches(file, size, base_offset, following, leader_epoch)
+                lambda: self._verdicts_on_bad_batches(
+                    file, size, base_offset, following, leader_epoch
+                )
             )
             verdict_count = len(report.verdicts)
             content = self._read_segment(path, file, size, base_offset, following)
@@ -141,7 +145,10 @@ class SegmentScan:
         for verdict in self._unreported_verdicts:
             self._report.add_verdict(verdict)
         if self._final_verdict is None and len(report.verdicts) == verdict_count:
-            has_other_content = content not in (None, self._verdicts.content_of(base_offset))
+            has_other_content = content not in (
+                None,
+                self._verdicts.recorded_size_and_digest(base_offset),
+            )
             if has_other_content and (
                 mismatch := self._verdicts.digest_mismatch_verdict(base_offset)
             ):
@@ -154,7 +161,7 @@ class SegmentScan:
 
     def _read_segment(
         self, path: str, file: VfsFile, size: int, base_offset: int, following: int | None
-    ) -> SegmentContent | None:
+    ) -> SegmentFingerprint | None:
         """Check the batches and indexes of one segment.
 
         Returns the size and checksums of the part of the file that the manifest describes. Returns
@@ -162,11 +169,13 @@ class SegmentScan:
         """
         report = self._report
         # During a pending swap, some of the indexes are already the new files.
-        indexes = SegmentIndexes(
+        indexes = SegmentIndexChecker(
             self._vfs,
             self._folder,
             base_offset,
-            findings=Findings() if self._verdicts.is_swapped(base_offset) else report.findings,
+            findings=Findings()
+            if self._verdicts.is_in_interrupted_swap(base_offset)
+            else report.findings,
             first_known=self._first_known_offset,
             sealed=following is not None,
             trust=self._index_trust(base_offset, following),
@@ -174,7 +183,7 @@ class SegmentScan:
             recovery_point=report.recovery_point if self._stored is None or self._checkpoint else 0,
             stopped_cleanly=self._stopped_cleanly,
         )
-        recorded_content = self._verdicts.content_of(base_offset)
+        recorded_content = self._verdicts.recorded_size_and_digest(base_offset)
         sums = RunningChecksums.empty(
             base_offset, has_blocks=recorded_content is not None and recorded_content.has_blocks
         )
@@ -208,7 +217,7 @@ class SegmentScan:
         size: int,
         base_offset: int,
         following: int | None,
-        indexes: SegmentIndexes,
+        indexes: SegmentIndexChecker,
     ) -> Iterator[StoredBatch]:
         """Check each batch of a segment, and yield it.
 
@@ -229,7 +238,7 @@ class SegmentScan:
             self._check_batch(path, batch)
             indexes.batch(position, header)
             if batch.crc_ok and batch.data is not None:
-                self._add_to_history(path, position, header, batch.data, indexes)
+                self._apply_to_producers_and_epochs(path, position, header, batch.data, indexes)
             self._next_offset = max(self._next_offset, header.next_offset)
             self._progress(header.size)
             self._previous_batch = (path, StoredBatch(position, header, batch.crc_ok, None))
@@ -253,7 +262,7 @@ class SegmentScan:
                 except DecodeError as error:
                     self._report_unreadable(path, batch, f"its records cannot be read: {error}")
                 else:
-                    if cause := frame_fault(header, batch.data):
+                    if cause := java_decompression_fault(header, batch.data):
                         self._report_unreadable(
                             path, batch, f"Java clients cannot read its records: {cause}"
                         )
@@ -271,13 +280,13 @@ class SegmentScan:
         )
         self._report.note(Severity.ERROR, path, message, batch.position, header.base_offset)
 
-    def _add_to_history(
+    def _apply_to_producers_and_epochs(
         self,
         path: str,
         position: int,
         header: BatchHeader,
         data: memoryview,
-        indexes: SegmentIndexes,
+        indexes: SegmentIndexChecker,
     ) -> None:
         """Apply a batch to the history, and compare an abort marker with the transaction index."""
         compacted = self._report.compacted
@@ -356,7 +365,7 @@ class SegmentScan:
             is_trusted = following <= self._checkpoint.index_point
         return IndexTrust.TRUSTED if is_trusted else IndexTrust.REBUILT
 
-    def _judge_batches(
+    def _verdicts_on_bad_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
     ) -> list[LogVerdict]:
         """Return the verdicts on a segment's bad batches.
@@ -365,7 +374,9 @@ class SegmentScan:
         """
         if self._final_verdict is not None:
             return []
-        judged = self._verdicts.judge_batches(file, size, base_offset, following, leader_epoch)
+        judged = self._verdicts.verdicts_on_bad_batches(
+            file, size, base_offset, following, leader_epoch
+        )
         # A verdict of size 0 is a gap after the segment. In a log that another program wrote, its
         # compaction left that gap, and a start closes it, so the verdict is dropped.
         is_ottla_log = self._checkpoint is not None or self._verdicts.has_manifest

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 
-from storage.inspection.compare import Comparison
+from storage.inspection.compare import ReplicaComparison
 from storage.inspection.report import DirectoryReport, Finding, Findings, LogReport, Severity
 from storage.recovery.verdict import Verdict
 
@@ -25,7 +25,7 @@ COLUMNS = (
     "found",
     "verdict",
 )
-LINES_MAX = 50
+PROBLEM_LINES_MAX = 50
 """The most lines of problems for one directory, unless the user asks for everything."""
 
 
@@ -81,13 +81,13 @@ def first_problem_lines(findings: Findings) -> Iterator[str]:
 
 
 def problem_lines(directory: DirectoryReport) -> Iterator[str]:
-    """Yield the problems of a directory and its logs, in at most `LINES_MAX` lines."""
+    """Yield the problems of a directory and its logs, in at most `PROBLEM_LINES_MAX` lines."""
     groups = [directory.findings, *(log.findings for log in directory.logs)]
     lines = [line for findings in groups for line in first_problem_lines(findings)]
     lines.sort(key=lambda line: not line.startswith(Severity.ERROR.value))
-    yield from lines[:LINES_MAX]
-    if len(lines) > LINES_MAX:
-        yield f"… and {len(lines) - LINES_MAX} more: use --json to see them all"
+    yield from lines[:PROBLEM_LINES_MAX]
+    if len(lines) > PROBLEM_LINES_MAX:
+        yield f"… and {len(lines) - PROBLEM_LINES_MAX} more: use --json to see them all"
 
 
 def _format_finding(finding: Finding) -> str:
@@ -132,7 +132,7 @@ def size_text(size: int) -> str:
     return f"{value:.1f} TB"
 
 
-def agreement_line(comparisons: Sequence[Comparison]) -> str:
+def replica_agreement_line(comparisons: Sequence[ReplicaComparison]) -> str:
     """Return a line that reports how many pairs of replicas agree."""
     agreeing_count = sum(not comparison.differs for comparison in comparisons)
     return f"{agreeing_count} of {len(comparisons)} pairs of replicas agree"

@@ -26,7 +26,7 @@ from storage.checkpoints.cache import (
     LogCheckpoint,
     LogKey,
 )
-from storage.checkpoints.lmdb_store import MAP_SIZE_START, refuse_newer_lmdb
+from storage.checkpoints.lmdb_store import INITIAL_MAP_BYTES, refuse_newer_lmdb
 from storage.errors import NewerFormat
 from storage.producers.state import ProducerState
 
@@ -85,7 +85,7 @@ class ReadOnlyStore:
             raise DecodeError(f"{file}: {error.strerror}") from error
         environment = lmdb.open(
             self._path,
-            map_size=max(MAP_SIZE_START, -(-size // MAP_SIZE_START) * MAP_SIZE_START),
+            map_size=max(INITIAL_MAP_BYTES, -(-size // INITIAL_MAP_BYTES) * INITIAL_MAP_BYTES),
             readonly=True,
             lock=False,
             create=False,
@@ -146,7 +146,7 @@ def open_checkpoints(directory: str) -> Checkpoints | None:
     A broker keeps all of its checkpoints in the first of its log directories. Raises DecodeError if
     they are damaged, and NewerFormat if a newer release wrote them.
     """
-    path = os.path.join(directory, names.CHECKPOINTS)
+    path = os.path.join(directory, names.CHECKPOINTS_FOLDER)
     if not os.path.isdir(path):
         return None
     return Checkpoints(ReadOnlyStore(path))

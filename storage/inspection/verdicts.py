@@ -23,13 +23,13 @@ from storage.directories.directory import StopState
 from storage.inspection.report import LogVerdict, Severity
 from storage.manifest.trust import LogTrust
 from storage.recovery.log_tail import measure_bad_batches
-from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
+from storage.recovery.survey import LogFolderScan, ManifestSource, RecoveryContext, scan_log_folder
 from storage.recovery.verdict import Finding, Verdict, judge, judge_bad_batches
 from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
-from storage.segments.entries import SegmentContent, TransactionIndexChecksum
+from storage.segments.entries import SegmentFingerprint, TransactionIndexChecksum
 from storage.vfs import Vfs, VfsFile, read_file
 
-_SURVEYS_MAX: Final = 5
+_FOLDER_SCAN_ATTEMPTS_MAX: Final = 5
 _REPAIR_TEXT: Final = "the broker repairs them from another replica or the archive"
 _NEXT_START_TEXTS: Final = {
     Verdict.INTACT: "the next start keeps it",
@@ -45,20 +45,22 @@ _TORN_SEALED_TEXT: Final = "the next start moves these bytes to a .torn file"
 _SCRUB_TEXT: Final = (
     f"the next scrub or compaction renames the file to *.replaced, and {_REPAIR_TEXT}"
 )
-_RECOPY_TEXT: Final = "the next start copies the log anew from its leader"
+_COPY_FROM_LEADER_TEXT: Final = "the next start copies the log anew from its leader"
 _ONLY_REPLICA_TEXT: Final = "the only replica serves what it has"
 
 
-def take_stable_survey(vfs: Vfs, folder: str, circumstances: RecoveryContext) -> FolderSurvey:
+def scan_folder_until_stable(
+    vfs: Vfs, folder: str, circumstances: RecoveryContext
+) -> LogFolderScan:
     """Return a survey during which no running broker has changed the folder.
 
     A broker writes the manifest before it changes a listed file. So a survey is consistent if the
     next survey finds the same manifest and the same segments.
     """
-    previous: FolderSurvey | None = None
-    for _ in range(_SURVEYS_MAX):
+    previous: LogFolderScan | None = None
+    for _ in range(_FOLDER_SCAN_ATTEMPTS_MAX):
         with contextlib.suppress(FileNotFoundError):
-            survey = take_survey(vfs, folder, circumstances)
+            survey = scan_log_folder(vfs, folder, circumstances)
             if circumstances.stop is StopState.CLEAN:
                 return survey
             if previous and (previous.record, [*previous.files]) == (
@@ -67,10 +69,10 @@ def take_stable_survey(vfs: Vfs, folder: str, circumstances: RecoveryContext) ->
             ):
                 return previous
             previous = survey
-    return take_survey(vfs, folder, circumstances)
+    return scan_log_folder(vfs, folder, circumstances)
 
 
-class VerdictPredictor:
+class RecoveryVerdictPredictor:
     """Computes recovery's verdicts on one log.
 
     `synced_offset` is a recovery point from a source that recovery does not read, such as Kafka's
@@ -83,7 +85,7 @@ class VerdictPredictor:
         self._vfs = vfs
         self._folder = folder
         self._circumstances = replace(circumstances, is_replicated=True)
-        self.survey = take_stable_survey(vfs, folder, self._circumstances)
+        self.survey = scan_folder_until_stable(vfs, folder, self._circumstances)
         self.judgement = judge(self.survey)
         self.synced_offset = max(self.judgement.synced_offset, synced_offset)
         self.has_manifest = self.survey.source is not ManifestSource.MARKERS
@@ -94,26 +96,26 @@ class VerdictPredictor:
         swap of a compacted segment.
         """
         path = os.path.join(self._folder, names.segment_name(base_offset) + names.LOG_SUFFIX)
-        return path + names.CLEANED_SUFFIX * self.is_swapped(base_offset)
+        return path + names.CLEANED_SUFFIX * self.is_in_interrupted_swap(base_offset)
 
-    def is_swapped(self, base_offset: int) -> bool:
+    def is_in_interrupted_swap(self, base_offset: int) -> bool:
         """Whether this segment is a compacted one whose interrupted swap the next
         start completes.
         """
         swap = self.survey.record.pending_swap
         return self.survey.completes_swap and swap is not None and swap[0] == base_offset
 
-    def judge_files(self) -> Iterator[LogVerdict]:
+    def verdicts_on_files(self) -> Iterator[LogVerdict]:
         """Yield the verdicts on whole files.
 
-        A file that is too short is left to `judge_batches`, which finds its end.
+        A file that is too short is left to `verdicts_on_bad_batches`, which finds its end.
         """
         for finding in self.judgement.findings:
             file = self.survey.files.get(finding.base_offset)
             if finding.verdict is not Verdict.MISSING or not (file and file.size):
-                yield self._judge_file(finding)
+                yield self._verdict_on_file(finding)
 
-    def _judge_file(self, finding: Finding) -> LogVerdict:
+    def _verdict_on_file(self, finding: Finding) -> LogVerdict:
         verdict, base_offset, manifest = (
             finding.verdict,
             finding.base_offset,
@@ -124,17 +126,15 @@ class VerdictPredictor:
             verdict, Severity.ERROR
         )
         if verdict is Verdict.UNPROVEN:
-            path, next_start = self._folder, f"{_RECOPY_TEXT}; {_ONLY_REPLICA_TEXT}"
+            path, next_start = self._folder, f"{_COPY_FROM_LEADER_TEXT}; {_ONLY_REPLICA_TEXT}"
             if manifest.trust is LogTrust.START_UNPROVEN:
-                next_start = (
-                    f"{_RECOPY_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
-                )
+                next_start = f"{_COPY_FROM_LEADER_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
         # Offsets are missing before the first file.
         if finding.end_offset is not None and not manifest.segments:
             path, base_offset = self._folder, max(base_offset, manifest.start_offset)
             if self._circumstances.stop is not StopState.CLEAN:
                 severity = Severity.WARNING  # a crash can lose the record of a deletion
-        if self.judgement.stays_closed:
+        if self.judgement.needs_copy_from_leader:
             next_start = self._lost_end_text
         return LogVerdict(
             verdict, severity, path, base_offset, finding.end_offset, finding.reason, next_start
@@ -146,7 +146,7 @@ class VerdictPredictor:
         only_replica_text = (
             _ONLY_REPLICA_TEXT if self.has_manifest else "the only replica stays closed"
         )
-        return f"{_RECOPY_TEXT}; {only_replica_text}"
+        return f"{_COPY_FROM_LEADER_TEXT}; {only_replica_text}"
 
     def intact_verdict(self, base_offset: int, end_offset: int) -> LogVerdict:
         path, verdict = self.path_of(base_offset), Verdict.INTACT
@@ -165,7 +165,7 @@ class VerdictPredictor:
             self._lost_end_text,
         )
 
-    def judge_batches(
+    def verdicts_on_bad_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
     ) -> Iterator[LogVerdict]:
         """Yield the verdicts on the bad batches in a segment, in order.
@@ -202,7 +202,7 @@ class VerdictPredictor:
             end, offset = position, item.base_offset
             if (kept := judged.kept) is not None:
                 end, offset = position + kept.size, kept.end_offset
-                yield self._range_verdict(base_offset, kept, size)
+                yield self._damaged_range_verdict(base_offset, kept, size)
             if judged.verdict is Verdict.MISSING:
                 yield replace(self.short_log_verdict(offset), path=path, position=end)
                 return
@@ -219,9 +219,9 @@ class VerdictPredictor:
                 Verdict.TORN, Severity.WARNING, path, offset, offset, reason, _TORN_SEALED_TEXT, end
             )
 
-    def _range_verdict(self, base_offset: int, damage: Damage, size: int) -> LogVerdict:
+    def _damaged_range_verdict(self, base_offset: int, damage: Damage, size: int) -> LogVerdict:
         """Return the verdict on a damaged range of a file of `size` bytes: MISSING or DAMAGED."""
-        content = self.content_of(base_offset)
+        content = self.recorded_size_and_digest(base_offset)
         is_cut = content is not None and damage.position + damage.size == size < content.size
         verdict = Verdict.MISSING if is_cut or not damage.size else Verdict.DAMAGED
         return LogVerdict(
@@ -231,12 +231,12 @@ class VerdictPredictor:
             damage.base_offset,
             damage.end_offset,
             damage.reason,
-            self._lost_end_text if self.judgement.stays_closed else _REPAIR_TEXT,
+            self._lost_end_text if self.judgement.needs_copy_from_leader else _REPAIR_TEXT,
             damage.position,
             damage.size,
         )
 
-    def content_of(self, base_offset: int) -> SegmentContent | None:
+    def recorded_size_and_digest(self, base_offset: int) -> SegmentFingerprint | None:
         """Return the size and digest that the log manifest records for a segment, or None."""
         entry = self._entries.get(base_offset)
         return entry.content if entry else None
@@ -247,7 +247,7 @@ class VerdictPredictor:
         Returns None if a running broker has changed the segment and its digest meanwhile.
         """
         entry = self._entries[base_offset]
-        if self._survey_again().record.entry_at(base_offset) != entry:
+        if self._scan_folder_again().record.entry_at(base_offset) != entry:
             return None
         has_blocks = entry.content is not None and entry.content.has_blocks
         what = "the digest of its bytes" if has_blocks else "the digest of its batch headers"
@@ -263,15 +263,15 @@ class VerdictPredictor:
 
     def wrong_transaction_indexes(self) -> list[str]:
         """Return the paths of the transaction indexes that contradict their checksums."""
-        sums = self.survey.transaction_sums
+        sums = self.survey.transaction_index_checksums
         wrong_bases = [
             base_offset
             for base_offset in self.survey.files
             if base_offset in sums
-            and not self.is_swapped(base_offset)
+            and not self.is_in_interrupted_swap(base_offset)
             and not self._index_matches_checksum(base_offset, sums[base_offset])
         ]
-        current_sums = self._survey_again().transaction_sums if wrong_bases else {}
+        current_sums = self._scan_folder_again().transaction_index_checksums if wrong_bases else {}
         return [
             self._index_path(offset)
             for offset in wrong_bases
@@ -289,8 +289,8 @@ class VerdictPredictor:
         name = names.segment_name(base_offset) + names.TRANSACTION_INDEX_SUFFIX
         return os.path.join(self._folder, name)
 
-    def _survey_again(self) -> FolderSurvey:
+    def _scan_folder_again(self) -> LogFolderScan:
         """Return a new survey, unless the stop was clean, so that nothing can have changed."""
         if self._circumstances.stop is StopState.CLEAN:
             return self.survey
-        return take_stable_survey(self._vfs, self._folder, self._circumstances)
+        return scan_folder_until_stable(self._vfs, self._folder, self._circumstances)

@@ -51,7 +51,7 @@ class Checkpointer:
         )
         if checkpoint != self.noted:
             self.noted = checkpoint
-            self._checkpoints.note_log(log.key, checkpoint)
+            self._checkpoints.set_log_checkpoint(log.key, checkpoint)
             self._snapshots.stored.drop_old(log.recovery_point, log.segment_list.base_offsets)
         # The checkpoints also keep a summary of the log's manifest, the file that lists its
         # segments.
@@ -68,10 +68,10 @@ class Checkpointer:
         return noted is not None and max(noted.recovery_point, noted.log_start_offset) > offset
 
     @property
-    def has_removed_files(self) -> bool:
+    def has_files_awaiting_unlink(self) -> bool:
         """Whether files wait for `unlink_removed`."""
         log = self._log
-        return log.segment_list.has_removed_files or log.recorder.has_start_marker
+        return log.segment_list.has_files_awaiting_unlink or log.recorder.has_start_marker
 
     def unlink_removed(self, now_ms: int) -> None:
         """Unlink the removed files whose delay has passed. Blocks. Raises OSError if the disk
@@ -82,11 +82,11 @@ class Checkpointer:
         unlinked anyway, and the commit is tried again.
         """
         log = self._log
-        unlinkable_count, noted = log.segment_list.count_unlinkable(now_ms), self.noted
+        unlinkable_count, noted = log.segment_list.count_files_due_for_unlink(now_ms), self.noted
         is_noted = noted is None or noted.log_start_offset >= log.segment_list.base_offsets[0]
         if is_noted and (unlinkable_count or log.recorder.has_start_marker):
             is_committed = self._checkpoints.try_commit()
             log.segment_list.unlink_removed(unlinkable_count)
             is_committed = is_committed or self._checkpoints.try_commit()
             start_offset = noted.log_start_offset if noted else 0
-            log.recorder.note_start_saved(start_offset, is_saved=is_committed)
+            log.recorder.on_log_start_checkpointed(start_offset, is_saved=is_committed)

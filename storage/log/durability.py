@@ -24,16 +24,16 @@ from collections.abc import Callable
 from functools import partial
 
 from storage import names
-from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
+from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.log.offsets import LogOffsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode
 
 
-class Durability:
+class LogFlusher:
     """Flushes one log, and tracks which of its files and directory entries need a sync."""
 
     def __init__(self, log: SharedLogState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
@@ -53,8 +53,8 @@ class Durability:
         self.extra_folder_to_sync: str | None = None
 
     @property
-    def needs_sealed_flush(self) -> bool:
-        """Whether `Log.flush_sealed` has anything to sync."""
+    def has_unsynced_sealed_segments(self) -> bool:
+        """Whether `Log.flush_sealed_segments` has anything to sync."""
         if self.names_dirty or self._recorder.is_dirty:
             return True
         return any(segment.dirty for segment in self._log.segment_list.rolled())
@@ -71,7 +71,7 @@ class Durability:
         log.replay.work = 0
         if log.index_point >= end_offset:
             return lambda: None
-        active.index_max_timestamp()
+        active.add_max_timestamp_to_index()
         save = partial(self._save_indexes, active, active.entry, log.truncations)
         return partial(self.flush, everything=True, then=save)
 
@@ -123,9 +123,11 @@ class Durability:
                     self.names_dirty = True
             if self.names_dirty or closing or self._recorder.is_dirty:
                 tail = (
-                    segments[-1].entry if closing else self._recorder.tail_entry(active_base_offset)
+                    segments[-1].entry
+                    if closing
+                    else self._recorder.active_segment_entry(active_base_offset)
                 )
-                self._sync_and_record(segments, tail, truncations)
+                self._sync_and_update_manifest(segments, tail, truncations)
             else:
                 self._sync_folders()
             synced_offset = log_end_offset if everything else active_base_offset
@@ -135,7 +137,9 @@ class Durability:
                 truncations=truncations,
             )
 
-    def _save_indexes(self, segment: Segment, entry: SegmentEntry, truncations: int) -> None:
+    def _save_indexes(
+        self, segment: Segment, entry: ManifestSegmentEntry, truncations: int
+    ) -> None:
         """Raise the index point to the end of `entry` in a growing segment, after a flush. Blocks.
 
         `truncations` is the number of truncations at the time when the log ended at
@@ -148,13 +152,13 @@ class Durability:
             segments = log.segments
             log.write_queued()
             if segment is segments[-1] and not any(rolled.dirty for rolled in segments[:-1]):
-                self._sync_and_record(segments, entry, truncations)
+                self._sync_and_update_manifest(segments, entry, truncations)
             else:
                 self._sync_folders()
-            self._offsets.raise_index_point(end_offset, truncations=truncations)
+            self._offsets.advance_index_point(end_offset, truncations=truncations)
 
-    def _sync_and_record(
-        self, segments: list[Segment], tail: SegmentEntry, truncations: int
+    def _sync_and_update_manifest(
+        self, segments: list[Segment], tail: ManifestSegmentEntry, truncations: int
     ) -> None:
         """Sync the folder, and record the synced segments in the manifest.
 
@@ -170,7 +174,7 @@ class Durability:
         try:
             self._recorder.note_synced(segments, tail if has_file else None, is_current)
         except OSError as error:
-            if error.errno not in DISK_FULL | OUT_OF_DESCRIPTORS_ERRNOS:
+            if error.errno not in DISK_FULL_ERRNOS | OUT_OF_DESCRIPTORS_ERRNOS:
                 raise
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 

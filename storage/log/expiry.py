@@ -16,12 +16,12 @@ from ottla.core.clock import node_timestamp_ms
 from storage.config import NEVER, TimestampType
 from storage.log.log import Log
 from storage.log.retention import (
-    NO_ARCHIVE_HOLD,
-    ArchiveHold,
-    Retention,
-    SegmentAge,
+    NO_ARCHIVE_CONSTRAINT,
+    ArchiveRetentionConstraint,
+    RetentionLimits,
+    SegmentRetentionFacts,
     count_deletable_segments,
-    describe_reasons,
+    describe_deletion_reasons,
 )
 from storage.segments.rolling import segment_age_ms_max
 from storage.segments.segment import Segment
@@ -29,7 +29,7 @@ from storage.segments.segment import Segment
 logger = logging.getLogger(__name__)
 
 
-def age_start_ms(log: Log, segment: Segment, timestamp: int | None) -> int | None:
+def age_reference_timestamp_ms(log: Log, segment: Segment, timestamp: int | None) -> int | None:
     """Return the time on this node's clock from which the age of a record in `segment` counts.
 
     A record without a timestamp is as old as the last write to its segment, if that is known.
@@ -43,7 +43,7 @@ def age_start_ms(log: Log, segment: Segment, timestamp: int | None) -> int | Non
 
 def _newest_record_ms(log: Log, segment: Segment) -> int | None:
     """Return the time from which the segment's age counts, or None if it is unknown."""
-    newest_ms = age_start_ms(log, segment, segment.max_timestamp)
+    newest_ms = age_reference_timestamp_ms(log, segment, segment.max_timestamp)
     # The damaged batches may be newer than `max_timestamp`, so the last write counts too.
     if segment.has_unindexed_damage and newest_ms is not None:
         return max(newest_ms, segment.modified_ms or 0)
@@ -60,7 +60,11 @@ def roll_deadline_ms(log: Log) -> int:
     active, config = log.segment_list.active, log.config
     if not active.size:
         return NEVER
-    times = age_start_ms(log, active, active.first_timestamp), active.created_ms, active.modified_ms
+    times = (
+        age_reference_timestamp_ms(log, active, active.first_timestamp),
+        active.created_ms,
+        active.modified_ms,
+    )
     first_ms = min((time_ms for time_ms in times if time_ms is not None), default=NEVER)
     arrived_ms = first_ms if active.created_ms is None else active.created_ms
     compaction_ms = first_ms + config.max_compaction_lag_ms if config.compacts else NEVER
@@ -71,16 +75,16 @@ def roll_if_old(log: Log) -> None:
     """Begin a new segment if the active one is too old, although no batch arrives."""
     log.health.check_usable()
     if (timestamp_ms := log.clock.timestamp_ms()) > roll_deadline_ms(log):
-        log.roll_empty(timestamp_ms)
+        log.roll_and_create_file(timestamp_ms)
 
 
-def retention_deadline_ms(log: Log, hold: ArchiveHold) -> int:
+def retention_deadline_ms(log: Log, hold: ArchiveRetentionConstraint) -> int:
     """Return the wall time up to which retention deletes nothing, unless the log changes.
 
     Returns 0, which means "check every time", if the deletion depends only on the high watermark or
     on the archive. The log does not report when those two change, so no deadline can be computed.
     """
-    oldest, retention = log.segment_list.at(0), Retention.of(log.config, hold)
+    oldest, retention = log.segment_list.at(0), RetentionLimits.of(log.config, hold)
     # A suspended hold belongs to a restored topic that an operator has not yet released.
     if log.config.is_tiered or hold.is_suspended:
         return 0
@@ -96,7 +100,10 @@ def retention_deadline_ms(log: Log, hold: ArchiveHold) -> int:
 
 
 def delete_old_segments(
-    log: Log, timestamp_ms: int, high_watermark: int, hold: ArchiveHold = NO_ARCHIVE_HOLD
+    log: Log,
+    timestamp_ms: int,
+    high_watermark: int,
+    hold: ArchiveRetentionConstraint = NO_ARCHIVE_CONSTRAINT,
 ) -> int:
     """Delete the segments that retention does not keep, and return their number.
 
@@ -104,13 +111,13 @@ def delete_old_segments(
     """
     log.health.check_usable()
     ages = [
-        SegmentAge(segment.size, segment.next_offset, _newest_record_ms(log, segment))
+        SegmentRetentionFacts(segment.size, segment.next_offset, _newest_record_ms(log, segment))
         for segment in log.segments
     ]
     # An empty first file stands in for segments that somebody removed. It is newer than their
     # records were, so use the age of the next segment.
     if len(ages) > 1 and not ages[0].size:
-        ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
+        ages[0] = SegmentRetentionFacts(0, ages[0].next_offset, ages[1].timestamp_ms)
     count = count_deletable_segments(
         ages,
         log.config,
@@ -131,7 +138,7 @@ def delete_old_segments(
         # created only after the older ones are gone.
         if count > 1:
             _remove_oldest(log, count - 1)
-        log.segment_list.create_active()
+        log.segment_list.queue_active_file_creation()
         _remove_oldest(log, 1)
     logger.info(
         "%s: deleted the segments with offsets %d to %d (%d bytes): %s",
@@ -139,9 +146,9 @@ def delete_old_segments(
         first_offset,
         ages[count - 1].next_offset - 1,
         sum(age.size for age in ages[:count]),
-        describe_reasons(
+        describe_deletion_reasons(
             ages[:count],
-            Retention.of(log.config, hold),
+            RetentionLimits.of(log.config, hold),
             timestamp_ms=timestamp_ms,
             log_start_offset=log.log_start_offset,
         ),
@@ -157,4 +164,4 @@ def delete_old_segments(
 def _remove_oldest(log: Log, count: int) -> None:
     """Record the deletion in the manifest, and remove the oldest `count` segments."""
     record = partial(log.recorder.remove_oldest, log.segment_list.base_offsets[count])
-    log.segment_list.remove_oldest(count, log.unlink_ms, record)
+    log.segment_list.remove_oldest(count, log.earliest_unlink_ms, record)

@@ -13,7 +13,7 @@ from functools import partial
 
 from ottla.core.errors import ProtocolError
 from storage.log.state import SharedLogState
-from storage.manifest.deletions import Deletions, DeletionState
+from storage.manifest.deletions import TombstoneState, TombstoneTracker
 from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import ManifestEdit
 from storage.manifest.trust import LogTrust
@@ -34,17 +34,20 @@ class ManifestUpdater:
         Until that ends, the log may lack archived records, even after a clean stop.
         """
 
-    def load_deletions(self, recovered: RecoveredLog) -> Deletions:
+    def load_tombstone_removal_state(self, recovered: RecoveredLog) -> TombstoneTracker:
         """Return the log's record of removed tombstones and transaction markers (deletions.py).
 
         Also commit the manifest if recovery has changed it. Blocks.
         """
         log, recorded_state = self._log, recovered.recorder.manifest.deletions
-        deletions = Deletions(
-            recorded_state or DeletionState(), log.key.encode(), log.clock, self._record_deletions
+        deletions = TombstoneTracker(
+            recorded_state or TombstoneState(),
+            log.key.encode(),
+            log.clock,
+            self._record_tombstone_removals,
         )
         if recorded_state is None:
-            assumed_state = deletions.assume_all_removed(log.log_end_offset)
+            assumed_state = deletions.assume_tombstones_removed(log.log_end_offset)
             log.recorder.try_change(partial(Manifest.changed, deletions=assumed_state))
         elif recovered.is_changed:
             log.recorder.commit()
@@ -57,11 +60,11 @@ class ManifestUpdater:
         """
         log = self._log
         if is_hint:
-            log.queue_change(partial(log.recorder.try_change, edit, is_durable=False))
+            log.queue_file_change(partial(log.recorder.try_change, edit, is_durable=False))
         else:
-            log.queue_change(partial(log.recorder.change, edit))
+            log.queue_file_change(partial(log.recorder.change, edit))
 
-    def record_start(self) -> bool:
+    def record_log_start_offset(self) -> bool:
         """Queue a commit of the log start offset and `deleted_below`.
 
         Returns False if the log has no manifest that needs the commit.
@@ -75,10 +78,10 @@ class ManifestUpdater:
             deleted_below=log.deleted_below,
         )
         with contextlib.suppress(ProtocolError):
-            log.queue_change(partial(log.recorder.try_change, edit))
+            log.queue_file_change(partial(log.recorder.try_change, edit))
         return True
 
-    def _record_deletions(self, state: DeletionState) -> None:
+    def _record_tombstone_removals(self, state: TombstoneState) -> None:
         self.record(partial(Manifest.changed, deletions=state))
 
     def forget_checksums(self, segment: Segment) -> None:
@@ -88,7 +91,7 @@ class ManifestUpdater:
         The next check of all its batches records new checksums.
         """
         segment.checksums.replace(None)
-        self.record(partial(Manifest.without_content, base_offset=segment.base_offset))
+        self.record(partial(Manifest.without_segment_digest, base_offset=segment.base_offset))
 
     def note_log_matches_leader(self) -> None:
         """Mark the log as fully trusted again (`LogTrust.SOUND`).
@@ -101,20 +104,20 @@ class ManifestUpdater:
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
                 self.record(partial(Manifest.changed, trust=LogTrust.SOUND), is_hint=True)
 
-    def note_refilling(self, is_refilling: bool) -> None:
+    def set_refilling_from_leader(self, is_refilling: bool) -> None:
         """Record whether the log is being refilled from the archive."""
         if is_refilling != self.is_refilling:
             self.is_refilling = is_refilling
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
                 self.record(partial(Manifest.changed, is_refilling=is_refilling))
 
-    def request_manifest(self) -> None:
+    def write_manifest_at_next_sync(self) -> None:
         """Make the next sync write this log's manifest, after the directory has begun to use
         manifests.
         """
         log = self._log
         if log.log_start_offset != log.recorder.manifest.start_offset:
-            self.record_start()
+            self.record_log_start_offset()
         log.segment_list.active.expected.has_blocks = log.directory.has_blocks
         log.damage.compute_missing_checksums()
         log.note_changed()

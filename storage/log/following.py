@@ -27,7 +27,7 @@ from storage.producers.replayer import UnreplayedRange
 from storage.segments import checksums
 from storage.segments.checked_batches import Damage
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.placeholders import build_placeholder
+from storage.segments.placeholders import build_damage_placeholder
 from storage.segments.rolling import must_roll
 from storage.segments.runs import BatchRun
 from storage.segments.segment import Segment
@@ -44,10 +44,10 @@ class FollowerLog(SharedLogState, Protocol):
 
     def reserve_space(self, size: int) -> None: ...
     def roll_if_needed(self, header: BatchHeader, timestamp_ms: int) -> Segment: ...
-    def append_checked(
+    def append_validated_batches(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None: ...
-    def write_checked(
+    def queue_validated_batches(
         self,
         file: QueuedFile,
         data: Buffer,
@@ -63,7 +63,7 @@ class FollowerLog(SharedLogState, Protocol):
     ) -> None: ...
     def submit_append(self, size: int) -> None: ...
     def advance_start_offsets(self, offset: int, *, deleted_below: int) -> None: ...
-    def roll_empty(self, timestamp_ms: int) -> None: ...
+    def roll_and_create_file(self, timestamp_ms: int) -> None: ...
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None: ...
 
 
@@ -92,20 +92,22 @@ def append_to_empty_log(log: FollowerLog, data: memoryview, timestamp_ms: int | 
 def _append_replicated_batches(
     log: FollowerLog, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
 ) -> None:
-    if log.config.compacts and (gap_end_offset := _last_gap_end(log.log_end_offset, batches)):
-        _record_gap(log, gap_end_offset)
-    log.append_checked(
+    if log.config.compacts and (
+        gap_end_offset := _last_offset_gap_end(log.log_end_offset, batches)
+    ):
+        _record_offset_gap(log, gap_end_offset)
+    log.append_validated_batches(
         _copy_if_slice_of_large_buffer(data), batches, timestamp_ms or log.clock.timestamp_ms()
     )
 
 
-def _record_gap(log: FollowerLog, gap_offset: int) -> None:
+def _record_offset_gap(log: FollowerLog, gap_offset: int) -> None:
     """Queue a change of the manifest which records that a gap ends at `gap_offset`."""
-    edit = partial(Manifest.with_gap, gap_offset=gap_offset)
+    edit = partial(Manifest.with_gap_offset, gap_offset=gap_offset)
     log.writes.add(partial(log.recorder.try_change, edit, is_durable=False))
 
 
-def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
+def append_verified_batch_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
     """Append batches that a checksum has verified, many at a time (segments/runs.py)."""
     config = log.config
     # This is a spacing in bytes for the run's index entries and checksums, and not a gap in the
@@ -139,17 +141,19 @@ def _write_run(
     producer_batches: Sequence[CheckedBatch],
     timestamp_ms: int,
 ) -> None:
-    """Queue a run that fits into one segment and note it in memory, like `Log.write_checked`."""
+    """Queue a run that fits into one segment and note it in memory, like
+    `Log.queue_validated_batches`.
+    """
     log.reserve_space(len(run.batches))
     last = run.last
     if log.config.compacts and last.base_offset > log.log_end_offset:
-        _record_gap(log, last.base_offset)  # the run may have gaps up to there
+        _record_offset_gap(log, last.base_offset)  # the run may have gaps up to there
     active = log.roll_if_needed(first, timestamp_ms)
     file = active.queued(log.writes)
     log.writes.append(
         file, active.size, _copy_if_slice_of_large_buffer(run.batches), last.next_offset
     )
-    active.note_run(run, log.config.index_interval_bytes)
+    active.note_batch_run(run, log.config.index_interval_bytes)
     if first.leader_epoch != log.epochs.newest_epoch and first.leader_epoch >= 0:
         log.epochs.assign(first.leader_epoch, first.base_offset)
     for _, header, marker in producer_batches:
@@ -173,21 +177,21 @@ def append_placeholder(log: FollowerLog, end_offset: int, leader_epoch: int) -> 
     ):
         what = f"offsets {offset} to {end_offset - 1} of leader epoch {leader_epoch}"
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{log.name}: {what} do not follow")
-    data = build_placeholder(offset, end_offset, leader_epoch)
+    data = build_damage_placeholder(offset, end_offset, leader_epoch)
     header = read_header(data)
     log.reserve_space(len(data))
     log.snapshots.take()  # for the replay after the repair
     segment = log.roll_if_needed(header, timestamp_ms)
     damage = Damage(offset, end_offset, segment.size, len(data), "the leader's copy is damaged")
-    log.write_checked(
+    log.queue_validated_batches(
         segment.queued(log.writes), data, ((0, header, None),), end_offset, timestamp_ms
     )
     segment.note_damage(damage)
     # The producer state lacks the batches of this range until it is repaired and read again.
-    unreplayed = UnreplayedRange(offset, end_offset, log.producers.first_open_offset())
-    log.damage.has_snapshot_producers = False
-    log.damage.note_unreplayed([unreplayed], is_local=False)
-    log.roll_empty(timestamp_ms)  # the repair then only has to continue the file
+    unreplayed = UnreplayedRange(offset, end_offset, log.producers.first_open_txn_offset())
+    log.damage.has_producers_from_snapshot = False
+    log.damage.note_unreplayed_ranges([unreplayed], is_local=False)
+    log.roll_and_create_file(timestamp_ms)  # the repair then only has to continue the file
 
 
 def _prepare_empty_log(log: FollowerLog, header: BatchHeader) -> None:
@@ -221,7 +225,7 @@ def _copy_if_slice_of_large_buffer(data: memoryview) -> Buffer:
     return data.tobytes() if 2 * len(data) < memoryview(data.obj).nbytes else data
 
 
-def _last_gap_end(offset: int, batches: Iterable[CheckedBatch]) -> int:
+def _last_offset_gap_end(offset: int, batches: Iterable[CheckedBatch]) -> int:
     """Return the exclusive end of the last gap if these batches follow `offset`, or 0 if there is
     no gap.
     """

@@ -21,7 +21,7 @@ from typing import NoReturn
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.directories.directory import LogDirectory
-from storage.errors import DISK_FULL, LogDamaged, is_resource_shortage
+from storage.errors import DISK_FULL_ERRNOS, LogDamaged, is_resource_shortage
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +45,7 @@ class LogHealth:
         """Whether the log accepts appends. A full disk does not count as a fault here."""
         directory.add_log(self)
 
-    def update_usable(self) -> None:
+    def recompute_is_usable(self) -> None:
         """Compute `usable` after a change of the log or its directory, with the lock held."""
         self.usable = self._is_healthy()
         self._on_change()
@@ -82,11 +82,11 @@ class LogHealth:
         """Reject all further requests. Only the first reason is kept."""
         with self._directory.health_lock:
             self.fault = self.fault or reason
-            self.update_usable()
+            self.recompute_is_usable()
 
     def raise_disk_error(self, error: OSError) -> NoReturn:
         """Raise the error that the caller of the log receives after a disk error."""
-        if error.errno in DISK_FULL:
+        if error.errno in DISK_FULL_ERRNOS:
             raise self._directory.free_space.refused() from error
         # A thread may still try to open a file after its log was renamed or deleted. That is no
         # failure of the disk.

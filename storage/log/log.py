@@ -34,7 +34,7 @@ Invariants:
 - The leader epochs and the producer state reflect all batches, including the queued batches.
 
 All methods run on the event loop's thread, except these, which block and run in worker threads:
-`write_queued`, `flush`, `flush_sealed` and `close`.
+`write_queued`, `flush`, `flush_sealed_segments` and `close`.
 
 Errors: ProtocolError KAFKA_STORAGE_ERROR when the disk is full or far behind with its writes (then
 nothing was changed), and when the directory or this log is offline.
@@ -67,19 +67,19 @@ from storage.config import LogConfig, TimestampType
 from storage.damage import examining
 from storage.damage.log_damage import LogDamage
 from storage.directories.directory import LogDirectory
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.log import following
 from storage.log.checkpointer import Checkpointer
-from storage.log.durability import Durability
+from storage.log.durability import LogFlusher
 from storage.log.facts import ManifestUpdater
 from storage.log.health import LogHealth
-from storage.log.message_rules import PreparedBatch, apply_rules
+from storage.log.message_rules import PreparedBatch, apply_topic_rules
 from storage.log.offsets import LogOffsets
 from storage.log.reader import LogReader
 from storage.log.refusals import is_explained_by_damage, overloaded_error
 from storage.log.replay_limit import REPLAY_COST_BYTES_PER_BATCH, ReplayWork
-from storage.log.rewrites import Rewrites
-from storage.log.skipped_offsets import load_skipped_offsets
+from storage.log.rewrites import SegmentRewrites
+from storage.log.skipped_offsets import load_marker_and_aborted_offsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.validation import (
     CheckedBatch,
@@ -94,20 +94,20 @@ from storage.process.slicing import no_pauses
 from storage.producers.markers import Marker, is_abort, note_batch
 from storage.producers.snapshots import SNAPSHOT_INTERVAL_BYTES, ProducerSnapshots
 from storage.recovery.apply import recover_log
-from storage.segments.cut_files import CutFile
+from storage.segments.cut_files import SavedTailFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.locating import boundary_at, load_first_timestamp
-from storage.segments.rolling import append_limits, must_roll
+from storage.segments.locating import batch_boundary_at_offset, load_first_timestamp
+from storage.segments.rolling import limits_before_roll, must_roll
 from storage.segments.search import TimestampAndOffset
 from storage.segments.segment import Segment
 from storage.segments.segment_list import SegmentList
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS, LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 from storage.segments.truncation import checksums_after_truncation
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs
 
-__all__ = ["Append", "Log", "LogConfig", "LogSlice", "TimestampType"]
+__all__ = ["AppendResult", "Log", "LogConfig", "LogSlice", "TimestampType"]
 
 _ALWAYS_COPY_BATCH_BYTES_MAX = 512
 """A batch up to this size is copied. That costs less than finding out whether its buffer may be
@@ -116,7 +116,7 @@ kept.
 
 
 @dataclass(slots=True)
-class Append:
+class AppendResult:
     """The result of an append. Both offsets are inclusive. A duplicate has the original's offsets.
 
     `batch` is what is written: the caller's batch, patched (see `retain_or_copy`), or a batch that
@@ -200,7 +200,7 @@ class Log(LogOffsets):
             index_point=loaded.index_point,
         )
         self.writes = WriteQueue(
-            on_batches_written=self.raise_written_end,
+            on_batches_written=self.advance_written_end_offset,
             on_names_changed=self.note_folder_changed,
             fail=self.health.on_write_failed,
         )
@@ -218,23 +218,23 @@ class Log(LogOffsets):
         """How much of this log recovery would have to read after a crash."""
         self.facts = ManifestUpdater(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
-        self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
+        self.durability = LogFlusher(self, offsets=self, snapshots=self.snapshots)
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
         # Drop the producer snapshots above the saved recovery point, which recovery has ignored.
         # Otherwise a later recovery would use them, once the recovery point has passed their
         # offsets.
         noted = self.checkpointer.noted
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
-        self.rewrites = Rewrites(self, checkpoints)
+        self.rewrites = SegmentRewrites(self, checkpoints)
         # Tracks the tombstones and transaction markers that compaction has removed or kept.
-        self.deletions = self.facts.load_deletions(recovered)
+        self.deletions = self.facts.load_tombstone_removal_state(recovered)
         self.damage = LogDamage(self, examining.DAMAGE_JOBS, clock, manifest)
         self.reader = LogReader(
             self.segment_list, directory.open_segments, self.epochs, self.damage, self.health
         )
-        self.damage.has_snapshot_producers = loaded.has_snapshot_producers
+        self.damage.has_producers_from_snapshot = loaded.has_producers_from_snapshot
         self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
-        self.skipped = load_skipped_offsets(loaded.segments, self.producers)
+        self.skipped = load_marker_and_aborted_offsets(loaded.segments, self.producers)
         """The recent offsets of transaction markers and aborted records.
 
         Consumers skip them, so they are not reported as a group's lag.
@@ -249,12 +249,12 @@ class Log(LogOffsets):
             checkpoints.commit()
 
     @property
-    def cut_files(self) -> list[CutFile]:
+    def cut_files(self) -> list[SavedTailFile]:
         """The files with the bytes that recovery has cut off this log."""
         return self._cut_files
 
     @cut_files.setter
-    def cut_files(self, files: list[CutFile]) -> None:
+    def cut_files(self, files: list[SavedTailFile]) -> None:
         self._cut_files = files
         self.directory.cut_paths.update({file.path: None for file in files if not file.is_torn})
 
@@ -359,10 +359,10 @@ class Log(LogOffsets):
         """Begin this broker's leader epoch at `start_offset`, the log end. Records may or may not
         follow.
         """
-        self.reject_epochs_above(leader_epoch)
+        self.mark_higher_epochs_damaged(leader_epoch)
         self.epochs.assign(leader_epoch, start_offset)
 
-    def reject_epochs_above(self, leader_epoch: int) -> None:
+    def mark_higher_epochs_damaged(self, leader_epoch: int) -> None:
         """Treat the last batches as damaged if they claim a higher epoch than the partition's
         `leader_epoch`.
 
@@ -375,7 +375,7 @@ class Log(LogOffsets):
             return
         too_high = [entry for entry in self.epochs.entries if entry.leader_epoch > leader_epoch]
         if too_high and {*too_high} <= {*unconfirmed}:
-            self.epochs.lower_to(leader_epoch)
+            self.epochs.replace_epochs_above(leader_epoch)
             self.damage.suspect(too_high[0].start_offset, self.log_end_offset)
             self.on_change(self)
 
@@ -396,14 +396,14 @@ class Log(LogOffsets):
         timestamp_ms: int,
         internal: bool = False,
         prepared: PreparedBatch | None = None,
-    ) -> Append:
+    ) -> AppendResult:
         """Append the one batch in `batch`, which is modified in place and borrowed until the
         return.
 
         `internal` marks a batch from one of this broker's coordinators, to which the topic's
         message rules do not apply. If `prepared` is given, the batch is already validated and the
         rules are applied. Raises KAFKA_STORAGE_ERROR, and the errors of `validate_batch`,
-        `ProducerState.check` and `apply_rules`.
+        `ProducerState.check` and `apply_topic_rules`.
         """
         if not self.health.usable:
             self.health.check_usable()
@@ -422,16 +422,16 @@ class Log(LogOffsets):
         if duplicate is not None:
             is_stamped = config.timestamp_type is TimestampType.LOG_APPEND_TIME
             append_time = duplicate.timestamp if is_stamped else -1
-            return Append(duplicate.base_offset, duplicate.last_offset, append_time, True)
+            return AppendResult(duplicate.base_offset, duplicate.last_offset, append_time, True)
         if prepared:
             batch = prepared.result()
         elif not internal and must_read_records(header, config, timestamp_ms):
-            batch = apply_rules(batch, header, config, timestamp_ms)
+            batch = apply_topic_rules(batch, header, config, timestamp_ms)
         return self._assign_offsets_and_append(batch, header, None, leader_epoch, timestamp_ms)
 
     def _append_marker(
         self, batch: memoryview, header: BatchHeader, leader_epoch: int, timestamp_ms: int
-    ) -> Append:
+    ) -> AppendResult:
         marker = parse_marker(batch, header)
         appended = self._assign_offsets_and_append(
             batch, header, marker, leader_epoch, timestamp_ms
@@ -446,7 +446,7 @@ class Log(LogOffsets):
         marker: Marker | None,
         leader_epoch: int,
         timestamp_ms: int,
-    ) -> Append:
+    ) -> AppendResult:
         """Assign offsets, leader epoch and time to an accepted batch, and append it."""
         self.reserve_space(len(batch))
         header.base_offset = self.log_end_offset
@@ -459,8 +459,8 @@ class Log(LogOffsets):
         data = (
             batch.tobytes() if len(batch) <= _ALWAYS_COPY_BATCH_BYTES_MAX else retain_or_copy(batch)
         )
-        self.append_checked(data, ((0, header, marker),), timestamp_ms)
-        return Append(header.base_offset, self.log_end_offset - 1, append_time, False, data)
+        self.append_validated_batches(data, ((0, header, marker),), timestamp_ms)
+        return AppendResult(header.base_offset, self.log_end_offset - 1, append_time, False, data)
 
     @no_pauses
     def append_as_follower(
@@ -487,7 +487,9 @@ class Log(LogOffsets):
         if self.epochs.newest_offset >= self.log_end_offset:
             self.forget_empty_epoch()
         if is_checked:
-            following.append_runs(self, batches, timestamp_ms or self.clock.timestamp_ms())
+            following.append_verified_batch_runs(
+                self, batches, timestamp_ms or self.clock.timestamp_ms()
+            )
         elif self.log_start_offset == self.log_end_offset:
             following.append_to_empty_log(self, batches, timestamp_ms)
         elif batches:
@@ -519,7 +521,7 @@ class Log(LogOffsets):
             except OSError as error:
                 self.health.raise_disk_error(error)
 
-    def append_checked(
+    def append_validated_batches(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None:
         """Append checked batches, as a leader or as a follower.
@@ -530,14 +532,16 @@ class Log(LogOffsets):
         active, (_, first, _), (_, last, _) = self.segment_list.active, batches[0], batches[-1]
         end_offset = last.base_offset + last.last_offset_delta + 1
         if checked.is_on and active.limits is not None:
-            checked.compare(self.name, active.limits, append_limits(active, self.config, self.key))
+            checked.compare(
+                self.name, active.limits, limits_before_roll(active, self.config, self.key)
+            )
         if (
             (limits := active.limits) is not None
             and active.size + len(data) <= limits.size
             and end_offset <= limits.end_offset
             and 0 <= first.max_timestamp <= limits.timestamp
         ):
-            self.write_checked(limits.file, data, batches, end_offset, timestamp_ms)
+            self.queue_validated_batches(limits.file, data, batches, end_offset, timestamp_ms)
         else:
             self._write_and_roll(memoryview(data), batches, timestamp_ms)
         self.submit_append(len(data))
@@ -568,10 +572,10 @@ class Log(LogOffsets):
                 last_index += 1
             position, header, _ = batches[last_index]
             part, file = data[start : position + header.size], active.queued(self.writes)
-            self.write_checked(
+            self.queue_validated_batches(
                 file, part, batches[first_index : last_index + 1], header.next_offset, timestamp_ms
             )
-            active.limits = append_limits(active, self.config, self.key)
+            active.limits = limits_before_roll(active, self.config, self.key)
             first_index = last_index + 1
         self.on_change(self)
 
@@ -591,7 +595,7 @@ class Log(LogOffsets):
             note = partial(used_logs.note_first_batch, (self.topic_id, self.partition), offset)
             self.writes.add(note, may_repeat=True)
 
-    def write_checked(
+    def queue_validated_batches(
         self,
         file: QueuedFile,
         data: Buffer,
@@ -625,9 +629,9 @@ class Log(LogOffsets):
         """
         if (
             now_ms := self.clock.now_ms()
-        ) - self.reader.latest_end.now_ms > UNCHECKED_AFTER_APPEND_MS // 2:
-            self.reader.add_end_sample(now_ms, self.log_end_offset)
-        self.raise_log_end(end_offset)
+        ) - self.reader.latest_end.now_ms > SKIP_CRC_AFTER_APPEND_MS // 2:
+            self.reader.sample_log_end_offset(now_ms, self.log_end_offset)
+        self.advance_log_end_offset(end_offset)
         self.segment_list.active.modified_ms = timestamp_ms
         self.appended[self] = file.path
         if not self.replay.work:
@@ -636,7 +640,7 @@ class Log(LogOffsets):
         self.replay.work += count + size // REPLAY_COST_BYTES_PER_BATCH
         self.snapshots.stored.bytes_since_snapshot += size
         if self.snapshots.stored.bytes_since_snapshot > SNAPSHOT_INTERVAL_BYTES:
-            self.snapshots.take_periodic()
+            self.snapshots.take_snapshot_if_due()
 
     def note_transactional(
         self, header: BatchHeader, marker: Marker | None, timestamp_ms: int
@@ -653,7 +657,7 @@ class Log(LogOffsets):
         """Begin a new segment if `segment` is the active one."""
         self.health.check_usable()
         if segment is self.segment_list.active:
-            self.roll_empty(self.clock.timestamp_ms())
+            self.roll_and_create_file(self.clock.timestamp_ms())
 
     def roll(self, timestamp_ms: int) -> None:
         """Seal the active segment and begin another. The next append creates its file."""
@@ -663,15 +667,15 @@ class Log(LogOffsets):
             self.replay.work = 0
             self.snapshots.take()
 
-    def roll_empty(self, timestamp_ms: int) -> None:
+    def roll_and_create_file(self, timestamp_ms: int) -> None:
         """Begin a new segment and create its file, although no batch is about to be appended."""
         self.roll(timestamp_ms)
-        self.segment_list.create_active()
+        self.segment_list.queue_active_file_creation()
         self.submit()
 
     # The queue
 
-    def queue_change(self, step: Callable[[], object]) -> None:
+    def queue_file_change(self, step: Callable[[], object]) -> None:
         """Queue a change of the files, and submit the queue. `step` must be safe to repeat."""
         self.writes.add(step, may_repeat=True)
         self.submit()
@@ -686,7 +690,7 @@ class Log(LogOffsets):
         writes.write_back_file = None
         # `refusal` is the error with which a full disk has rejected a write.
         if (refusal := writes.refusal) is not None:
-            self._drop_unwritten()
+            self._drop_refused_batches()
             writes.run()
             self.health.raise_disk_error(refusal)
         self.health.check_usable()
@@ -706,12 +710,14 @@ class Log(LogOffsets):
         writes = self.writes
         is_refused = writes.refusal is not None and self.health.usable
         if is_refused:
-            self._drop_unwritten()
-        if is_refused or (writes.shortage is not None and writes.shortage.errno in DISK_FULL):
+            self._drop_refused_batches()
+        if is_refused or (
+            writes.shortage is not None and writes.shortage.errno in DISK_FULL_ERRNOS
+        ):
             self.directory.free_space.refused()
         self.on_written(is_refused)
 
-    def _drop_unwritten(self) -> None:
+    def _drop_refused_batches(self) -> None:
         """Truncate the log to what the files contain, after a full disk has refused a write."""
         self.writes.resume()
         with contextlib.suppress(ProtocolError):  # the log is then out of use
@@ -723,8 +729,8 @@ class Log(LogOffsets):
         """Delete the records below `offset`. Retention then removes whole segments.
 
         This raises `log_start_offset` and `deleted_below`, and never lowers them.
-        `facts.record_start` makes that durable. Raises OFFSET_OUT_OF_RANGE if `offset` is above the
-        log end.
+        `facts.record_log_start_offset` makes that durable. Raises OFFSET_OUT_OF_RANGE if `offset`
+        is above the log end.
         """
         if offset > self.log_end_offset:
             raise ProtocolError(
@@ -779,11 +785,13 @@ class Log(LogOffsets):
         self.snapshots.stored.drop_above(-1)
         deleted_below = self.deleted_below
         lowest_offset = min(self.segment_list.base_offsets[0], offset)
-        self._prepare_cut(lowest_offset, durably=True, start_stays=start_stays)
+        self._prepare_truncation(lowest_offset, durably=True, start_stays=start_stays)
         self._record_truncation(partial(Manifest.changed, segments=()))
         start_offset = self.log_start_offset if start_stays else offset
-        begin = partial(self.recorder.begin_anew, start_offset, deleted_below)
-        self.segment_list.begin_anew(offset, self.clock.timestamp_ms(), self.unlink_ms, begin)
+        begin = partial(self.recorder.reset_to_empty_log, start_offset, deleted_below)
+        self.segment_list.reset_to_empty_log(
+            offset, self.clock.timestamp_ms(), self.earliest_unlink_ms, begin
+        )
         self.note_folder_changed()
         self.end_reset(offset, deleted_below=deleted_below)
         self.epochs.clear()
@@ -805,12 +813,12 @@ class Log(LogOffsets):
         """Queue the truncation to `offset`. The caller submits the queue."""
         try:
             segment = self.segment_list.at(offset)
-            size, boundary = boundary_at(segment, offset)
-            self._prepare_cut(boundary)
+            size, boundary = batch_boundary_at_offset(segment, offset)
+            self._prepare_truncation(boundary)
             sums = checksums_after_truncation(segment, size, boundary)
             content = None if sums is None else sums.content
             self._record_truncation(partial(Manifest.truncated, offset=boundary, content=content))
-            self.segment_list.cut(segment, size, boundary, self.unlink_ms)
+            self.segment_list.cut(segment, size, boundary, self.earliest_unlink_ms)
             segment.checksums.replace(sums)
         except DecodeError as error:
             self.health.raise_read_error(error)
@@ -821,7 +829,7 @@ class Log(LogOffsets):
         self.end_truncation(boundary)
         self._truncate_parts()
 
-    def _prepare_cut(
+    def _prepare_truncation(
         self, offset: int, *, durably: bool = False, start_stays: bool = False
     ) -> None:
         """Lower the recovery point to `offset` before the files are cut.
@@ -846,14 +854,14 @@ class Log(LogOffsets):
             self.rewrites.note_clean_offset(end_offset)
         self.epochs.truncate_to(end_offset)
         self.skipped.truncate_to(end_offset)
-        self.reader.reset_end_samples(self.clock.now_ms(), end_offset)
+        self.reader.reset_log_end_samples(self.clock.now_ms(), end_offset)
         self.on_rewritten()
         self.snapshots.rebuild_producers()
         self.damage.refresh()
         self.snapshots.request_snapshot()
 
     @property
-    def unlink_ms(self) -> int:
+    def earliest_unlink_ms(self) -> int:
         """The earliest time at which files that are removed now may be unlinked
         (`file.delete.delay.ms`).
         """
@@ -865,7 +873,7 @@ class Log(LogOffsets):
         """Sync everything up to the log end and move the recovery point there. Blocks."""
         self.durability.flush(everything=True)
 
-    def flush_sealed(self) -> None:
+    def flush_sealed_segments(self) -> None:
         """Sync all but the active segment. Blocks."""
         self.durability.flush(everything=False)
 

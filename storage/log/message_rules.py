@@ -78,7 +78,7 @@ This search costs twice as much for each record as the first pass (`walk_records
 
 @dataclass(slots=True)
 class PreparedBatch:
-    """A client's validated batch, with the result or the error of `apply_rules` for it."""
+    """A client's validated batch, with the result or the error of `apply_topic_rules` for it."""
 
     header: BatchHeader
     outcome: memoryview | ProtocolError
@@ -97,7 +97,8 @@ class PreparedBatch:
 def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> PreparedBatch:
     """Validate a batch and apply the topic's rules.
 
-    The errors of `validate_batch` are raised. The errors of `apply_rules` are kept in the result.
+    The errors of `validate_batch` are raised. The errors of `apply_topic_rules` are kept in the
+    result.
     """
     pace.step(_PACE_STEPS_PER_BATCH)
     validate = partial(validate_batch, batch, config, internal=False)
@@ -105,14 +106,14 @@ def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace)
         pace.in_thread(codec_pool, validate) if len(batch) > INLINE_CRC_BYTES_MAX else validate()
     )
     try:
-        return PreparedBatch(header, apply_rules(batch, header, config, timestamp_ms, pace))
+        return PreparedBatch(header, apply_topic_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
         # Drop the error's causes, which refer to the decompressed records.
         error.__cause__ = error.__context__ = None
         return PreparedBatch(header, error.with_traceback(None))
 
 
-def apply_rules(
+def apply_topic_rules(
     batch: memoryview,
     header: BatchHeader,
     config: LogConfig,
@@ -182,7 +183,7 @@ def _check_records(
             return _recompress(header, data, codec, config, pace)
         except RewriteError as error:
             header.max_timestamp = sent_timestamp
-            _log_once(str(error), minute=timestamp_ms // 60_000)
+            _log_once_per_minute(str(error), minute=timestamp_ms // 60_000)
     if is_create_time and sent_timestamp != walk.max_timestamp:
         patch_max_timestamp(batch, 0, header, walk.max_timestamp)
     return batch
@@ -204,7 +205,7 @@ def _recompress(
 
 
 @lru_cache(maxsize=len(Compression))
-def _log_once(reason: str, *, minute: int) -> None:
+def _log_once_per_minute(reason: str, *, minute: int) -> None:
     """Log the error once a minute. The cache suppresses repeats within `minute`."""
     logger.error("batches are stored as they were sent, despite compression.type: %s", reason)
 

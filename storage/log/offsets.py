@@ -70,18 +70,18 @@ class LogOffsets:
         """
         self._is_truncating = False
         self._point_lock = threading.Lock()  # guards the two points and the state of truncations
-        self._check_order()
+        self._check_offset_invariants()
 
     # Appends and deletions
 
-    def raise_log_end(self, offset: int) -> None:
+    def advance_log_end_offset(self, offset: int) -> None:
         """Raise the log end offset, after batches were queued."""
         # Not `check`, which would add a function call to each append.
         if offset <= self.log_end_offset:
             raise InvariantError(f"an append ends at {offset}, not above {self.log_end_offset}")
         self.log_end_offset = offset
 
-    def raise_written_end(self, offset: int) -> None:
+    def advance_written_end_offset(self, offset: int) -> None:
         """Raise the written end offset, in the thread that runs the write queue."""
         if offset < self.written_end_offset:
             raise InvariantError(f"a write ends at {offset}, below {self.written_end_offset}")
@@ -98,7 +98,7 @@ class LogOffsets:
         )
         self.log_start_offset = max(self.log_start_offset, offset)
         self.deleted_below = max(self.deleted_below, deleted_below)
-        self._check_order()
+        self._check_offset_invariants()
 
     # Flushes. A flush reads the counter `truncations` before any offset, and passes that value to
     # these methods.
@@ -127,7 +127,7 @@ class LogOffsets:
                 self.recovery_point = max(self.recovery_point, offset)
                 self.index_point = max(self.index_point, index_point)
 
-    def raise_index_point(self, offset: int, *, truncations: int) -> None:
+    def advance_index_point(self, offset: int, *, truncations: int) -> None:
         """Raise the index point in the thread of a flush, if the batches below it are synced."""
         with self._point_lock:
             if truncations == self.truncations and offset <= self.recovery_point:
@@ -154,7 +154,7 @@ class LogOffsets:
         self.lower_recovery_point(offset, is_truncating=True)
         if not start_stays:
             self._lower_log_start(offset)
-        self._check_order()
+        self._check_offset_invariants()
 
     def end_truncation(self, offset: int) -> None:
         """Lower all offsets to `offset`, after the segments were cut there."""
@@ -166,7 +166,7 @@ class LogOffsets:
         )
         self._lower_log_start(offset)
         self._set_log_end(offset)
-        self._check_order()
+        self._check_offset_invariants()
 
     def end_reset(self, offset: int, *, deleted_below: int) -> None:
         """Start and end the emptied log at `offset`, which may be above or below its old offsets.
@@ -187,7 +187,7 @@ class LogOffsets:
         self.log_end_offset = self.written_end_offset = offset
         self.lower_recovery_point(offset)
 
-    def _check_order(self) -> None:
+    def _check_offset_invariants(self) -> None:
         check(
             self.deleted_below <= self.log_start_offset <= self.log_end_offset
             and max(self.written_end_offset, self.recovery_point) <= self.log_end_offset,

@@ -57,13 +57,13 @@ class LogReader:
         self._epochs = epochs
         self._damage = damage
         self._health = health
-        self.reset_end_samples(damage.clock.now_ms(), segments.active.next_offset)
+        self.reset_log_end_samples(damage.clock.now_ms(), segments.active.next_offset)
 
-    def reset_end_samples(self, now_ms: int, log_end_offset: int) -> None:
+    def reset_log_end_samples(self, now_ms: int, log_end_offset: int) -> None:
         """Forget the earlier samples of the log end, which decide `LogSlice.is_fresh`."""
         self.latest_end = self._previous_end = LogEndSample(now_ms, log_end_offset)
 
-    def add_end_sample(self, now_ms: int, log_end_offset: int) -> None:
+    def sample_log_end_offset(self, now_ms: int, log_end_offset: int) -> None:
         """Record the log end before an append. The two newest samples are kept."""
         self._previous_end, self.latest_end = self.latest_end, LogEndSample(now_ms, log_end_offset)
 
@@ -119,7 +119,7 @@ class LogReader:
 
     def find_aborted(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
         self._health.check_readable()
-        self._damage.check_aborted_known(end_offset)
+        self._damage.require_aborted_txns_known(end_offset)
         try:
             return search.find_aborted(
                 self._segments.segments_with_aborts(offset), offset, end_offset
@@ -137,7 +137,7 @@ class LogReader:
         except OSError as error:
             self._health.raise_disk_error(error)
 
-    def has_more_bytes_than(self, found: LogSlice, bytes_max: int) -> bool:
+    def bytes_to_log_end_exceed(self, found: LogSlice, bytes_max: int) -> bool:
         """Whether more than `bytes_max` lie between the start of a slice and the log's end."""
         return self._segments.bytes_from(found.base_offset) - found.position > bytes_max
 
@@ -150,7 +150,7 @@ class LogReader:
         except KnownDamage as known:
             raise self._damage.error(known, known.damage) from None
         except SuspectedDamage as suspicion:
-            self._damage.suspect_failed_lookup(suspicion.offset)
+            self._damage.queue_failed_lookup_check(suspicion.offset)
             raise self._damage.error(suspicion) from None
         except (DecodeError, OSError) as error:
             self._health.raise_read_error(error)
@@ -162,7 +162,7 @@ class LogReader:
         log is taken offline.
         """
         if isinstance(error, SuspectedDamage):
-            self._damage.suspect_failed_lookup(error.offset)
+            self._damage.queue_failed_lookup_check(error.offset)
         elif not isinstance(error, KnownDamage):
             with contextlib.suppress(ProtocolError):
                 self._health.raise_read_error(error)

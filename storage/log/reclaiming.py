@@ -30,13 +30,13 @@ from typing import Final
 from ottla.core.clock import Clock, client_timestamp_ms, expiry_timestamp_ms
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.log.expiry import age_start_ms
+from storage.log.expiry import age_reference_timestamp_ms
 from storage.log.log import Log
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold, Retention
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint, RetentionLimits
 from storage.segments import search, swap
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.indexing import rebuild_indexes
-from storage.segments.locating import boundary_before, load_first_timestamp, locate
+from storage.segments.locating import batch_boundary_before_byte, load_first_timestamp, locate_batch
 from storage.segments.segment import Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs
@@ -47,7 +47,7 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class RewritePlan:
+class SegmentTrimPlan:
     """A plan to keep only the bytes of `segment` from `position` on.
 
     `aborted` are the aborted transactions of those bytes.
@@ -60,21 +60,21 @@ class RewritePlan:
     aborted: tuple[AbortedTransaction, ...]
 
 
-def plan_rewrite(
+def plan_oldest_segment_trim(
     log: Log,
     clock: Clock,
     high_watermark: int,
-    hold: ArchiveHold = NO_ARCHIVE_HOLD,
+    hold: ArchiveRetentionConstraint = NO_ARCHIVE_CONSTRAINT,
     *,
     spare_bytes: int = 0,
-) -> RewritePlan | None:
+) -> SegmentTrimPlan | None:
     """Return how to shorten the oldest segment, or None if that is impossible or frees too little.
 
     The copy uses at most three quarters of the free space and the ballast's `spare_bytes`, and is
     at most four times as large as what it frees. Raises OSError if the disk fails, and DecodeError
     if the segment is damaged.
     """
-    segment, retention = log.segments[0], Retention.of(log.config, hold)
+    segment, retention = log.segments[0], RetentionLimits.of(log.config, hold)
     if segment.size <= FREED_BYTES_MIN or log.damage.replay_offset is not None:
         return None
     offset_by_time = min(
@@ -87,13 +87,13 @@ def plan_rewrite(
     )
     start_offset, reason = log.log_start_offset, f"the log start offset is {log.log_start_offset}"
     if offset_by_time > start_offset:
-        start_offset, reason = offset_by_time, retention.age_reason
+        start_offset, reason = offset_by_time, retention.age_deletion_message
     if offset_by_size > start_offset:
-        start_offset, reason = offset_by_size, retention.size_reason
+        start_offset, reason = offset_by_size, retention.size_deletion_message
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
-    position, first_header = locate(segment, start_offset - 1)
-    if not is_worth_rewriting(position, segment.size, log.directory.free_space.free + spare_bytes):
+    position, first_header = locate_batch(segment, start_offset - 1)
+    if not is_worth_trimming(position, segment.size, log.directory.free_space.free + spare_bytes):
         return None
     if segment.damage and segment.damage[-1].end_offset > first_header.base_offset:
         return None
@@ -103,10 +103,10 @@ def plan_rewrite(
         log.damage.rebuild_transactions(segment)
         return None
     aborted = tuple(entry for entry in entries if entry.last_offset >= first_header.base_offset)
-    return RewritePlan(segment, position, start_offset, reason, aborted)
+    return SegmentTrimPlan(segment, position, start_offset, reason, aborted)
 
 
-def is_worth_rewriting(position: int, size: int, free_bytes: int) -> bool:
+def is_worth_trimming(position: int, size: int, free_bytes: int) -> bool:
     """Whether dropping the bytes before `position` frees enough, and a copy of the rest fits."""
     kept_bytes = size - position
     return position >= max(FREED_BYTES_MIN, kept_bytes // 4) and kept_bytes <= free_bytes * 3 // 4
@@ -118,7 +118,7 @@ def _start_offset_by_time(
     """Return the offset of the first record in `segment` that `retention_ms` keeps."""
     if retention_ms is None:
         return segment.base_offset
-    newest_ms = age_start_ms(log, segment, segment.max_timestamp)
+    newest_ms = age_reference_timestamp_ms(log, segment, segment.max_timestamp)
     expiry_ms = expiry_timestamp_ms(clock)
     if newest_ms is not None and expiry_ms - newest_ms > retention_ms:
         return segment.next_offset
@@ -135,10 +135,10 @@ def _start_offset_by_size(log: Log, segment: Segment, retention_bytes: int | Non
     """Return the highest start offset in `segment` that leaves the log `retention_bytes`."""
     if retention_bytes is None or log.size_bytes <= retention_bytes:
         return segment.base_offset
-    return boundary_before(segment, log.size_bytes - retention_bytes).offset
+    return batch_boundary_before_byte(segment, log.size_bytes - retention_bytes).offset
 
 
-def write_copy(vfs: Vfs, log: Log, rewrite: RewritePlan) -> SegmentEntry:
+def write_trimmed_segment(vfs: Vfs, log: Log, rewrite: SegmentTrimPlan) -> ManifestSegmentEntry:
     """Write and sync the shortened segment as `*.cleaned`, and return its entry. Blocks.
 
     The segment must be sealed. Raises OSError or DecodeError, and may leave files behind.
@@ -169,13 +169,15 @@ def write_copy(vfs: Vfs, log: Log, rewrite: RewritePlan) -> SegmentEntry:
     return copy.entry
 
 
-async def replace_segments(log: Log, sources: Sequence[Segment], entry: SegmentEntry) -> bool:
+async def replace_segments(
+    log: Log, sources: Sequence[Segment], entry: ManifestSegmentEntry
+) -> bool:
     """Replace the segments `sources` with the segment that was written as `*.cleaned`.
 
     Returns False if the sources have changed meanwhile. Raises KAFKA_STORAGE_ERROR.
     """
     truncations = log.truncations
-    cleaned = await asyncio.to_thread(log.rewrites.open_cleaned, entry)
+    cleaned = await asyncio.to_thread(log.rewrites.open_cleaned_segment, entry)
     if log.truncations != truncations or not log.rewrites.replace_segments(sources, cleaned):
         return False
     await asyncio.to_thread(log.write_queued)

@@ -26,11 +26,11 @@ def is_explained_by_damage(log: SharedLogState, header: BatchHeader, error: Prot
             raise log.directory.free_space.error() from error
         if log.directory.writer.is_behind:
             raise overloaded_error(log.directory) from error
-        return _is_gap_unreplayed(log, header)
+        return _may_gap_be_in_unreplayed_range(log, header)
     return False
 
 
-def _is_gap_unreplayed(log: SharedLogState, header: BatchHeader) -> bool:
+def _may_gap_be_in_unreplayed_range(log: SharedLogState, header: BatchHeader) -> bool:
     """Whether the sequences that a producer has skipped may lie in unreplayed ranges."""
     producer = log.producers.get(header.producer_id)
     if producer is None:

@@ -26,7 +26,7 @@ SNAPSHOT_DELAY_MS_MAX: Final = 600_000
 Recovery cannot know when each replayed batch arrived, so the times that it assumes for producers
 are wrong by at most this limit.
 """
-LOGS_PER_ROUND_MAX: Final = 50
+SNAPSHOTS_PER_ROUND_MAX: Final = 50
 """The most logs that are chosen for a snapshot at one time."""
 
 
@@ -42,7 +42,7 @@ class ReplayWork:
 def choose_logs_to_snapshot(
     replays: Mapping[T, ReplayWork], work_max: int, timestamp_ms: int
 ) -> list[T]:
-    """Choose the logs that should take a recovery snapshot, at most LOGS_PER_ROUND_MAX.
+    """Choose the logs that should take a recovery snapshot, at most SNAPSHOTS_PER_ROUND_MAX.
 
     The logs with the most work come first, until the work of the remaining logs is within
     `work_max`. Then follow the logs whose oldest append has waited for SNAPSHOT_DELAY_MS_MAX.
@@ -51,13 +51,13 @@ def choose_logs_to_snapshot(
     due: dict[T, None] = {}
     if excess > 0:
         for log in heapq.nlargest(
-            LOGS_PER_ROUND_MAX, replays, key=lambda candidate: replays[candidate].work
+            SNAPSHOTS_PER_ROUND_MAX, replays, key=lambda candidate: replays[candidate].work
         ):
             if excess > 0:
                 due[log] = None
                 excess -= replays[log].work
     for log, replay in replays.items():
-        if len(due) == LOGS_PER_ROUND_MAX:
+        if len(due) == SNAPSHOTS_PER_ROUND_MAX:
             break
         if replay.work and abs(timestamp_ms - replay.since_ms) >= SNAPSHOT_DELAY_MS_MAX:
             due[log] = None

@@ -15,7 +15,7 @@ from storage.config import NEVER, LogConfig
 
 
 @dataclass(frozen=True, slots=True)
-class ArchiveHold:
+class ArchiveRetentionConstraint:
     """What the archive requires of one log's retention and compaction. DeleteRecords ignores it."""
 
     end_offset: int = NEVER
@@ -32,11 +32,11 @@ class ArchiveHold:
     """
 
 
-NO_ARCHIVE_HOLD: Final = ArchiveHold()
+NO_ARCHIVE_CONSTRAINT: Final = ArchiveRetentionConstraint()
 
 
 @dataclass(frozen=True, slots=True)
-class Retention:
+class RetentionLimits:
     """The retention limits of a log. None means no limit. `name` is the prefix of the settings'
     names.
     """
@@ -46,7 +46,7 @@ class Retention:
     name: str = "retention"
 
     @classmethod
-    def of(cls, config: LogConfig, hold: ArchiveHold) -> Retention:
+    def of(cls, config: LogConfig, hold: ArchiveRetentionConstraint) -> RetentionLimits:
         """Return the limits for a log.
 
         The total retention of a tiered topic applies to the archive, never to a log.
@@ -60,17 +60,17 @@ class Retention:
         return cls(config.retention_ms, config.retention_bytes)
 
     @property
-    def age_reason(self) -> str:
+    def age_deletion_message(self) -> str:
         """The text that explains a deletion by age in the node's log."""
         return f"{self.name}.ms is {self.age_ms}"
 
     @property
-    def size_reason(self) -> str:
+    def size_deletion_message(self) -> str:
         return f"{self.name}.bytes is {self.size}"
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentAge:
+class SegmentRetentionFacts:
     """The facts about a segment that retention needs.
 
     `next_offset` is exclusive. `timestamp_ms` is the timestamp of the newest record, or the
@@ -84,22 +84,22 @@ class SegmentAge:
 
 
 def count_deletable_segments(
-    segments: Sequence[SegmentAge],
+    segments: Sequence[SegmentRetentionFacts],
     config: LogConfig,
     *,
     timestamp_ms: int,
     log_start_offset: int,
     high_watermark: int,
-    hold: ArchiveHold = NO_ARCHIVE_HOLD,
+    hold: ArchiveRetentionConstraint = NO_ARCHIVE_CONSTRAINT,
 ) -> int:
     """Return how many segments may be deleted, counted from the oldest.
 
     A segment may be deleted if it lies wholly below the log start offset. If it ends at or below
-    `hold.end_offset`, it may also be deleted if its newest record is older than the `Retention`, or
-    if the log still has the retained size without it. No segment that reaches above the high
-    watermark is deleted. The last segment is deleted only if it holds records.
+    `hold.end_offset`, it may also be deleted if its newest record is older than the
+    `RetentionLimits`, or if the log still has the retained size without it. No segment that reaches
+    above the high watermark is deleted. The last segment is deleted only if it holds records.
     """
-    retention, excess = Retention.of(config, hold), None
+    retention, excess = RetentionLimits.of(config, hold), None
     if retention.size is not None:
         excess = sum(segment.size for segment in segments) - retention.size
     count = 0
@@ -119,8 +119,12 @@ def count_deletable_segments(
     return count
 
 
-def describe_reasons(
-    deleted: Sequence[SegmentAge], retention: Retention, *, timestamp_ms: int, log_start_offset: int
+def describe_deletion_reasons(
+    deleted: Sequence[SegmentRetentionFacts],
+    retention: RetentionLimits,
+    *,
+    timestamp_ms: int,
+    log_start_offset: int,
 ) -> str:
     """Return why `count_deletable_segments` chose these segments, for the node's log."""
     reasons: dict[str, None] = {}
@@ -128,13 +132,15 @@ def describe_reasons(
         if segment.next_offset <= log_start_offset:
             reasons[f"the log start offset is {log_start_offset}"] = None
         elif _is_too_old(segment, retention, timestamp_ms):
-            reasons[retention.age_reason] = None
+            reasons[retention.age_deletion_message] = None
         else:
-            reasons[retention.size_reason] = None
+            reasons[retention.size_deletion_message] = None
     return ", ".join(reasons)
 
 
-def _is_too_old(segment: SegmentAge, retention: Retention, timestamp_ms: int) -> bool:
+def _is_too_old(
+    segment: SegmentRetentionFacts, retention: RetentionLimits, timestamp_ms: int
+) -> bool:
     return (
         retention.age_ms is not None
         and segment.timestamp_ms is not None

@@ -1,6 +1,6 @@
 """Replaces a log's segments with other files, after a compaction, a repair or reclaiming.py.
 
-All methods but `open_cleaned` run on the event loop's thread.
+All methods but `open_cleaned_segment` run on the event loop's thread.
 
 The new files are first written with the ending `.cleaned`, and then renamed into place
 (segments/swap.py). The segments that they replace are the *sources*. The renames run later, in the
@@ -19,12 +19,12 @@ from storage import names
 from storage.checkpoints.cache import Checkpoints
 from storage.log.state import SharedLogState
 from storage.manifest.deletions import CompactionProgress
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.indexing import use_or_rebuild_indexes
 from storage.segments.segment import BatchExpectations, Segment
 
 
-class Rewrites:
+class SegmentRewrites:
     """Swaps rewritten segments into one log, and tracks the offset that compaction has reached."""
 
     def __init__(self, log: SharedLogState, checkpoints: Checkpoints) -> None:
@@ -60,7 +60,7 @@ class Rewrites:
         self.clean_offset = offset
         self._checkpoints.note_clean_offset(self._log.key, offset)
 
-    def open_cleaned(self, entry: SegmentEntry) -> Segment:
+    def open_cleaned_segment(self, entry: ManifestSegmentEntry) -> Segment:
         """Open the segment that was written as `*.cleaned`, for `replace_segments`.
 
         Blocks. Raises KAFKA_STORAGE_ERROR if the disk fails.
@@ -99,7 +99,7 @@ class Rewrites:
         log.health.check_usable()
         begin = partial(log.recorder.begin_swap, cleaned.entry)
         finish = partial(log.recorder.finish_swap, cleaned.base_offset)
-        if not log.segment_list.replace(sources, cleaned, log.unlink_ms, begin, finish):
+        if not log.segment_list.replace(sources, cleaned, log.earliest_unlink_ms, begin, finish):
             return False
         log.on_rewritten()
         log.note_folder_changed()
@@ -141,7 +141,7 @@ class Rewrites:
         log = self._log
         self._repairs += 1
         log.on_rewritten()
-        log.segment_list.forget_boundaries()
+        log.segment_list.forget_batch_boundaries()
         for header in other_epochs:
             log.epochs.correct(header.leader_epoch, header.base_offset, header.next_offset)
         log.note_changed()

@@ -17,16 +17,18 @@ from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import TRANSACTION_MARKER_BYTES, Damage
-from storage.segments.locating import locate
+from storage.segments.locating import locate_batch
 from storage.segments.scan import SMALL_READ_BYTES
 from storage.segments.segment import Segment
 
-TAIL_OFFSETS_READ: Final = 100
+TAIL_OFFSETS_TO_SCAN: Final = 100
 """How many of the last offsets are read. More would delay the start of a large broker by seconds.
 """
 
 
-def load_skipped_offsets(segments: Sequence[Segment], producers: ProducerState) -> SkippedOffsets:
+def load_marker_and_aborted_offsets(
+    segments: Sequence[Segment], producers: ProducerState
+) -> SkippedOffsets:
     """Return the markers and aborted records among the last offsets of a log.
 
     Damage and disk errors are ignored here, since the log's readers report them.
@@ -35,11 +37,11 @@ def load_skipped_offsets(segments: Sequence[Segment], producers: ProducerState) 
     with contextlib.suppress(DecodeError, OSError):
         last = next((segment for segment in reversed(segments) if segment.size), segments[-1])
         if _has_transactions(last, producers):
-            first_offset = segments[-1].next_offset - TAIL_OFFSETS_READ
+            first_offset = segments[-1].next_offset - TAIL_OFFSETS_TO_SCAN
             for segment in segments:
                 if segment.size and segment.next_offset > first_offset:
                     _note_segment(skipped, segment, max(first_offset, segment.base_offset))
-                    segment.drop_files()
+                    segment.close_files_until_needed()
     return skipped
 
 
@@ -59,7 +61,7 @@ def _has_transactions(active: Segment, producers: ProducerState) -> bool:
 def _note_segment(skipped: SkippedOffsets, segment: Segment, offset: int) -> None:
     """Pass the segment's intact batches from `offset` on to `skipped`."""
     batches = segment.batches(SMALL_READ_BYTES)
-    start, first = locate(segment, offset)
+    start, first = locate_batch(segment, offset)
     for position, header in batches.walk(start, first.base_offset):
         if isinstance(header, Damage):
             continue

@@ -14,7 +14,7 @@ import weakref
 from ottla.core.errors import DecodeError
 from storage.log.replay_limit import ReplayWork
 from storage.log.state import SharedLogState
-from storage.producers.replayer import Replayer
+from storage.producers.replayer import ProducerStateReplayer
 from storage.producers.snapshots import ProducerSnapshots
 
 
@@ -31,7 +31,7 @@ class LogSnapshots:
         if log.damage.replay_offset is None:  # otherwise the older snapshots have to stay
             self.stored.take(log.producers, log.log_end_offset, encoded)
 
-    def take_periodic(self) -> None:
+    def take_snapshot_if_due(self) -> None:
         """Take a snapshot if enough was appended since the last one, and drop the old snapshots."""
         log = self._log
         is_certain = log.damage.replay_offset is None
@@ -61,18 +61,18 @@ class LogSnapshots:
             for segment in log.segments:
                 replayer.replay_segment(segment)
                 if segment.next_offset <= log.recovery_point and start < segment.next_offset:
-                    segment.drop_files()
+                    segment.close_files_until_needed()
         except (DecodeError, OSError) as error:
             log.health.stop(f"its producers could not be read after a truncation: {error}")
             log.health.raise_read_error(error)
-        log.damage.has_snapshot_producers &= not replayer.unreplayed
-        log.damage.note_unreplayed(replayer.unreplayed)
+        log.damage.has_producers_from_snapshot &= not replayer.unreplayed
+        log.damage.note_unreplayed_ranges(replayer.unreplayed)
 
-    def replayer_at(self, offset: int) -> Replayer:
+    def replayer_at(self, offset: int) -> ProducerStateReplayer:
         """Return a replayer with the newest producer snapshot at or below `offset`.
 
         A replayer applies the log's later batches to that producer state.
         """
         log = self._log
         first, last = log.segment_list.base_offsets[0], min(offset, log.log_end_offset)
-        return Replayer(*self.stored.latest(first, last), log.clock.timestamp_ms())
+        return ProducerStateReplayer(*self.stored.latest(first, last), log.clock.timestamp_ms())

@@ -35,8 +35,8 @@ from ottla.record.compression import Compression
 from ottla.record.frames import check_frame
 from storage.config import LogConfig
 from storage.producers.markers import Marker, read_marker
-from storage.producers.state import BATCHES_KEPT
-from storage.segments.runs import BatchRun, read_run
+from storage.producers.state import BATCHES_KEPT_PER_PRODUCER
+from storage.segments.runs import BatchRun, read_batch_run
 
 CheckedBatch: TypeAlias = tuple[int, BatchHeader, Marker | None]
 """The position of a batch in its buffer, its header, and the marker in it."""
@@ -46,8 +46,8 @@ INLINE_CRC_BYTES_MAX = 4 << 20
 _ATTRIBUTES_AND_MAX_TIMESTAMP = Struct(
     f">{ATTRIBUTES_POSITION}xh{MAX_TIMESTAMP_POSITION - ATTRIBUTES_POSITION - 2}xq"
 )
-_CODEC_MAX = max(Compression)
-_BROKER_ONLY_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
+_CODEC_ID_MAX = max(Compression)
+_BROKER_ONLY_ATTRIBUTE_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
 
 
 def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> BatchHeader:
@@ -83,12 +83,12 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
             f"a batch of {count} records whose last offset delta is {header.last_offset_delta}",
         )
     attributes = header.attributes
-    if attributes & COMPRESSION_MASK > _CODEC_MAX:
+    if attributes & COMPRESSION_MASK > _CODEC_ID_MAX:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
             f"compression type {attributes & COMPRESSION_MASK} does not exist",
         )
-    if not internal and attributes & _BROKER_ONLY_BITS:
+    if not internal and attributes & _BROKER_ONLY_ATTRIBUTE_BITS:
         raise _broker_only_attribute_error(attributes)
     if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
         _check_batch_without_sequence(header, internal=internal)
@@ -101,8 +101,8 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
 
 
 def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether `apply_rules` must read the records of a client's batch, because the header alone
-    cannot show that the batch follows the topic's rules.
+    """Whether `apply_topic_rules` must read the records of a client's batch, because the header
+    alone cannot show that the batch follows the topic's rules.
 
     `config.unread_ahead_ms_max` is how far a batch's timestamp may lie ahead of the broker's time
     without its records being read.
@@ -256,17 +256,17 @@ def check_batch_run(
     """Check the first run of batches that a checksum has proved. The errors are those of
     `check_replicated`.
 
-    Returns the run, and its batches that matter to the producer state. `read_run` describes
+    Returns the run, and its batches that matter to the producer state. `read_batch_run` describes
     `size_max` and `gap`.
     """
     try:
-        run = read_run(batches, size_max, gap, BATCHES_KEPT)
+        run = read_batch_run(batches, size_max, gap, BATCHES_KEPT_PER_PRODUCER)
         check_replicated(batches[: read_header(batches).size], expected_offset, leader_epoch, name)
         # Reject bad input here, before it breaks an invariant of this log.
         if run.last.next_offset <= expected_offset:
             raise DecodeError(f"a run from offset {expected_offset} on ends below its start")
         producer_batches: list[CheckedBatch] = []
-        for position in run.producer_positions:
+        for position in run.producer_batch_positions:
             header = read_header(batches, position)
             is_control = header.attributes & CONTROL_BIT
             marker = read_marker(batches, position, header) if is_control else None

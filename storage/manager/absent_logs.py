@@ -31,7 +31,7 @@ That is 20 million records a second, since checkpoints are written every 5 s.
 """
 
 
-class AbsentLogs:
+class LostLogDetector:
     """Detects lost logs, and drops what is recorded about them.
 
     Its methods run in the threads that open logs.
@@ -64,7 +64,7 @@ class AbsentLogs:
             directory.used_logs.note_synced((key.topic_id, key.partition))
         # Record that the log's end is not known exactly. After a clean stop, a later start would
         # otherwise trust the checkpoints.
-        if not directory.can_detect_short_logs:
+        if not directory.can_detect_lost_log_tails:
             self._checkpoints.note_unclean(key, True)
         return LogDamaged(
             f"the folder {name} is missing from {directory.path}, although the log had records "
@@ -139,7 +139,7 @@ class AbsentLogs:
     def _end_offset_upper_bound(self, directory: LogDirectory, key: LogKey) -> int:
         """Return an upper bound for the end offset of the lost log, or 0 if nothing is known."""
         end_offset = self._end_offset_lower_bound(directory, key)
-        is_exact = directory.can_detect_short_logs and not self._checkpoints.is_unclean(key)
+        is_exact = directory.can_detect_lost_log_tails and not self._checkpoints.is_unclean(key)
         if end_offset and not is_exact:
             end_offset += OFFSETS_SINCE_CHECKPOINT_MAX
         return max(end_offset, self._checkpoints.resume_offset(key))

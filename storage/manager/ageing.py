@@ -1,8 +1,8 @@
 """Schedules the time-based work on logs: retention, segment rolls and producer expiry.
 
 Each directory has an *agenda* (agenda.py) with the next deadline of each log, so only the logs that
-are due are visited. A log's *hold* (`ArchiveHold`) covers the records that retention must keep,
-because the archive still needs them.
+are due are visited. A log's *hold* (`ArchiveRetentionConstraint`) covers the records that retention
+must keep, because the archive still needs them.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from storage.log.expiry import (
     roll_if_old,
 )
 from storage.log.log import Log
-from storage.manager.agenda import Deadlines
+from storage.manager.agenda import LogDeadlines
 from storage.manager.open_logs import OpenLogs
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 from storage.work_counts import WorkCounts
 
 _log = logging.getLogger(__name__)
@@ -88,7 +88,7 @@ class ExpiryScheduler:
             )
 
     async def _visit_due_logs(
-        self, deadlines: Deadlines, timestamp_ms: int, work: Callable[[Log], int]
+        self, deadlines: LogDeadlines, timestamp_ms: int, work: Callable[[Log], int]
     ) -> None:
         """Call `work` with each log that is due. `work` returns the log's next deadline."""
 
@@ -96,9 +96,9 @@ class ExpiryScheduler:
             if log.health.usable and self._logs.is_open(log):
                 deadlines.set(log, work(log))
 
-        await for_each(deadlines.take_due(timestamp_ms), visit)
+        await for_each_in_slices(deadlines.take_due(timestamp_ms), visit)
 
-    async def run_all_now(self) -> None:
+    async def expire_all_logs_now(self) -> None:
         """Apply retention, roll segments and expire producers in all logs, due or not."""
 
         def run_all(log: Log) -> None:
@@ -106,7 +106,7 @@ class ExpiryScheduler:
                 if log.health.usable:
                     work(log)
 
-        await for_each(self._logs.all(), run_all)
+        await for_each_in_slices(self._logs.all(), run_all)
 
     def _apply_retention(self, log: Log) -> int:
         """Delete the log's expired segments, and return its next retention deadline."""
@@ -121,7 +121,7 @@ class ExpiryScheduler:
             expiry_timestamp_ms(self._clock), self.producer_expiration_ms
         )
         self.note_forgotten_producers(log)
-        seen_ms = log.producers.oldest_seen_ms()
+        seen_ms = log.producers.idlest_producer_last_write_ms()
         return NEVER if seen_ms is None else seen_ms
 
     def note_forgotten_producers(self, log: Log) -> None:
@@ -134,7 +134,7 @@ class ExpiryScheduler:
         total = 0
         for directory in self._logs.agendas:
             entries = self._logs.agenda(directory).producer_entries
-            await for_each([*entries.uncounted], entries.count)
+            await for_each_in_slices([*entries.uncounted], entries.count)
             total += entries.total
         return total
 

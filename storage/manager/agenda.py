@@ -8,8 +8,8 @@ A log reports two kinds of events, each with one dictionary operation:
                 and visited in each round, until it is checkpointed and has no work left.
 
 Housekeeping (housekeeping.py) runs one *round* each second. Time-based work, such as retention, is
-tracked in `Deadlines`. An event makes a log due at once, and the next visit computes the log's new
-deadline. Only `changed` may be used outside the event loop's thread.
+tracked in `LogDeadlines`. An event makes a log due at once, and the next visit computes the log's
+new deadline. Only `changed` may be used outside the event loop's thread.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from storage.log.log import Log
 from storage.log.replay_limit import ReplayBacklog
 
 
-class Deadlines:
+class LogDeadlines:
     """The wall time at which each log is next due for one kind of work."""
 
     def __init__(self) -> None:
@@ -107,9 +107,9 @@ class HousekeepingSchedule:
         """The active file of each log that has reported an event since the last check for removed
         files.
         """
-        self.retention = Deadlines()
-        self.rolls = Deadlines()
-        self.producers = Deadlines()
+        self.retention = LogDeadlines()
+        self.rolls = LogDeadlines()
+        self.producers = LogDeadlines()
         """The deadlines for the expiry of producers.
 
         Each is the time at which the log's longest idle producer was last seen.

@@ -40,12 +40,12 @@ class CheckpointWriter:
         if self._logs.is_open(log):  # the checkpoint of a deleted log must not come back
             # Reads normally drop the finished transactions from the producer state. Without this
             # call, they would pile up on a replica that nobody reads.
-            log.producers.forget_decided(self._logs.high_watermark(log))
+            log.producers.forget_decided_transactions(self._logs.high_watermark(log))
             log.checkpointer.note()
-        if not _has_work(log):
+        if not _has_pending_sync_or_removal(log):
             self._logs.agendas[log.directory].watched.pop(log, None)
 
-    def note_all(self) -> None:
+    def buffer_all_log_checkpoints(self) -> None:
         """Note the checkpoints of all logs. `commit` writes them."""
         for log in self._logs.all():
             log.checkpointer.note()
@@ -84,10 +84,10 @@ class CheckpointWriter:
         self._executor.shutdown(wait=True)
 
 
-def _has_work(log: Log) -> bool:
+def _has_pending_sync_or_removal(log: Log) -> bool:
     """Whether a later round has to sync or remove something, even if the log does not change."""
     return (
-        log.checkpointer.has_removed_files
+        log.checkpointer.has_files_awaiting_unlink
         or (log.config.has_flush_limit and log.log_end_offset > log.recovery_point)
         or needs_sealed_flush(log)
     )
@@ -96,4 +96,4 @@ def _has_work(log: Log) -> bool:
 def needs_sealed_flush(log: Log) -> bool:
     # The folder of a new log is synced after its first record. Before that, a power cut can lose
     # nothing, and the three syncs cost more than all the rest of opening the log.
-    return log.log_end_offset > 0 and log.durability.needs_sealed_flush
+    return log.log_end_offset > 0 and log.durability.has_unsynced_sealed_segments

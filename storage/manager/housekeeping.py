@@ -21,9 +21,9 @@ visited only when one of its deadlines has come. No event reports that somebody 
 by hand, so step 1 asks the file system once a minute for the active file of every log.
 
 While a starting broker opens its logs, their background syncs, recovery snapshots and checkpoints
-wait, for `START_WAIT_MS_MAX` at most. Each opened log needs several syncs, which would compete with
-the opening for the disk and the interpreter's lock. Logs with `flush.messages` or `flush.ms` do not
-wait, and neither do those of a full directory.
+wait, for `STARTUP_SYNC_DELAY_MS_MAX` at most. Each opened log needs several syncs, which would
+compete with the opening for the disk and the interpreter's lock. Logs with `flush.messages` or
+`flush.ms` do not wait, and neither do those of a full directory.
 
 Each directory has its own rounds, and its own thread for syncs and files, so that a disk that hangs
 holds up no other. One more thread writes the checkpoints. The rest runs on the event loop, in short
@@ -51,15 +51,15 @@ from storage.log.replay_limit import REPLAY_WORK_MAX, choose_logs_to_snapshot
 from storage.manager.ageing import ExpiryScheduler
 from storage.manager.checkpoint_writer import CheckpointWriter, needs_sealed_flush
 from storage.manager.directory_threads import DirectoryThreads
-from storage.manager.leftovers import NonLogUsage
-from storage.manager.open_logs import OpenLogs, RetiredFolders
-from storage.manager.reclaimer import Reclaimer
-from storage.process.slicing import for_each
+from storage.manager.leftovers import LeftoverDiskUsage
+from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs
+from storage.manager.reclaimer import DiskSpaceReclaimer
+from storage.process.slicing import for_each_in_slices
 from storage.repair.removed_files import (
     RemovedFilesRescue,
-    find_removed,
     find_removed_by_path,
     is_active_file_removed,
+    logs_with_removed_active_file,
 )
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
@@ -69,7 +69,7 @@ _log = logging.getLogger(__name__)
 INTERVAL_MS = 1_000
 CHECKPOINT_INTERVAL_MS = 5_000  # replica.high.watermark.checkpoint.interval.ms
 IDLE_FILE_CLOSE_MS = 60_000  # files of sealed segments that nobody read for this long are closed
-START_WAIT_MS_MAX = 60_000
+STARTUP_SYNC_DELAY_MS_MAX = 60_000
 
 
 class Housekeeping:
@@ -78,7 +78,7 @@ class Housekeeping:
     def __init__(
         self,
         logs: OpenLogs,
-        retired: RetiredFolders,
+        retired: FoldersAwaitingDeletion,
         directories: Directories,
         clock: Clock,
         vfs: Vfs,
@@ -95,7 +95,7 @@ class Housekeeping:
         self._clock = clock
         self._vfs = vfs
         self._threads = DirectoryThreads(directories.all)
-        self.leftovers = NonLogUsage(logs, retired, self._threads, vfs)
+        self.leftovers = LeftoverDiskUsage(logs, retired, self._threads, vfs)
         self.checkpoint_writer = CheckpointWriter(logs, directories.checkpoints)
         self.ageing = ExpiryScheduler(
             logs,
@@ -106,7 +106,7 @@ class Housekeeping:
             retention_interval_ms=retention_interval_ms,
             producer_check_interval_ms=producer_check_interval_ms,
         )
-        self._reclaimer = Reclaimer(
+        self._reclaimer = DiskSpaceReclaimer(
             logs,
             directories,
             clock,
@@ -128,10 +128,10 @@ class Housekeeping:
         self._opened: asyncio.Event | None = None
         self._start_wait_end_ms = 0
 
-    def postpone_until_opened(self, opened: asyncio.Event) -> None:
-        """Postpone background syncs until `opened` is set, at most for START_WAIT_MS_MAX."""
+    def delay_syncs_until_logs_open(self, opened: asyncio.Event) -> None:
+        """Postpone background syncs until `opened` is set, at most for STARTUP_SYNC_DELAY_MS_MAX."""
         self._opened = opened
-        self._start_wait_end_ms = self._clock.now_ms() + START_WAIT_MS_MAX
+        self._start_wait_end_ms = self._clock.now_ms() + STARTUP_SYNC_DELAY_MS_MAX
 
     @property
     def _is_starting(self) -> bool:
@@ -139,7 +139,7 @@ class Housekeeping:
         return is_opening and self._clock.now_ms() < self._start_wait_end_ms
 
     @property
-    def _is_any_full(self) -> bool:
+    def _is_any_directory_full(self) -> bool:
         return any(directory.free_space.full for directory in self._directories.all)
 
     async def run(self) -> None:
@@ -163,13 +163,13 @@ class Housekeeping:
         """Run steps 1 to 5 of a round for one directory."""
         now_ms = self._clock.now_ms()
         is_idle_check_due = now_ms >= self._close_idle_due_ms[directory]
-        await self._check_files(directory, of_all_logs=is_idle_check_due)
+        await self._check_space_and_removed_files(directory, of_all_logs=is_idle_check_due)
         await self.leftovers.survey(directory)
         upgrade = directory, self._directories.wants_block_checksums
         if self._directories.wants_manifests and upgrade not in self._upgraded_directories:
             await self._enable_manifests(directory)
-        for log in self._logs_to_visit(directory):
-            if (work := _choose_flush(log, now_ms)) is not None:
+        for log in self._logs_with_pending_work(directory):
+            if (work := _due_flush_function(log, now_ms)) is not None:
                 began_ns = time.monotonic_ns()
                 await self._threads.run(directory, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
@@ -181,13 +181,15 @@ class Housekeeping:
         directory.open_segments.trim()
         if is_idle_check_due:
             self._close_idle_due_ms[directory] = now_ms + IDLE_FILE_CLOSE_MS
-            await for_each(
+            await for_each_in_slices(
                 directory.open_segments.pop_release_candidates(), methodcaller("release_cold")
             )
-        if (watched := self._logs_to_visit(directory)) or self._retired:
+        if (watched := self._logs_with_pending_work(directory)) or self._retired:
             await self._threads.run(directory, self._unlink_due_files, directory, watched)
 
-    async def _check_files(self, directory: LogDirectory, *, of_all_logs: bool) -> None:
+    async def _check_space_and_removed_files(
+        self, directory: LogDirectory, *, of_all_logs: bool
+    ) -> None:
         """Measure the free space, and rescue the logs whose active file somebody has removed.
 
         Without `of_all_logs`, only the recently active logs are checked.
@@ -205,16 +207,18 @@ class Housekeeping:
         for agenda in map(self._logs.agenda, self._directories.all):
             if agenda.failed:
                 failed, agenda.failed = agenda.failed, {}
-                await for_each(failed, lambda log: log.on_written(False))
+                await for_each_in_slices(failed, lambda log: log.on_written(False))
 
     async def _write_checkpoints(self) -> None:
         now_ms = self._clock.now_ms()
         if any(directory.offline for directory in self._directories.all):
             await self.checkpoint_writer.run(self._directories.mark_failed)
-        if now_ms >= self._checkpoint_due_ms or self._is_any_full:
+        if now_ms >= self._checkpoint_due_ms or self._is_any_directory_full:
             self._checkpoint_due_ms = now_ms + CHECKPOINT_INTERVAL_MS
             for directory in self._directories.all:
-                await for_each(self._logs_to_visit(directory), self.checkpoint_writer.note)
+                await for_each_in_slices(
+                    self._logs_with_pending_work(directory), self.checkpoint_writer.note
+                )
             self._logs.checkpoint_high_watermarks()
             if self._checkpoints.has_changes:
                 await self.checkpoint_writer.commit_in_thread()
@@ -223,7 +227,7 @@ class Housekeeping:
         self, directory: LogDirectory, paths: Mapping[Log, str]
     ) -> tuple[list[tuple[LogDirectory, int]], list[Log]]:
         """Return the measured free space, and the logs whose active file is gone. Blocks."""
-        self._directories.maintain_free_space(directory)
+        self._directories.maintain_ballast(directory)
         return self._directories.measure_free_space([directory]), find_removed_by_path(
             self._vfs, paths
         )
@@ -231,10 +235,11 @@ class Housekeeping:
     async def _enable_manifests(self, directory: LogDirectory) -> None:
         """Enable log manifests in a directory. Each log writes its manifest with its next sync."""
         await self._threads.run(directory, self._directories.enable_manifests, directory)
-        if self._directories.is_upgraded(directory):
+        if self._directories.uses_finalized_formats(directory):
             self._upgraded_directories.add((directory, self._directories.wants_block_checksums))
-            await for_each(
-                self._logs.in_directory(directory), lambda log: log.facts.request_manifest()
+            await for_each_in_slices(
+                self._logs.in_directory(directory),
+                lambda log: log.facts.write_manifest_at_next_sync(),
             )
 
     async def _restore_removed_files(self, log: Log) -> None:
@@ -245,7 +250,7 @@ class Housekeeping:
                 rescue.finish()
                 await self._threads.run(log.directory, rescue.sync)
 
-    def _logs_to_visit(self, directory: LogDirectory) -> list[Log]:
+    def _logs_with_pending_work(self, directory: LogDirectory) -> list[Log]:
         """Return the logs with pending work that this round visits.
 
         While the broker starts, most logs are skipped. They stay in `watched` for a later round.
@@ -255,16 +260,16 @@ class Housekeeping:
             return [log for log in watched if log.config.has_flush_limit]
         return [*watched]
 
-    async def flush_sealed(self, logs: Iterable[Log]) -> None:
+    async def flush_sealed_segments(self, logs: Iterable[Log]) -> None:
         """Sync the rolled segments of `logs` before the next round does."""
         for log in filter(needs_sealed_flush, logs):
-            await self._threads.run(log.directory, _flush, log, log.flush_sealed)
+            await self._threads.run(log.directory, _flush, log, log.flush_sealed_segments)
 
     def stop(self) -> None:
         """Wait for the work that is under way, and save logs whose files were removed. Blocks."""
         self._threads.stop()
         self.checkpoint_writer.stop()
-        for log in find_removed(self._vfs, self._logs.all()):
+        for log in logs_with_removed_active_file(self._vfs, self._logs.all()):
             rescue = RemovedFilesRescue(self._vfs, log)
             rescue.finish()
             rescue.sync()
@@ -307,7 +312,7 @@ class Housekeeping:
 
         This does not wait for intervals and deadlines.
         """
-        await self.ageing.run_all_now()
+        await self.ageing.expire_all_logs_now()
         for directory in self._directories.all:
             while await self._take_due_snapshots(directory):
                 pass
@@ -332,7 +337,9 @@ class Housekeeping:
     async def _record_log_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
         """Commit the manifests of the `logs` that are in `directory`."""
         changed_logs = [
-            log for log in logs if log.directory is directory and log.facts.record_start()
+            log
+            for log in logs
+            if log.directory is directory and log.facts.record_log_start_offset()
         ]
         if not changed_logs:
             return True
@@ -345,7 +352,7 @@ class Housekeeping:
 
     async def _unlink_in_directory_thread(self, directory: LogDirectory) -> None:
         await self._threads.run(
-            directory, self._unlink_due_files, directory, self._logs_to_visit(directory)
+            directory, self._unlink_due_files, directory, self._logs_with_pending_work(directory)
         )
 
     def _unlink_due_files(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
@@ -363,7 +370,7 @@ class Housekeeping:
             except OSError as error:
                 directory.fail(error)
         for folder in self._retired.take_due(
-            NEVER if self._is_any_full else now_ms, directory.path
+            NEVER if self._is_any_directory_full else now_ms, directory.path
         ):
             try:
                 self._vfs.rmtree(folder)
@@ -385,10 +392,10 @@ def _try_saving_log_start(log: Log) -> bool:
         log.write_queued()
     except ProtocolError:
         return not log.health.usable  # nobody waits for a log that is offline
-    return log.recorder.is_start_saved
+    return log.recorder.is_log_start_durable
 
 
-def _choose_flush(log: Log, now_ms: int) -> Callable[[], None] | None:
+def _due_flush_function(log: Log, now_ms: int) -> Callable[[], None] | None:
     """Return the function that syncs what is due in a log, or None if nothing is."""
     if not log.health.usable:
         return None
@@ -396,7 +403,7 @@ def _choose_flush(log: Log, now_ms: int) -> Callable[[], None] | None:
     is_late = now_ms - log.durability.flushed_ms >= log.config.flush_ms
     if unflushed_records and (is_late or unflushed_records >= log.config.flush_messages):
         return log.flush
-    return log.flush_sealed if needs_sealed_flush(log) else None
+    return log.flush_sealed_segments if needs_sealed_flush(log) else None
 
 
 def _flush(log: Log, work: Callable[[], None]) -> None:

@@ -27,12 +27,12 @@ from storage.directories.headroom import Headroom
 from storage.errors import NewerFormat
 from storage.log.log import Log
 from storage.manager.directory_threads import DirectoryThreads
-from storage.manager.open_logs import OpenLogs, PartitionKey, RetiredFolders
-from storage.process.slicing import for_each
+from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs, PartitionKey
+from storage.process.slicing import for_each_in_slices
 from storage.repair.set_aside import intact_batches
 from storage.vfs import OpenMode, Vfs, read_file
 
-_INDEX_ENTRY: Final = struct.Struct(">II")
+_INDEX_ENTRY_STRUCT: Final = struct.Struct(">II")
 """An entry of the offset index: relative offset and position."""
 
 
@@ -63,14 +63,14 @@ class _DirectoryUsage:
     log_bytes: int
 
 
-class NonLogUsage:
+class LeftoverDiskUsage:
     """The space that deleted and set-aside folders use in each low or full directory.
 
     Housekeeping measures it again in each round.
     """
 
     def __init__(
-        self, logs: OpenLogs, retired: RetiredFolders, threads: DirectoryThreads, vfs: Vfs
+        self, logs: OpenLogs, retired: FoldersAwaitingDeletion, threads: DirectoryThreads, vfs: Vfs
     ) -> None:
         self._logs = logs
         self._retired = retired
@@ -94,7 +94,7 @@ class NonLogUsage:
         log_bytes = sum(log.size_bytes for log in self._logs.in_directory(directory))
         return survey.deleted_bytes + max(0, survey.log_bytes - log_bytes)
 
-    def is_redundant(self, folder: SetAsideFolder) -> bool:
+    def is_covered_by_open_log(self, folder: SetAsideFolder) -> bool:
         """Whether an open log has all records of the folder. This does not wait for the disk."""
         log = self._open_log_covering(folder)
         return (
@@ -112,7 +112,7 @@ class NonLogUsage:
             return
         logs: list[Log] = [*self._logs.in_directory(directory)]
         sizes: list[int] = []
-        await for_each(logs, lambda log: sizes.append(log.size_bytes))
+        await for_each_in_slices(logs, lambda log: sizes.append(log.size_bytes))
         with contextlib.suppress(OSError):  # the next use of the directory reports it
             survey = await self._threads.run(directory, self._measure, directory, logs, sum(sizes))
             self._surveys[directory] = survey
@@ -143,7 +143,7 @@ class NonLogUsage:
                     folders[path] = known_folders.get(path) or self._read_folder(path, partition)
                     self._compare_with_open_log(folders[path])
         for log in logs:
-            if log.segment_list.has_removed_files:
+            if log.segment_list.has_files_awaiting_unlink:
                 with contextlib.suppress(OSError):
                     deleted_bytes += sum(self._file_sizes(log.folder, names.DELETED_SUFFIX))
         return _DirectoryUsage(folders, deleted_bytes, log_bytes)
@@ -177,7 +177,7 @@ class NonLogUsage:
                 offset = base_offset
                 with contextlib.suppress(FileNotFoundError, struct.error):
                     index = read_file(self._vfs, stem + names.INDEX_SUFFIX)
-                    offset += _INDEX_ENTRY.unpack(index[-_INDEX_ENTRY.size :])[0]
+                    offset += _INDEX_ENTRY_STRUCT.unpack(index[-_INDEX_ENTRY_STRUCT.size :])[0]
                 last = deque(intact_batches(self._vfs, path, offset), maxlen=1)
                 return last[0][0].next_offset - 1 if last else None
         return None
@@ -207,6 +207,6 @@ def _is_low_on_space(directory: LogDirectory) -> bool:
         appendable_bytes=space.free - space.reserve,
         reserve_bytes=space.reserve,
         incoming_bytes=sum(directory.incoming.sizes.values()),
-        accepted_bytes=directory.incoming.accepted_bytes,
+        incoming_bytes_total=directory.incoming.incoming_bytes_total,
     )
     return space.full or headroom.is_low

@@ -34,12 +34,12 @@ from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.config import LogConfig
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory, StopState
-from storage.directories.folders import DivergedFolders, Folders
+from storage.directories.folders import DivergedFolders, PartitionFolders
 from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
-from storage.log.retention import ArchiveHold
-from storage.manager.absent_logs import AbsentLogs
+from storage.log.retention import ArchiveRetentionConstraint
+from storage.manager.absent_logs import LostLogDetector
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
     PRODUCER_EXPIRATION_MS,
@@ -47,16 +47,16 @@ from storage.manager.ageing import (
 )
 from storage.manager.housekeeping import Housekeeping
 from storage.manager.moving import MovingLogs
-from storage.manager.open_logs import OpenLogs, RetiredFolders
+from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs
 from storage.manager.opener import LogOpener
-from storage.manager.placement import NewCopy, Placement
+from storage.manager.placement import NewReplicaPlacement, Placement
 from storage.manager.unused_folders import UnusedFolders, close_log
 from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs
 
 __all__ = ["LogDirectory", "LogManager", "StopState"]
 
-CLOSE_THREADS = 4  # logs that are synced at the same time when all are closed
+CLOSE_THREAD_COUNT = 4  # logs that are synced at the same time when all are closed
 SAMPLED_TOPICS_MAX = 100
 # The time limits for the test write to each disk. The second limit applies only if no disk has met
 # the first.
@@ -85,8 +85,8 @@ class LogManager:
         self._clock = clock
         self._logs = OpenLogs(self.checkpoints, self.directories)
         # Folders that were renamed out of use, and wait for their removal.
-        self._retired = RetiredFolders()
-        self._folders = Folders(vfs)
+        self._retired = FoldersAwaitingDeletion()
+        self._folders = PartitionFolders(vfs)
         self._folders_lock = threading.Lock()
         """Guards the names of folders. A thread opens logs and sets them aside, while the event
         loop renames unused folders.
@@ -96,7 +96,7 @@ class LogManager:
         """
         self._closed = False
         for directory in self.directories:
-            directory.open_segments.limit(vfs.files_max() // len(self.directories))
+            directory.open_segments.limit(vfs.open_files_max() // len(self.directories))
         self.housekeeping = Housekeeping(
             self._logs,
             self._retired,
@@ -108,10 +108,10 @@ class LogManager:
             producer_check_interval_ms=producer_check_interval_ms,
         )
         self.moving = MovingLogs(directories, self._folders, self.checkpoints, clock, vfs)
-        for path in self.moving.resolve_interrupted():
+        for path in self.moving.resolve_interrupted_moves():
             self._retired.add(clock.now_ms(), path)
         self._schedule_deleted_folders()
-        self._note_unclean_logs()
+        self._flag_logs_as_unclean()
         # Handles the folders that belong to no open log.
         self.unused = UnusedFolders(
             self.directories,
@@ -124,7 +124,7 @@ class LogManager:
             vfs=vfs,
         )
         # Knows which logs have had records, although their folders are missing.
-        self.absent = AbsentLogs(directories, self.checkpoints)
+        self.absent = LostLogDetector(directories, self.checkpoints)
         self.opener = LogOpener(
             directories,
             folders=self._folders,
@@ -199,12 +199,12 @@ class LogManager:
         self._directories.wants_manifests = True
         self._directories.wants_block_checksums |= with_blocks
 
-    def track_used_logs(self) -> None:
+    def start_recording_used_logs(self) -> None:
         """Start to record which logs have records.
 
         Call this once `metadata.version` 31 is finalized.
         """
-        self._directories.track_used_logs()
+        self._directories.start_recording_used_logs()
 
     async def run_writers(self, workers: Callable[[str], Worker] = WorkerThread) -> None:
         """Change the files of the logs in threads, until cancelled."""
@@ -230,7 +230,7 @@ class LogManager:
         """
         if directory.appendable:
             with contextlib.suppress(OSError):
-                path = os.path.join(directory.path, names.LOCK)
+                path = os.path.join(directory.path, names.LOCK_FILE)
                 self.vfs.open(path, OpenMode.WRITE).pwrite(b"\n", 0)
 
     # Logs
@@ -252,7 +252,7 @@ class LogManager:
         for directory in self.directories:
             yield from directory.failing_work.problems(self._clock.now_ms())
 
-    def scrub_files(self, directory: LogDirectory) -> list[str]:
+    def repair_directory_metadata(self, directory: LogDirectory) -> list[str]:
         """Repair a directory's own files, and return the paths of the damaged files.
 
         See `Directories.scrub`.
@@ -278,7 +278,7 @@ class LogManager:
         is_replicated: bool = False,
         is_new: bool = False,
         accepts_loss: bool = False,
-        copy: NewCopy | None = None,
+        copy: NewReplicaPlacement | None = None,
     ) -> Log:
         """Return the log of a partition, after opening or creating it if necessary. Blocks while it
         scans.
@@ -293,8 +293,8 @@ class LogManager:
         elections.
 
         Raises LogDamaged if records below the recovery point are missing, or if a log that had
-        records has lost its folder. Raises DiskFull if the disk is full, NoFolder if the log would
-        be new and `may_create` is false, and KAFKA_STORAGE_ERROR if the disk fails.
+        records has lost its folder. Raises DiskFull if the disk is full, LogFolderMissing if the
+        log would be new and `may_create` is false, and KAFKA_STORAGE_ERROR if the disk fails.
         """
         key = (topic_id, partition)
         if (log := self._logs.get(key)) is not None:
@@ -317,7 +317,7 @@ class LogManager:
             self._logs.put(key, log)
             return log
 
-    def notify_placement(self) -> None:
+    def notify_placement_changed(self) -> None:
         """Notify `placement` that logs were opened, or that a move has begun or ended."""
         if self.placement is not None:
             self.placement.on_change()
@@ -339,7 +339,7 @@ class LogManager:
         Returns the new path of the old folder, for `retire`. Raises OSError if the old folder's
         disk fails. Nothing is changed then.
         """
-        retired_path = self._folders.rename_with_ending(
+        retired_path = self._folders.rename_with_suffix(
             log.directory, log.topic, log.partition, names.DELETE_FOLDER_SUFFIX
         )
         key = (log.topic_id, log.partition)
@@ -372,7 +372,7 @@ class LogManager:
         for directory in self.directories:
             directory.is_cordoned = directory.path in paths
 
-    def drop_copy(self, topic_id: Uuid, partition: int) -> None:
+    def discard_unfinished_move_copy(self, topic_id: Uuid, partition: int) -> None:
         """Remove a log's unfinished copy in another directory, if it has one."""
         copy = self.moving.copies.get((topic_id, partition))
         if copy is None:
@@ -392,7 +392,7 @@ class LogManager:
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.moving.pending.remove((topic_id, partition))
-            self.drop_copy(topic_id, partition)
+            self.discard_unfinished_move_copy(topic_id, partition)
             self.unused.release(log)
 
     def delete_log(self, topic_id: Uuid, partition: int, why: str = "it is deleted") -> None:
@@ -402,7 +402,7 @@ class LogManager:
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.moving.pending.remove((topic_id, partition))
-            self.drop_copy(topic_id, partition)
+            self.discard_unfinished_move_copy(topic_id, partition)
             self.unused.delete(log, why)
 
     def set_log_aside(
@@ -425,7 +425,7 @@ class LogManager:
         leave a damaged log without checkpoints, which looks like a log that only lost its tail.
         """
         log = self._logs.get((topic_id, partition))
-        self.drop_copy(topic_id, partition)
+        self.discard_unfinished_move_copy(topic_id, partition)
         directory = self._folders.find(self.directories, topic, partition, topic_id)
         if directory is None:
             if log is None:
@@ -447,7 +447,7 @@ class LogManager:
     def _rename(self, directory: LogDirectory, topic: str, partition: int, ending: str) -> str:
         """Durably add `ending` to the name of a log's folder, and return the new path."""
         with self._folders_lock:
-            path = self._folders.rename_with_ending(directory, topic, partition, ending)
+            path = self._folders.rename_with_suffix(directory, topic, partition, ending)
         retry_on_descriptor_shortage(self.vfs.fsync_dir, directory.path)
         if ending == names.DIVERGED_FOLDER_SUFFIX:
             self.diverged.add(directory, path)
@@ -462,12 +462,14 @@ class LogManager:
         """
         return self._logs.high_watermark(log)
 
-    def hold(self, log: Log) -> ArchiveHold:
+    def hold(self, log: Log) -> ArchiveRetentionConstraint:
         """Return which records retention and compaction must keep for the archive."""
         return self._logs.hold(log)
 
-    def set_hold_provider(self, hold: Callable[[Log], ArchiveHold]) -> None:
-        """Set the function that returns each log's `ArchiveHold`.
+    def set_archive_constraint_provider(
+        self, hold: Callable[[Log], ArchiveRetentionConstraint]
+    ) -> None:
+        """Set the function that returns each log's `ArchiveRetentionConstraint`.
 
         Call this before a log is opened.
         """
@@ -490,7 +492,7 @@ class LogManager:
         self._closed = True
         self.housekeeping.stop()
         synced_paths = {directory.path for directory in self.directories if directory.running}
-        self.unused.close_released()
+        self.unused.close_released_logs()
         for directory in self.directories:
             try:
                 if not self.unused.are_all_synced(directory):
@@ -498,13 +500,13 @@ class LogManager:
             except OSError as error:
                 directory.fail(error)
         # Close several logs at once: the file system combines waiting syncs into one commit.
-        with ThreadPoolExecutor(CLOSE_THREADS, "log-close") as closers:
+        with ThreadPoolExecutor(CLOSE_THREAD_COUNT, "log-close") as closers:
             logs = [log for log in self.logs() if log.directory.running]
             for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
                 if not closed:
                     synced_paths.discard(log.directory.path)
         self._directories.mark_failed()
-        self.housekeeping.checkpoint_writer.note_all()
+        self.housekeeping.checkpoint_writer.buffer_all_log_checkpoints()
         self._directories.note_stop(self._clock.timestamp_ms())
         if self.housekeeping.checkpoint_writer.commit():
             for directory in self.directories:
@@ -513,7 +515,7 @@ class LogManager:
         self.checkpoints.close()
         self._directories.release()
 
-    def _note_unclean_logs(self) -> None:
+    def _flag_logs_as_unclean(self) -> None:
         """After an unclean stop, flag each log as unclean in the checkpoints, before any is opened.
 
         If this process crashes before it has opened a log, the next process would otherwise mistake

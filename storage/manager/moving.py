@@ -34,7 +34,7 @@ from storage import names
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
-from storage.directories.folders import Folders
+from storage.directories.folders import PartitionFolders
 from storage.log.log import Log
 from storage.manager.pending_moves import PendingMove, PendingMoves
 from storage.process.descriptors import retry_on_descriptor_shortage
@@ -42,11 +42,11 @@ from storage.vfs import OpenMode, Vfs, replace_file, write_all
 
 _log = logging.getLogger(__name__)
 
-_COPYING = b"copying\n"
-_COMPLETE = b"complete\n"
+_COPYING_MARKER_CONTENT = b"copying\n"
+_COMPLETE_MARKER_CONTENT = b"complete\n"
 
 
-def promote_copy(copy: Log, log: Log) -> None:
+def prepare_copy_to_replace_log(copy: Log, log: Log) -> None:
     """Prepare `copy` to replace `log`. Both must start and end at the same offsets.
 
     The copy inherits the state that cannot be rebuilt from the batches: leader epochs without
@@ -71,14 +71,14 @@ def promote_copy(copy: Log, log: Log) -> None:
 class MovingLogs:
     """The accepted moves of a broker's logs, and their unfinished copies.
 
-    `begin`, `note_complete` and `finish` run in worker threads and change none of the attributes.
-    All other methods run in the event loop's thread.
+    `begin`, `mark_copy_complete` and `finish` run in worker threads and change none of the
+    attributes. All other methods run in the event loop's thread.
     """
 
     def __init__(
         self,
         directories: Directories,
-        folders: Folders,
+        folders: PartitionFolders,
         checkpoints: Checkpoints,
         clock: Clock,
         vfs: Vfs,
@@ -91,7 +91,7 @@ class MovingLogs:
         self._clock = clock
         self._vfs = vfs
 
-    def resolve_interrupted(self) -> list[str]:
+    def resolve_interrupted_moves(self) -> list[str]:
         """Complete or discard the unfinished moves at the start of the broker. Blocks.
 
         Each copy either becomes the log, or its folder is renamed for deletion. Returns the paths
@@ -132,7 +132,8 @@ class MovingLogs:
             and self._vfs.is_dir(self._folders.path(other, topic, partition))
         ]
         is_complete = (
-            self._vfs.open(self._marker_path(folder), OpenMode.READ).pread(64, 0) == _COMPLETE
+            self._vfs.open(self._marker_path(folder), OpenMode.READ).pread(64, 0)
+            == _COMPLETE_MARKER_CONTENT
         )
         if is_complete and not other_directories:
             if any(other.offline for other in self._directories.all):
@@ -145,7 +146,7 @@ class MovingLogs:
             )
         _log.warning("the move to %s was interrupted: its unfinished copy is removed", folder)
         return [
-            self._folders.rename_with_ending(
+            self._folders.rename_with_suffix(
                 directory, topic, partition, names.DELETE_FOLDER_SUFFIX
             )
         ]
@@ -177,7 +178,7 @@ class MovingLogs:
         self._vfs.mkdirs(folder)
         # Create this file first: without it, a start would mistake the folder for a complete log.
         file = self._vfs.open(self._marker_path(folder), OpenMode.CREATE_NEW)
-        write_all(file, _COPYING)
+        write_all(file, _COPYING_MARKER_CONTENT)
         file.fsync()
         self._vfs.fsync_dir(folder)
         self._folders.rewrite_partition_metadata(directory, log.topic, log.partition, log.topic_id)
@@ -216,16 +217,16 @@ class MovingLogs:
         self._checkpoints.forget(copy.key)
         if copy.directory.offline:
             return None  # the next start renames the folder
-        return self._folders.rename_with_ending(
+        return self._folders.rename_with_suffix(
             copy.directory, copy.topic, copy.partition, names.DELETE_FOLDER_SUFFIX
         )
 
-    def note_complete(self, copy: Log) -> None:
+    def mark_copy_complete(self, copy: Log) -> None:
         """Note that the copy is complete and synced, except for records that arrive later. Blocks.
 
         Raises OSError if the disk fails.
         """
-        replace_file(self._vfs, self._marker_path(copy.folder), _COMPLETE)
+        replace_file(self._vfs, self._marker_path(copy.folder), _COMPLETE_MARKER_CONTENT)
 
     def finish(self, copy: Log, before: LogDirectory) -> None:
         """Durably complete the move out of the directory `before`. Blocks.

@@ -22,7 +22,7 @@ from ottla.core.identifiers import Uuid
 from storage.checkpoints.cache import Checkpoints
 from storage.directories.directory import LogDirectory
 from storage.log.log import Log
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.manager.agenda import HousekeepingSchedule
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
@@ -34,7 +34,7 @@ class OpenLogs:
     """The open logs of a broker, with their recent changes and high watermarks."""
 
     def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
-        self.hold: Callable[[Log], ArchiveHold] = lambda _: NO_ARCHIVE_HOLD
+        self.hold: Callable[[Log], ArchiveRetentionConstraint] = lambda _: NO_ARCHIVE_CONSTRAINT
         """Returns which records of a log retention and compaction must keep for the archive.
 
         Only the event loop calls it.
@@ -163,10 +163,10 @@ class OpenLogs:
         # Reads normally drop the finished transactions from the producer state. Without this, they
         # would pile up on a replica that nobody reads.
         for log in filter(attrgetter("producers.has_transactions"), changed_watermarks):
-            log.producers.forget_decided(self.high_watermark(log))
+            log.producers.forget_decided_transactions(self.high_watermark(log))
 
 
-class RetiredFolders:
+class FoldersAwaitingDeletion:
     """Folders that are out of use, with the time from which each may be removed."""
 
     def __init__(self) -> None:

@@ -11,31 +11,31 @@ from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.checkpoints.cache import LogKey
 from storage.config import LogConfig
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
-from storage.directories.folders import Folders
+from storage.directories.folders import PartitionFolders
 from storage.errors import (
-    DISK_FULL,
+    DISK_FULL_ERRNOS,
     DiskFull,
+    LogFolderMissing,
     NewerFormat,
-    NoFolder,
     OutOfDescriptors,
     is_resource_shortage,
 )
 from storage.log.log import Log
-from storage.manager.absent_logs import AbsentLogs
+from storage.manager.absent_logs import LostLogDetector
 from storage.manager.moving import MovingLogs
-from storage.manager.open_logs import OpenLogs, RetiredFolders
-from storage.manager.placement import NewCopy
+from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs
+from storage.manager.placement import NewReplicaPlacement
 from storage.manager.unused_folders import UnusedFolders
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-PREFERRED_DIRECTORIES_MAX = 10_000  # the most partitions whose chosen directory is remembered
+DIRECTORY_PREFERENCES_MAX = 10_000  # the most partitions whose chosen directory is remembered
 
 
 class LogOpener:
@@ -50,13 +50,13 @@ class LogOpener:
         self,
         directories: Directories,
         *,
-        folders: Folders,
+        folders: PartitionFolders,
         lock: threading.Lock,
         logs: OpenLogs,
-        retired: RetiredFolders,
+        retired: FoldersAwaitingDeletion,
         unused: UnusedFolders,
         moving: MovingLogs,
-        absent: AbsentLogs,
+        absent: LostLogDetector,
         rename_away: Callable[[LogDirectory, str, int, str], str],
         clock: Clock,
         vfs: Vfs,
@@ -89,7 +89,7 @@ class LogOpener:
         is_replicated: bool,
         is_new: bool,
         accepts_loss: bool,
-        copy: NewCopy | None,
+        copy: NewReplicaPlacement | None,
     ) -> Log:
         """Load a log that is not open. Blocks. See `LogManager.open_log`, its only caller."""
         directory: LogDirectory | None = None
@@ -104,7 +104,7 @@ class LogOpener:
 
         # A *released* log is out of use, but not yet closed. Close those that share this
         # partition's folder or topic id.
-        self._unused.close_released(is_in_the_way)
+        self._unused.close_released_logs(is_in_the_way)
         try:
             with self._folders_lock:
                 directory = self._folders.find(
@@ -112,7 +112,7 @@ class LogOpener:
                 ) or self._unused.restore(topic, partition, topic_id)
                 # Each open log needs a descriptor. A quarter of the descriptors is left for sealed
                 # segments and connections.
-                if len(self._logs) >= self._vfs.files_max() * 3 // 4:
+                if len(self._logs) >= self._vfs.open_files_max() * 3 // 4:
                     raise OutOfDescriptors(
                         f"{topic}-{partition}: {len(self._logs)} logs are open, three quarters of "
                         "the files that this process may open; raise the limit (ulimit -n)"
@@ -121,7 +121,7 @@ class LogOpener:
                     if may_exist:
                         self._directories.check_all_online(f"{topic}-{partition}")
                     if not may_create:
-                        raise NoFolder(f"{topic}-{partition} has no folder")
+                        raise LogFolderMissing(f"{topic}-{partition} has no folder")
                     last_directory = self._check_may_create(
                         topic,
                         partition,
@@ -147,12 +147,12 @@ class LogOpener:
             log = self._load(directory, topic, partition, topic_id, config, is_replicated)
             for directory in other_directories:
                 other = self._load(directory, topic, partition, topic_id, config, is_replicated)
-                log = self._keep_longer_log(log, other)
+                log = self._resolve_duplicate_logs(log, other)
             return log
         except NewerFormat as error:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
         except OSError as error:
-            if error.errno in DISK_FULL:
+            if error.errno in DISK_FULL_ERRNOS:
                 if directory is None:
                     raise DiskFull(f"{topic}-{partition}: {error}") from error
                 raise directory.free_space.refused() from error
@@ -222,9 +222,9 @@ class LogOpener:
         )
         # On a full disk, free ballast (filler files) to open the log. Retention cannot free space
         # in a log that is not open.
-        return with_ballast(self._vfs, directory.path, load, is_routine=True)
+        return retry_freeing_ballast(self._vfs, directory.path, load, is_routine=True)
 
-    def _keep_longer_log(self, first: Log, other: Log) -> Log:
+    def _resolve_duplicate_logs(self, first: Log, other: Log) -> Log:
         """Of two logs of one partition, keep the one with the later leader epoch, or else the one
         with the later end.
 
@@ -256,7 +256,7 @@ class LogOpener:
         return longer
 
     def choose_directory(
-        self, topic: str, partition: int, copy: NewCopy | None = None
+        self, topic: str, partition: int, copy: NewReplicaPlacement | None = None
     ) -> LogDirectory:
         """Choose the directory for a new log.
 
@@ -266,12 +266,12 @@ class LogOpener:
         if preferred is not None and not (preferred.offline or preferred.is_cordoned):
             return preferred
         if copy is not None:
-            return self._directories.choose_for_copy(copy.directory_id)
+            return self._directories.choose_for_replica_copy(copy.directory_id)
         return self._directories.choose_for_new_log(self._logs.counts())
 
     def prefer(self, topic: str, partition: int, directory: LogDirectory) -> None:
         """If this process creates the partition's log, create it in `directory`."""
-        if len(self._preferred) < PREFERRED_DIRECTORIES_MAX:
+        if len(self._preferred) < DIRECTORY_PREFERENCES_MAX:
             self._preferred[topic, partition] = directory
 
 

@@ -26,10 +26,10 @@ from crc32c import crc32c
 
 from ottla.core.identifiers import Uuid
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.directories.directory import LogDirectory
-from storage.directories.folders import Folders
-from storage.errors import DISK_FULL, is_resource_shortage
+from storage.directories.folders import PartitionFolders
+from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.manager.open_logs import PartitionKey
 from storage.vfs import OpenMode, Vfs, replace_file
 
@@ -58,11 +58,13 @@ class PendingMove:
 class PendingMoves:
     """The moves that are running or waiting for their turn.
 
-    A change applies at once, and is durable after the next `save`. Only `save` and `has_source` may
-    run in worker threads.
+    A change applies at once, and is durable after the next `save`. Only `save` and
+    `is_still_in_source_directory` may run in worker threads.
     """
 
-    def __init__(self, directories: Sequence[LogDirectory], folders: Folders, vfs: Vfs) -> None:
+    def __init__(
+        self, directories: Sequence[LogDirectory], folders: PartitionFolders, vfs: Vfs
+    ) -> None:
         self._directories = directories
         self._folders = folders
         self._vfs = vfs
@@ -93,7 +95,7 @@ class PendingMoves:
         if (move := self._moves.pop(key, None)) is not None:
             self._unsaved.add(move.source)
 
-    def has_source(self, move: PendingMove) -> bool:
+    def is_still_in_source_directory(self, move: PendingMove) -> bool:
         """Whether the log's folder is still in the directory that it is to leave. Blocks."""
         try:
             return self._folders.topic_id(move.source, move.topic, move.partition) == move.topic_id
@@ -106,7 +108,7 @@ class PendingMoves:
     def needs_save(self) -> bool:
         return bool(self._unsaved)
 
-    def stored_target(self, key: PartitionKey) -> LogDirectory | None:
+    def stored_target_directory(self, key: PartitionKey) -> LogDirectory | None:
         """Return the directory to which the files say that a log moves, or None."""
         stored = (moves[key] for moves in [*self._stored.values()] if key in moves)
         return next((move.target for move in stored), None)
@@ -130,12 +132,14 @@ class PendingMoves:
             f"{move.target.directory_id.hex()}\n"
             for move in moves.values()
         ).encode()
-        path = os.path.join(directory.path, names.PENDING_MOVES)
+        path = os.path.join(directory.path, names.PENDING_MOVES_FILE)
         write = partial(replace_file, self._vfs, path, b"%08x\n%b" % (crc32c(lines), lines))
         try:
-            with_ballast(self._vfs, directory.path, write)  # a move may be what frees the disk
+            retry_freeing_ballast(
+                self._vfs, directory.path, write
+            )  # a move may be what frees the disk
         except OSError as error:
-            if error.errno in DISK_FULL or is_resource_shortage(error):
+            if error.errno in DISK_FULL_ERRNOS or is_resource_shortage(error):
                 logger.warning("%s was not written: %s", path, error)
                 self._unsaved.add(directory)
             else:
@@ -160,7 +164,7 @@ class PendingMoves:
                 self.put(move)
 
     def _read(self, directory: LogDirectory) -> None:
-        path = os.path.join(directory.path, names.PENDING_MOVES)
+        path = os.path.join(directory.path, names.PENDING_MOVES_FILE)
         if not self._vfs.exists(path):
             return
         with closing(self._vfs.open(path, OpenMode.READ)) as file:
@@ -181,7 +185,7 @@ class PendingMoves:
                 continue
             move = PendingMove(topic, bytes.fromhex(topic_id), int(partition), directory, target)
             stored[move.key] = move
-            if self.has_source(move):
+            if self.is_still_in_source_directory(move):
                 self._moves[move.key] = move
             else:
                 self._unsaved.add(directory)

@@ -9,7 +9,7 @@ from ottla.core.identifiers import Uuid
 
 
 @dataclass(frozen=True, slots=True)
-class NewCopy:
+class NewReplicaPlacement:
     """Describes a log that, if it has to be created, will copy its records from another broker."""
 
     directory_id: Uuid | None
@@ -24,14 +24,15 @@ class Placement(Protocol):
     A broker implements this only if it has several directories.
     """
 
-    def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
-        """Return a `NewCopy` if a new log of this partition would copy another broker's records.
+    def placement_for_new_log(self, topic_id: Uuid, partition: int) -> NewReplicaPlacement | None:
+        """Return a `NewReplicaPlacement` if a new log of this partition would copy another broker's
+        records.
 
         Returns None for the log of a new partition, and while the cluster knows no directories.
         """
         ...
 
-    def may_swap(self, topic_id: Uuid, partition: int) -> bool:
+    def may_swap_in_moved_log(self, topic_id: Uuid, partition: int) -> bool:
         """Whether a log may be replaced by its copy in another directory."""
         ...
 

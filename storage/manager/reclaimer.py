@@ -17,12 +17,17 @@ from storage import ballast
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.log.log import Log
-from storage.log.reclaiming import RewritePlan, plan_rewrite, replace_segments, write_copy
+from storage.log.reclaiming import (
+    SegmentTrimPlan,
+    plan_oldest_segment_trim,
+    replace_segments,
+    write_trimmed_segment,
+)
 from storage.manager.ageing import ExpiryScheduler
 from storage.manager.checkpoint_writer import CheckpointWriter
 from storage.manager.directory_threads import DirectoryThreads
 from storage.manager.open_logs import OpenLogs
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 from storage.segments import swap
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
@@ -32,7 +37,7 @@ _log = logging.getLogger(__name__)
 REWRITE_RETRY_MS = 10_000
 
 
-class Reclaimer:
+class DiskSpaceReclaimer:
     """Applies retention at once, and carries out the rewrites that log/reclaiming.py plans.
 
     After a rewrite has failed, the next one waits for REWRITE_RETRY_MS in all directories.
@@ -76,7 +81,7 @@ class Reclaimer:
                 if self._plan_rewrite(log, spare_bytes) is not None:
                     rewritable.append(log)
 
-        await for_each(self._logs.in_directory(directory), apply_retention)
+        await for_each_in_slices(self._logs.in_directory(directory), apply_retention)
         for log in rewritable:
             await self._unlink(directory)
             measure = self._directories.measure_free_space
@@ -96,7 +101,7 @@ class Reclaimer:
                     await self._rewrite(log, plan)
                 spare_bytes = 0
 
-    def _plan_rewrite(self, log: Log, spare_bytes: int = 0) -> RewritePlan | None:
+    def _plan_rewrite(self, log: Log, spare_bytes: int = 0) -> SegmentTrimPlan | None:
         """Return how to shorten the log's oldest segment, or None.
 
         `spare_bytes` is the ballast that may be deleted.
@@ -105,7 +110,9 @@ class Reclaimer:
             return None
         try:
             high_watermark, hold = self._logs.high_watermark(log), self._logs.hold(log)
-            return plan_rewrite(log, self._clock, high_watermark, hold, spare_bytes=spare_bytes)
+            return plan_oldest_segment_trim(
+                log, self._clock, high_watermark, hold, spare_bytes=spare_bytes
+            )
         except DecodeError as error:
             log.reader.report_decode_error(error)
         except OSError as error:
@@ -113,7 +120,7 @@ class Reclaimer:
                 log.reader.fail_reading(error)
         return None
 
-    async def _rewrite(self, log: Log, plan: RewritePlan) -> None:
+    async def _rewrite(self, log: Log, plan: SegmentTrimPlan) -> None:
         """Raise the log start offset, and replace the segment with its shortened copy."""
         truncations, first_offset = log.truncations, plan.segment.base_offset
         log.rewrites.is_running = True
@@ -129,15 +136,17 @@ class Reclaimer:
                 plan.reason,
             )
             log.advance_log_start(plan.log_start_offset)
-            log.facts.record_start()
+            log.facts.record_log_start_offset()
             # The rewrite leaves a gap at the start of the segment. First make the log start offset
             # and the recovery point durable, so that after a crash the gap lies below both and is
             # not taken for damage.
-            await self._threads.run(log.directory, log.flush_sealed)
+            await self._threads.run(log.directory, log.flush_sealed_segments)
             self._checkpoint_writer.note(log)
             if not await self._checkpoint_writer.commit_in_thread():
                 raise OSError("the checkpoints were not written")
-            entry = await self._threads.run(log.directory, write_copy, self._vfs, log, plan)
+            entry = await self._threads.run(
+                log.directory, write_trimmed_segment, self._vfs, log, plan
+            )
             if log.truncations != truncations or not await replace_segments(
                 log, [plan.segment], entry
             ):

@@ -29,14 +29,14 @@ from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import NIL_UUID, Uuid
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
-from storage.directories.folders import Folders
-from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
+from storage.directories.folders import PartitionFolders
+from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
 from storage.log.log import Log
-from storage.manager.open_logs import OpenLogs, PartitionKey, RetiredFolders
+from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs, PartitionKey
 from storage.vfs import Vfs, read_file
 
 logger = logging.getLogger(__name__)
@@ -80,10 +80,10 @@ class UnusedFolders:
         self,
         directories: Sequence[LogDirectory],
         *,
-        folders: Folders,
+        folders: PartitionFolders,
         lock: threading.Lock,
         logs: OpenLogs,
-        retired: RetiredFolders,
+        retired: FoldersAwaitingDeletion,
         checkpoints: Checkpoints,
         clock: Clock,
         vfs: Vfs,
@@ -187,7 +187,7 @@ class UnusedFolders:
             why,
         )
 
-    def close_released(self, concerns: Callable[[Log], bool] = lambda _: True) -> None:
+    def close_released_logs(self, concerns: Callable[[Log], bool] = lambda _: True) -> None:
         """Sync and close released logs, and wait until the folders of deleted logs are renamed.
 
         Only the logs for which `concerns` returns True are handled. Blocks.
@@ -224,7 +224,7 @@ class UnusedFolders:
 
     def find_all(self) -> list[UnusedFolder]:
         """Return the unused folders in the directories that are online. Blocks."""
-        self.close_released()
+        self.close_released_logs()
         unused: list[UnusedFolder] = []
         for directory in self._directories:
             self._run_if_online(
@@ -333,7 +333,9 @@ class UnusedFolders:
         if self._topic_id(folder.path) != topic_id:
             return None
         path = self._folders.path(folder.directory, topic, partition)
-        with_ballast(self._vfs, os.path.dirname(path), partial(self._vfs.rename, folder.path, path))
+        retry_freeing_ballast(
+            self._vfs, os.path.dirname(path), partial(self._vfs.rename, folder.path, path)
+        )
         logger.info("%s is in use again: renamed to %s", folder.path, path)
         return folder.directory
 
@@ -348,7 +350,7 @@ class UnusedFolders:
     def keep(self, folder: UnusedFolder) -> UnusedFolder:
         """Keep the folder of a deleted topic for an undeletion. Returns it with its new path."""
         if not folder.is_kept:
-            self._change_if_unused(folder, self._rename_to_kept)
+            self._change_folder_if_unused(folder, self._rename_to_kept)
         return self._by_key.get(folder.key, folder)
 
     def remove(self, folder: UnusedFolder, why: str) -> None:
@@ -362,7 +364,7 @@ class UnusedFolders:
             self._retired.add(self._clock.now_ms(), path)
             logger.warning("%s is removed: %s", folder.path, why)
 
-        self._change_if_unused(folder, rename_for_deletion)
+        self._change_folder_if_unused(folder, rename_for_deletion)
 
     def set_aside(self, folder: UnusedFolder, why: str) -> None:
         """Rename a folder to end in -stray. It is never opened or removed."""
@@ -374,7 +376,7 @@ class UnusedFolders:
             self._forget(folder)
             logger.warning("%s is renamed to %s: %s", folder.path, path, why)
 
-        self._change_if_unused(folder, rename_to_stray)
+        self._change_folder_if_unused(folder, rename_to_stray)
 
     def unlink_removed(self) -> None:
         """Remove the files of the folders that are due, before housekeeping does. Blocks."""
@@ -384,7 +386,7 @@ class UnusedFolders:
             except OSError as error:
                 logger.error("%s could not be removed: %s", path, error)
 
-    def _change_if_unused(
+    def _change_folder_if_unused(
         self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]
     ) -> None:
         """Call `change` with the lock held, unless the folder is unreadable, in use again,
@@ -408,11 +410,13 @@ class UnusedFolders:
             self._run_if_online(folder.directory, apply_if_unchanged, folder)
 
     def _rename_to_kept(self, folder: UnusedFolder) -> None:
-        name = names.retired_name(
+        name = names.retired_folder_name(
             folder.topic, folder.partition, folder.topic_id, names.KEPT_FOLDER_SUFFIX
         )
         path = os.path.join(folder.directory.path, name)
-        with_ballast(self._vfs, os.path.dirname(path), partial(self._vfs.rename, folder.path, path))
+        retry_freeing_ballast(
+            self._vfs, os.path.dirname(path), partial(self._vfs.rename, folder.path, path)
+        )
         self._by_key[folder.key] = replace(folder, path=path)
         logger.info("%s is not in use: renamed to %s", folder.path, path)
 
@@ -429,7 +433,7 @@ class UnusedFolders:
             if not directory.offline:
                 work(argument)
         except OSError as error:
-            if error.errno in DISK_FULL or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
+            if error.errno in DISK_FULL_ERRNOS or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
                 logger.warning("unused folders in %s stay for now: %s", directory.path, error)
             else:
                 directory.fail(error)

@@ -22,7 +22,7 @@ from ottla.core.clock import Clock
 from storage.config import NEVER
 
 
-class RemovedDeletions(NamedTuple):
+class RemovedTombstones(NamedTuple):
     """The offset below which a log may have removed tombstones and transaction markers.
 
     The log also lacks the records that those tombstones deleted or those markers aborted. `version`
@@ -33,7 +33,7 @@ class RemovedDeletions(NamedTuple):
     version: int = 0
 
 
-class PendingDeletions(NamedTuple):
+class PendingTombstones(NamedTuple):
     """The deletions that the last pass kept, and that only wait for a time or for other replicas.
 
     All lie below `end_offset`. The deletions whose horizon had passed lie below `expired_offset`.
@@ -53,14 +53,14 @@ class PendingDeletions(NamedTuple):
         return self.end_offset if timestamp_ms >= self.last_horizon_ms else self.expired_offset
 
 
-class DeletionState(NamedTuple):
+class TombstoneState(NamedTuple):
     """What the manifest stores about a log's tombstones and transaction markers."""
 
-    removed: RemovedDeletions = RemovedDeletions()
-    pending: PendingDeletions = PendingDeletions()
+    removed: RemovedTombstones = RemovedTombstones()
+    pending: PendingTombstones = PendingTombstones()
 
 
-class DeletionLimits(NamedTuple):
+class TombstoneRemovalLimits(NamedTuple):
     """Which tombstones and markers the other replicas allow compaction to remove.
 
     The defaults suit a log without other replicas.
@@ -76,8 +76,8 @@ class DeletionLimits(NamedTuple):
     wait_ms_max: int = NEVER
 
 
-NO_REPLICA_LIMITS: Final = DeletionLimits()
-KEEP_ALL: Final = DeletionLimits(removable_below_offset=0)
+NO_REPLICA_LIMITS: Final = TombstoneRemovalLimits()
+KEEP_ALL_TOMBSTONES: Final = TombstoneRemovalLimits(removable_below_offset=0)
 
 
 class CompactionProgress(NamedTuple):
@@ -103,7 +103,7 @@ class CompactionProgress(NamedTuple):
         return min(source.removed_offset, end_offset) <= max(base_offset, compacted_offset)
 
 
-class Deletions:
+class TombstoneTracker:
     """Tracks the removed and pending deletions of one log. Runs on the event loop.
 
     `record` queues a commit of the manifest. A change is therefore durable before any later change
@@ -114,24 +114,24 @@ class Deletions:
 
     def __init__(
         self,
-        state: DeletionState,
+        state: TombstoneState,
         identity: bytes,
         clock: Clock,
-        record: Callable[[DeletionState], object],
+        record: Callable[[TombstoneState], object],
     ) -> None:
         self.removed, self.pending = state
         self.record = record
         self._identity = identity
         self._clock = clock
 
-    def assume_all_removed(self, log_end_offset: int) -> DeletionState:
+    def assume_tombstones_removed(self, log_end_offset: int) -> TombstoneState:
         """Assume that any deletion may be removed or due, because the state is lost.
 
         The caller records the result.
         """
         self.removed = self._new_removal(log_end_offset)
-        self.pending = PendingDeletions(log_end_offset, log_end_offset, 0, 0)
-        return DeletionState(self.removed, self.pending)
+        self.pending = PendingTombstones(log_end_offset, log_end_offset, 0, 0)
+        return TombstoneState(self.removed, self.pending)
 
     def note_removal(self, end_offset: int) -> None:
         """Note that deletions below `end_offset` are about to be removed."""
@@ -147,23 +147,23 @@ class Deletions:
         if log_end_offset < self.removed.end_offset:
             self.inherit(self._new_removal(log_end_offset))
 
-    def inherit(self, removed: RemovedDeletions) -> None:
+    def inherit(self, removed: RemovedTombstones) -> None:
         """Adopt and save `removed`. An empty log does this before it copies another log."""
         if removed != self.removed:
             self.removed = removed
             self.save()
 
-    def note_pending(self, pending: PendingDeletions) -> None:
+    def note_pending(self, pending: PendingTombstones) -> None:
         if pending != self.pending:
             self.pending = pending
             self.save()
 
     def save(self) -> None:
-        self.record(DeletionState(self.removed, self.pending))
+        self.record(TombstoneState(self.removed, self.pending))
 
-    def _new_removal(self, end_offset: int) -> RemovedDeletions:
-        """Return a `RemovedDeletions` up to `end_offset` with a new version, which is a hash."""
+    def _new_removal(self, end_offset: int) -> RemovedTombstones:
+        """Return a `RemovedTombstones` up to `end_offset` with a new version, which is a hash."""
         seed = b"%b %d %d" % (self._identity, self.removed.version, self._clock.timestamp_ms())
-        return RemovedDeletions(
+        return RemovedTombstones(
             end_offset, int.from_bytes(blake2b(seed, digest_size=7).digest(), "big")
         )

@@ -23,10 +23,10 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.ballast import with_ballast
-from storage.errors import DISK_FULL
-from storage.manifest.manifest import ENTRY_BYTES, VERSION, Manifest, decode, encode
-from storage.segments.scan import read_pages
+from storage.ballast import retry_freeing_ballast
+from storage.errors import DISK_FULL_ERRNOS
+from storage.manifest.manifest import SEGMENT_ENTRY_BYTES_MIN, VERSION, Manifest, decode, encode
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file
 
 SLOT_BYTES_MIN: Final = 4096
@@ -47,13 +47,15 @@ class ManifestFile:
 
     def __init__(self, vfs: Vfs, folder: str) -> None:
         self._vfs = vfs
-        self.path = os.path.join(folder, names.MANIFEST)
+        self.path = os.path.join(folder, names.MANIFEST_FILE)
         self._slot_bytes = 0  # if 0, the next write creates a new file
         self._next_slot = 0
         # Whether the current slot is synced. An earlier process may not have synced it.
         self._is_synced = False
 
-    def read(self, read: Callable[[VfsFile, int, int], bytes] = read_pages) -> Manifest | None:
+    def read(
+        self, read: Callable[[VfsFile, int, int], bytes] = read_filling_bad_pages
+    ) -> Manifest | None:
         """Return the newest valid manifest, or None if there is none.
 
         Raises NewerFormat. The argument `read` is the function that reads the file's bytes.
@@ -107,9 +109,9 @@ class ManifestFile:
         try:
             self._create(slot)
         except OSError as error:
-            if error.errno not in DISK_FULL or not 0 < self._slot_bytes < len(slot):
+            if error.errno not in DISK_FULL_ERRNOS or not 0 < self._slot_bytes < len(slot):
                 raise
-            surplus_entries = (len(slot) - self._slot_bytes) // ENTRY_BYTES + 1
+            surplus_entries = (len(slot) - self._slot_bytes) // SEGMENT_ENTRY_BYTES_MIN + 1
             shorter = replace(manifest, segments=manifest.segments[:-surplus_entries])
             if not self._overwrite(_encode_slot(shorter), is_durable=is_durable):
                 raise
@@ -130,7 +132,9 @@ class ManifestFile:
             position, rest = self._next_slot * self._slot_bytes, memoryview(slot)
             directory = os.path.dirname(os.path.dirname(self.path))
             while rest:
-                count = with_ballast(self._vfs, directory, partial(file.pwrite, rest, position))
+                count = retry_freeing_ballast(
+                    self._vfs, directory, partial(file.pwrite, rest, position)
+                )
                 if not count:
                     raise OSError(errno.EIO, "a write took no bytes", self.path)
                 position, rest = position + count, rest[count:]

@@ -20,8 +20,8 @@ manifests of `metadata.version` 29.
 
 A *digest* is a checksum of a whole segment (segments/entries.py). A *swap* replaces segments with a
 rewritten one, whose files are first written as `*.cleaned`. A *damaged range* is a span of offsets
-whose bytes are corrupt or missing. `Removed` and `Pending` are the fields of `RemovedDeletions` and
-`PendingDeletions` (deletions.py). *Marker files* are the small files that replace the manifest
+whose bytes are corrupt or missing. `Removed` and `Pending` are the fields of `RemovedTombstones`
+and `PendingTombstones` (deletions.py). *Marker files* are the small files that replace the manifest
 below `metadata.version` 29; they are unrelated to transaction markers.
 """
 
@@ -37,24 +37,24 @@ from typing import Any, Final
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
 from storage.errors import NewerFormat
-from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
+from storage.manifest.deletions import PendingTombstones, RemovedTombstones, TombstoneState
 from storage.manifest.trust import LogTrust
 from storage.segments.entries import (
-    NO_BATCHES,
-    SegmentContent,
-    SegmentEntry,
+    EMPTY_SEGMENT_FINGERPRINT,
+    ManifestSegmentEntry,
+    SegmentFingerprint,
     TransactionIndexChecksum,
 )
 
 VERSION: Final = 2
-_HEADER: Final = struct.Struct(">HQ16sI qqI B? qq qq ?6q HI")
-_OFFSET: Final = struct.Struct(">q")
-_ENTRY: Final = struct.Struct(">qq qIIII iI")
-_ENTRY_V2: Final = struct.Struct(_ENTRY.format + "?")
-ENTRY_BYTES: Final = _ENTRY.size
+_HEADER_STRUCT: Final = struct.Struct(">HQ16sI qqI B? qq qq ?6q HI")
+_OFFSET_STRUCT: Final = struct.Struct(">q")
+_SEGMENT_ENTRY_STRUCT: Final = struct.Struct(">qq qIIII iI")
+_SEGMENT_ENTRY_V2_STRUCT: Final = struct.Struct(_SEGMENT_ENTRY_STRUCT.format + "?")
+SEGMENT_ENTRY_BYTES_MIN: Final = _SEGMENT_ENTRY_STRUCT.size
 """The smallest size of a segment's entry."""
 _NO_OFFSET: Final = -1
-_UNKNOWN_CONTENT: Final = SegmentContent(size=-1)
+_UNKNOWN_CONTENT: Final = SegmentFingerprint(size=-1)
 _UNKNOWN_INDEX_CHECKSUM: Final = TransactionIndexChecksum(size=-2)
 
 
@@ -107,9 +107,9 @@ class Manifest:
     """
     pending_swap: tuple[int, int] | None = None
     """(base offset, end offset) of a segment whose `*.cleaned` files are replacing others."""
-    deletions: DeletionState | None = field(default_factory=DeletionState)
+    deletions: TombstoneState | None = field(default_factory=TombstoneState)
     """The log's removed and pending tombstones and transaction markers, or None if unknown."""
-    segments: tuple[SegmentEntry, ...] = ()
+    segments: tuple[ManifestSegmentEntry, ...] = ()
 
     @property
     def synced_offset(self) -> int:
@@ -146,7 +146,7 @@ class Manifest:
         deleted_below, resets = min(deleted_below, start_offset), self.resets + 1
         return self.changed(start_offset=start_offset, deleted_below=deleted_below, resets=resets)
 
-    def with_gap(self, gap_offset: int) -> Manifest:
+    def with_gap_offset(self, gap_offset: int) -> Manifest:
         """Return the manifest after an append has skipped the offsets just below `gap_offset`."""
         return self.changed(gap_offset=max(self.gap_offset, gap_offset))
 
@@ -155,7 +155,7 @@ class Manifest:
         kept_entries = tuple(entry for entry in self.segments if entry.base_offset >= offset)
         return self.started_at(offset, offset).changed(segments=kept_entries)
 
-    def truncated(self, offset: int, content: SegmentContent | None) -> Manifest:
+    def truncated(self, offset: int, content: SegmentFingerprint | None) -> Manifest:
         """Return the manifest after a truncation to `offset`.
 
         `content` describes the rest of the cut segment.
@@ -165,7 +165,7 @@ class Manifest:
             kept_entries[-1] = kept_entries[-1]._replace(end_offset=offset, content=content)
         return self.with_start_lowered(offset).changed(segments=tuple(kept_entries))
 
-    def with_segments_swapped(self, entry: SegmentEntry) -> Manifest:
+    def with_segments_swapped(self, entry: ManifestSegmentEntry) -> Manifest:
         """Return the manifest after `entry` has replaced the segments in its range.
 
         If the replaced segments are not listed yet, the manifest is returned unchanged.
@@ -176,7 +176,7 @@ class Manifest:
         after = (listed for listed in self.segments if listed.base_offset >= entry.end_offset)
         return self.changed(segments=(*before, entry, *after))
 
-    def without_content(self, base_offset: int) -> Manifest:
+    def without_segment_digest(self, base_offset: int) -> Manifest:
         """Return the manifest without the size and digest of one segment.
 
         A repair needs this before it writes other batches into the segment.
@@ -187,20 +187,20 @@ class Manifest:
         )
         return self.changed(segments=tuple(entries))
 
-    def entry_at(self, base_offset: int) -> SegmentEntry | None:
+    def entry_at(self, base_offset: int) -> ManifestSegmentEntry | None:
         """Return the entry with this base offset, or None. The search begins at the end."""
         return next((e for e in reversed(self.segments) if e.base_offset == base_offset), None)
 
 
-def empty_entry(base_offset: int) -> SegmentEntry:
+def empty_segment_entry(base_offset: int) -> ManifestSegmentEntry:
     """Return the entry of a segment whose name is synced, but whose batches are not."""
-    return SegmentEntry(base_offset, base_offset, NO_BATCHES)
+    return ManifestSegmentEntry(base_offset, base_offset, EMPTY_SEGMENT_FINGERPRINT)
 
 
 def encode(manifest: Manifest) -> bytes:
-    deletions = manifest.deletions or DeletionState()
+    deletions = manifest.deletions or TombstoneState()
     has_blocks = any(entry.content and entry.content.has_blocks for entry in manifest.segments)
-    head = _HEADER.pack(
+    head = _HEADER_STRUCT.pack(
         VERSION if has_blocks else 1,
         manifest.generation,
         manifest.topic_id,
@@ -219,19 +219,19 @@ def encode(manifest: Manifest) -> bytes:
         len(manifest.damaged_offsets),
         len(manifest.segments),
     )
-    damaged = map(_OFFSET.pack, manifest.damaged_offsets)
-    entry_bytes = _ENTRY_V2.size if has_blocks else _ENTRY.size
+    damaged = map(_OFFSET_STRUCT.pack, manifest.damaged_offsets)
+    entry_bytes = _SEGMENT_ENTRY_V2_STRUCT.size if has_blocks else _SEGMENT_ENTRY_STRUCT.size
     entries = (_encode_entry(entry)[:entry_bytes] for entry in manifest.segments)
     return b"".join((head, *damaged, *entries))
 
 
-def _encode_entry(entry: SegmentEntry) -> bytes:
+def _encode_entry(entry: ManifestSegmentEntry) -> bytes:
     content, transactions = (
         entry.content or _UNKNOWN_CONTENT,
         entry.transactions or _UNKNOWN_INDEX_CHECKSUM,
     )
     offsets = entry.base_offset, entry.end_offset
-    return _ENTRY_V2.pack(*offsets, *content[:5], *transactions, content.has_blocks)
+    return _SEGMENT_ENTRY_V2_STRUCT.pack(*offsets, *content[:5], *transactions, content.has_blocks)
 
 
 def decode(data: bytes, name: str = "a manifest") -> Manifest:
@@ -246,17 +246,17 @@ def decode(data: bytes, name: str = "a manifest") -> Manifest:
 
 @lru_cache(maxsize=1)  # a start decodes a file, and then its equal copy in the checkpoints
 def _decode(data: bytes) -> Manifest:
-    fields = _HEADER.unpack_from(data)
+    fields = _HEADER_STRUCT.unpack_from(data)
     version, generation, topic_id, partition, start, deleted_below, resets = fields[:7]
     trust, is_refilling, gap_offset, replay_offset, swap_base, swap_end = fields[7:13]
     knows_deletions = fields[13]
-    deletions = DeletionState(RemovedDeletions(*fields[14:16]), PendingDeletions(*fields[16:20]))
+    deletions = TombstoneState(RemovedTombstones(*fields[14:16]), PendingTombstones(*fields[16:20]))
     damaged_count, segment_count = fields[20:]
-    entries_start = _HEADER.size + damaged_count * _OFFSET.size
-    entry = _ENTRY if version < 2 else _ENTRY_V2
+    entries_start = _HEADER_STRUCT.size + damaged_count * _OFFSET_STRUCT.size
+    entry = _SEGMENT_ENTRY_STRUCT if version < 2 else _SEGMENT_ENTRY_V2_STRUCT
     if len(data) != entries_start + segment_count * entry.size:
         raise ValueError(f"it has {len(data)} bytes")
-    damaged = _OFFSET.iter_unpack(data[_HEADER.size : entries_start])
+    damaged = _OFFSET_STRUCT.iter_unpack(data[_HEADER_STRUCT.size : entries_start])
     segments = tuple(_decode_entries(entry.iter_unpack(data[entries_start:])))
     if any(
         previous.end_offset != following.base_offset for previous, following in pairwise(segments)
@@ -280,13 +280,13 @@ def _decode(data: bytes) -> Manifest:
     )
 
 
-def _decode_entries(rows: Iterable[tuple[Any, ...]]) -> Iterable[SegmentEntry]:
+def _decode_entries(rows: Iterable[tuple[Any, ...]]) -> Iterable[ManifestSegmentEntry]:
     for base_offset, end_offset, *rest in rows:
         content, transactions = (
-            SegmentContent(*rest[:5], *rest[7:]),
+            SegmentFingerprint(*rest[:5], *rest[7:]),
             TransactionIndexChecksum(*rest[5:7]),
         )
-        yield SegmentEntry(
+        yield ManifestSegmentEntry(
             base_offset,
             end_offset,
             None if content == _UNKNOWN_CONTENT else content,

@@ -37,20 +37,24 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.errors import DISK_FULL
-from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
+from storage.errors import DISK_FULL_ERRNOS
+from storage.manifest.deletions import PendingTombstones, RemovedTombstones, TombstoneState
 from storage.manifest.manifest import Manifest
 from storage.manifest.store import ManifestEdit
 from storage.segments import swap
-from storage.segments.entries import DAMAGED_INDEX_CHECKSUM, SegmentEntry, TransactionIndexChecksum
-from storage.segments.scan import read_pages, walk_headers
+from storage.segments.entries import (
+    DAMAGED_INDEX_CHECKSUM,
+    ManifestSegmentEntry,
+    TransactionIndexChecksum,
+)
+from storage.segments.scan import read_filling_bad_pages, walk_headers
 from storage.vfs import OpenMode, Vfs, read_file, read_file_uncached, replace_file, write_all
 
 logger = logging.getLogger(__name__)
 
-STATE_FILE: Final = "compaction.state"
+COMPACTION_STATE_FILE: Final = "compaction.state"
 REFILLING_FILE: Final = "refilling"
-_STATE: Final = Struct(">6q")
+_COMPACTION_STATE_STRUCT: Final = Struct(">6q")
 _INDEX_CHECKSUM_STRUCT: Final = Struct(">II")
 _LOG_SWAP_SUFFIX: Final = names.LOG_SUFFIX + names.SWAP_SUFFIX
 _MARKER_SUFFIXES: Final = (
@@ -58,7 +62,7 @@ _MARKER_SUFFIXES: Final = (
     names.DELETED_START_SUFFIX,
     *names.DAMAGE_SUFFIXES,
     names.GAP_SUFFIX,
-    STATE_FILE,
+    COMPACTION_STATE_FILE,
     REFILLING_FILE,
     names.UNCLEAN_MARKER,
 )
@@ -70,17 +74,19 @@ _MARKER_EXPLANATIONS: Final = {
 }
 
 
-def encode_state(state: DeletionState) -> bytes:
-    fields = _STATE.pack(*state.removed, *state.pending)
+def encode_state(state: TombstoneState) -> bytes:
+    fields = _COMPACTION_STATE_STRUCT.pack(*state.removed, *state.pending)
     return crc32c(fields).to_bytes(4, "big") + fields
 
 
-def decode_state(data: bytes) -> DeletionState:
+def decode_state(data: bytes) -> TombstoneState:
     """Decode what `encode_state` returned. Raises DecodeError if `data` is anything else."""
-    if len(data) != 4 + _STATE.size or int.from_bytes(data[:4], "big") != crc32c(data[4:]):
+    if len(data) != 4 + _COMPACTION_STATE_STRUCT.size or int.from_bytes(data[:4], "big") != crc32c(
+        data[4:]
+    ):
         raise DecodeError("its size or its CRC is wrong")
-    fields = _STATE.unpack_from(data, 4)
-    return DeletionState(RemovedDeletions(*fields[:2]), PendingDeletions(*fields[2:]))
+    fields = _COMPACTION_STATE_STRUCT.unpack_from(data, 4)
+    return TombstoneState(RemovedTombstones(*fields[:2]), PendingTombstones(*fields[2:]))
 
 
 class MarkerFiles:
@@ -90,7 +96,7 @@ class MarkerFiles:
     All methods block, and raise OSError.
     """
 
-    __slots__ = ("_folder", "_starts", "_sums", "_vfs", "_written", "is_staging")
+    __slots__ = ("_folder", "_starts", "_sums", "_vfs", "_written", "has_swap_files_pending")
 
     def __init__(self, vfs: Vfs, folder: str) -> None:
         self._vfs = vfs
@@ -98,7 +104,7 @@ class MarkerFiles:
         self._written = Manifest(b"", 0)
         self._sums: dict[int, TransactionIndexChecksum] = {}
         self._starts: list[int] = []  # the marked start offsets, the current one last
-        self.is_staging = False
+        self.has_swap_files_pending = False
 
     # Importing
 
@@ -119,12 +125,12 @@ class MarkerFiles:
                 names.offsets_in_file_names(found, names.REPLAY_SUFFIX), default=None
             ),
             damaged_offsets=tuple(names.offsets_in_file_names(found, names.DAMAGE_SUFFIX)),
-            deletions=self._read_state() if STATE_FILE in found else DeletionState(),
+            deletions=self._read_state() if COMPACTION_STATE_FILE in found else TombstoneState(),
         )
         return self._written
 
-    def _read_state(self) -> DeletionState | None:
-        path = self._path(STATE_FILE)
+    def _read_state(self) -> TombstoneState | None:
+        path = self._path(COMPACTION_STATE_FILE)
         try:
             return decode_state(read_file(self._vfs, path))
         except (DecodeError, OSError) as error:
@@ -137,7 +143,9 @@ class MarkerFiles:
         """Return the checksums of the transaction indexes, by base offset."""
         for base_offset in names.offsets_in_file_names(found, names.TRANSACTION_CHECKSUM_SUFFIX):
             file = self._vfs.open(self._index_checksum_path(base_offset), OpenMode.READ)
-            data = read_pages(file, min(file.size(), _INDEX_CHECKSUM_STRUCT.size + 1), 0)
+            data = read_filling_bad_pages(
+                file, min(file.size(), _INDEX_CHECKSUM_STRUCT.size + 1), 0
+            )
             is_whole = len(data) == _INDEX_CHECKSUM_STRUCT.size
             self._sums[base_offset] = (
                 TransactionIndexChecksum(*_INDEX_CHECKSUM_STRUCT.unpack(data))
@@ -164,29 +172,29 @@ class MarkerFiles:
         self._write_index_checksums(manifest)
         written = self._written
         if manifest.deletions is not None and manifest.deletions != written.deletions:
-            self._write_state(encode_state(manifest.deletions))
+            self._write_compaction_state(encode_state(manifest.deletions))
         if manifest.is_refilling != written.is_refilling:
-            self._set_marker(REFILLING_FILE, manifest.is_refilling)
+            self._create_or_remove_marker(REFILLING_FILE, manifest.is_refilling)
             self._vfs.fsync_dir(self._folder)
         self._written = written.changed(
             deletions=manifest.deletions, is_refilling=manifest.is_refilling
         )
         try:
-            self._write_hints(manifest)
+            self._write_recovery_hint_files(manifest)
         except OSError as error:
             # A full disk must not block the log's write queue, whose later steps free space.
-            if error.errno not in DISK_FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             logger.warning("%s: the disk has no room for a marker file", self._folder)
         return True
 
-    def _write_hints(self, manifest: Manifest) -> None:
+    def _write_recovery_hint_files(self, manifest: Manifest) -> None:
         """Create and remove the marker files for the damaged, replay and gap offsets."""
         old_names, new_names = _hint_file_names(self._written), _hint_file_names(manifest)
         for name in sorted(new_names - old_names):
-            self._set_marker(name, True)
+            self._create_or_remove_marker(name, True)
         for name in sorted(old_names - new_names):
-            self._set_marker(name, False)
+            self._create_or_remove_marker(name, False)
         self._written = manifest
 
     def _write_index_checksums(self, manifest: Manifest) -> None:
@@ -216,17 +224,17 @@ class MarkerFiles:
             write_all(file, data)
         file.fsync()
 
-    def _write_state(self, data: bytes) -> None:
+    def _write_compaction_state(self, data: bytes) -> None:
         """Write the state of the deletions.
 
         On a full disk the file is overwritten in place, since the steps that free space wait behind
         this write.
         """
-        path = self._path(STATE_FILE)
+        path = self._path(COMPACTION_STATE_FILE)
         try:
             replace_file(self._vfs, path, data)
         except OSError as error:
-            if error.errno not in DISK_FULL or not self._vfs.exists(path):
+            if error.errno not in DISK_FULL_ERRNOS or not self._vfs.exists(path):
                 raise
             with contextlib.closing(self._vfs.open(path, OpenMode.WRITE)) as file:
                 if file.pwrite(data, 0) < len(data):
@@ -237,11 +245,11 @@ class MarkerFiles:
     def has_pending_start_marker(self) -> bool:
         return bool(self._starts)
 
-    def mark_start(self, offset: int) -> None:
+    def write_log_start_marker(self, offset: int) -> None:
         self._starts.append(offset)
-        self.note_start_saved(0, is_saved=False)
+        self.on_log_start_checkpointed(0, is_saved=False)
 
-    def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
+    def on_log_start_checkpointed(self, offset: int, *, is_saved: bool) -> None:
         """Remove the outdated start markers.
 
         The newest marker stays until the checkpoints have a log start at or above it.
@@ -252,7 +260,9 @@ class MarkerFiles:
         kept_starts = [] if is_saved and newest_start <= offset else [newest_start]
         with contextlib.suppress(OSError):  # the next call tries again
             for start in kept_starts:
-                self._set_marker(names.segment_name(start) + names.DELETED_START_SUFFIX, True)
+                self._create_or_remove_marker(
+                    names.segment_name(start) + names.DELETED_START_SUFFIX, True
+                )
             for start in {*self._starts} - {*kept_starts}:
                 self._unlink(names.segment_name(start) + names.DELETED_START_SUFFIX)
             self._starts = kept_starts
@@ -260,16 +270,16 @@ class MarkerFiles:
     def find_damaged(self, manifest: Manifest, *, is_written: bool) -> list[str]:
         try:
             with contextlib.suppress(FileNotFoundError):
-                decode_state(read_file_uncached(self._vfs, self._path(STATE_FILE)))
+                decode_state(read_file_uncached(self._vfs, self._path(COMPACTION_STATE_FILE)))
         except DecodeError:
             self._written = self._written.changed(deletions=None)
-            return [self._path(STATE_FILE)]
+            return [self._path(COMPACTION_STATE_FILE)]
         return []
 
     # Compaction
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
-        self.is_staging = True
+    def begin_swap(self, entry: ManifestSegmentEntry, *, is_one_file: bool) -> ManifestEdit:
+        self.has_swap_files_pending = True
         if not is_one_file:
             self.stage(entry.base_offset)
         return lambda manifest: manifest.with_segments_swapped(entry)
@@ -287,7 +297,7 @@ class MarkerFiles:
         path = self._path(names.segment_name(base_offset))
         swap.install(self._vfs, path, names.SWAP_SUFFIX)
         swap.install(self._vfs, path, names.CLEANED_SUFFIX)
-        self.is_staging = False
+        self.has_swap_files_pending = False
 
     def complete_swaps(self, found: Sequence[str]) -> bool:
         """Complete or undo the swaps that a crash has interrupted. Returns whether there were any.
@@ -316,7 +326,7 @@ class MarkerFiles:
             raise DecodeError(f"{file.path} contains no batch")
         return end_offset
 
-    def _set_marker(self, name: str, exists: bool) -> None:
+    def _create_or_remove_marker(self, name: str, exists: bool) -> None:
         """Create or remove the empty marker file `name`."""
         if exists:
             self._vfs.open(self._path(name), OpenMode.CREATE).close()
@@ -343,12 +353,12 @@ def has_unclean_marker(found: Collection[str]) -> bool:
     return names.UNCLEAN_MARKER in found
 
 
-def is_transient(name: str) -> bool:
+def is_transient_marker(name: str) -> bool:
     """Whether this marker is needed only until the checkpoints contain the same information."""
     return name == names.UNCLEAN_MARKER or name.endswith(names.DELETED_START_SUFFIX)
 
 
-def is_obsolete(name: str, imported: Manifest, saved_start_offset: int | None) -> bool:
+def is_obsolete_marker(name: str, imported: Manifest, saved_start_offset: int | None) -> bool:
     """Whether recovery removes the transient marker `name`.
 
     `imported` is the manifest that was read from the marker files, and `saved_start_offset` is the
@@ -361,12 +371,12 @@ def is_obsolete(name: str, imported: Manifest, saved_start_offset: int | None) -
 
 def unreadable_paths(folder: str, imported: Manifest) -> list[str]:
     """Return the damaged files among those from which `MarkerFiles.read` made `imported`."""
-    return [os.path.join(folder, STATE_FILE)] if imported.deletions is None else []
+    return [os.path.join(folder, COMPACTION_STATE_FILE)] if imported.deletions is None else []
 
 
 def is_routine_marker(name: str) -> bool:
     """Whether a healthy log has this marker, so that `log verify` does not mention it."""
-    return name == STATE_FILE or os.path.splitext(name)[1] == names.GAP_SUFFIX
+    return name == COMPACTION_STATE_FILE or os.path.splitext(name)[1] == names.GAP_SUFFIX
 
 
 def explain_marker(name: str, found: Collection[str]) -> str | None:

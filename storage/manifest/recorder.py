@@ -33,13 +33,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.manifest.file import ManifestFile
-from storage.manifest.manifest import Manifest, empty_entry, encode
+from storage.manifest.manifest import Manifest, empty_segment_entry, encode
 from storage.manifest.marker_files import MarkerFiles
 from storage.manifest.store import FileStore, ManifestEdit, ManifestStore
 from storage.manifest.trust import LogTrust
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.segment import Segment
 from storage.vfs import Vfs
 
@@ -89,7 +89,7 @@ class ManifestRecorder:
         return self.manifest is not self._committed or self._should_import_marker_files
 
     @property
-    def is_start_saved(self) -> bool:
+    def is_log_start_durable(self) -> bool:
         """Whether the log start is durable.
 
         Without a manifest this is True, since the checkpoints save the log start.
@@ -108,7 +108,9 @@ class ManifestRecorder:
 
     @property
     def _should_import_marker_files(self) -> bool:
-        return not self.has_manifest and not self._store.is_staging and self._may_import()
+        return (
+            not self.has_manifest and not self._store.has_swap_files_pending and self._may_import()
+        )
 
     def cached(self, start_offset: int, deleted_below: int, trust: LogTrust) -> bytes | None:
         """Return the manifest's copy for the checkpoints, with these newer values.
@@ -150,7 +152,7 @@ class ManifestRecorder:
         try:
             self.change(edit, is_durable=is_durable)
         except OSError as error:
-            if error.errno not in DISK_FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
 
     def record_truncation(self, edit: ManifestEdit) -> None:
@@ -171,7 +173,10 @@ class ManifestRecorder:
             self.manifest = self.manifest.started_at(start_offset, deleted_below)
 
     def note_synced(
-        self, segments: Sequence[Segment], tail: SegmentEntry | None, is_current: Callable[[], bool]
+        self,
+        segments: Sequence[Segment],
+        tail: ManifestSegmentEntry | None,
+        is_current: Callable[[], bool],
     ) -> None:
         """List the segments that a flush has synced in the manifest. Only the part `tail` of the
         last segment is synced.
@@ -189,37 +194,37 @@ class ManifestRecorder:
                 entries.append(tail._replace(transactions=active.transactions.checksum))
             self.change(lambda manifest: manifest.changed(segments=tuple(entries)))
 
-    def tail_entry(self, base_offset: int) -> SegmentEntry:
+    def active_segment_entry(self, base_offset: int) -> ManifestSegmentEntry:
         """Return the recorded entry of the active segment."""
-        return self.manifest.entry_at(base_offset) or empty_entry(base_offset)
+        return self.manifest.entry_at(base_offset) or empty_segment_entry(base_offset)
 
     def remove_oldest(self, offset: int) -> None:
         """Record the removal of the segments below `offset`. Call this before they are removed."""
         self.try_change(lambda manifest: manifest.without_segments_below(offset))
-        self._mark_start(offset)
+        self._write_log_start_marker(offset)
 
-    def begin_anew(self, start_offset: int, deleted_below: int) -> None:
+    def reset_to_empty_log(self, start_offset: int, deleted_below: int) -> None:
         """Record a reset of the log.
 
         Call this after all segments are removed, and before the new one is created.
         """
         self.change(lambda manifest: manifest.with_start_reset(start_offset, deleted_below))
-        self._mark_start(start_offset)
+        self._write_log_start_marker(start_offset)
 
-    def _mark_start(self, offset: int) -> None:
+    def _write_log_start_marker(self, offset: int) -> None:
         with self._lock:
             if offset:
-                self._store.mark_start(offset)
+                self._store.write_log_start_marker(offset)
 
-    def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
+    def on_log_start_checkpointed(self, offset: int, *, is_saved: bool) -> None:
         """Note the outcome of writing the log start `offset` to the checkpoints."""
         with self._lock:
             if not self._is_closed:
-                self._store.note_start_saved(offset, is_saved=is_saved)
+                self._store.on_log_start_checkpointed(offset, is_saved=is_saved)
 
     # Swaps
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool = False) -> None:
+    def begin_swap(self, entry: ManifestSegmentEntry, *, is_one_file: bool = False) -> None:
         """Record that the `*.cleaned` files of `entry` are valid from now on.
 
         With `is_one_file`, only its .log file is replaced.
@@ -241,7 +246,7 @@ class ManifestRecorder:
     def commit(self, *, is_durable: bool = True) -> None:
         """Write the manifest if it has changed, or import the marker files if that is due."""
         with self._lock:
-            if self._is_closed or self._store.is_staging or not self.is_dirty:
+            if self._is_closed or self._store.has_swap_files_pending or not self.is_dirty:
                 return
             if not (self._should_import_marker_files and self._import_marker_files()):
                 self._write(self._store, is_durable=is_durable)
@@ -263,7 +268,7 @@ class ManifestRecorder:
                 self._sync_folder_name()
             self._write(self._file, is_durable=True)
         except OSError as error:
-            if error.errno not in DISK_FULL or self._file.exists:
+            if error.errno not in DISK_FULL_ERRNOS or self._file.exists:
                 raise
             return False
         markers, self._store = self._store, self._file
@@ -285,7 +290,7 @@ class ManifestRecorder:
                 self.manifest = replace(self.manifest)  # a new object makes `is_dirty` true
             return damaged
 
-    def write_again(self) -> None:
+    def rewrite_lost_manifest(self) -> None:
         """Write the manifest again after somebody has removed the folder's files."""
         with self._lock:
             if self.has_manifest:

@@ -21,7 +21,7 @@ from storage import names
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
 from storage.segments import swap
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.vfs import Vfs, read_uncached
 
 ManifestEdit: TypeAlias = Callable[[Manifest], Manifest]
@@ -31,7 +31,7 @@ class ManifestStore(Protocol):
     """The place that holds a log's manifest: a `FileStore` or `MarkerFiles` (marker_files.py)."""
 
     @property
-    def is_staging(self) -> bool:
+    def has_swap_files_pending(self) -> bool:
         """Whether a swap is under way that is recorded only by file names (`*.swap`).
 
         The manifest must not be written until that swap ends.
@@ -39,7 +39,7 @@ class ManifestStore(Protocol):
 
     @property
     def has_pending_start_marker(self) -> bool:
-        """Whether a start marker is waiting for `note_start_saved` to remove it."""
+        """Whether a start marker is waiting for `on_log_start_checkpointed` to remove it."""
 
     def with_next_generation(self, manifest: Manifest) -> Manifest:
         """Return `manifest` with the generation of the next write."""
@@ -47,13 +47,13 @@ class ManifestStore(Protocol):
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
         """Write `manifest`, and return whether it counts as committed."""
 
-    def mark_start(self, offset: int) -> None:
+    def write_log_start_marker(self, offset: int) -> None:
         """Record that the broker removes the segments below `offset`, even on a full disk."""
 
-    def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
+    def on_log_start_checkpointed(self, offset: int, *, is_saved: bool) -> None:
         """Note the outcome of writing the log start `offset` to the checkpoints."""
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
+    def begin_swap(self, entry: ManifestSegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         """Prepare the swap to the `*.cleaned` files of `entry`, and return the manifest's change.
 
         The swap takes effect once the caller has committed that change.
@@ -74,7 +74,7 @@ class FileStore:
 
     __slots__ = ("_file", "_folder", "_vfs")
 
-    is_staging = False
+    has_swap_files_pending = False
     has_pending_start_marker = False
 
     def __init__(self, vfs: Vfs, folder: str, file: ManifestFile) -> None:
@@ -93,13 +93,13 @@ class FileStore:
         self._file.write(manifest, is_durable=is_durable)
         return is_durable
 
-    def mark_start(self, offset: int) -> None:
+    def write_log_start_marker(self, offset: int) -> None:
         pass
 
-    def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
+    def on_log_start_checkpointed(self, offset: int, *, is_saved: bool) -> None:
         pass
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
+    def begin_swap(self, entry: ManifestSegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         self._vfs.fsync_dir(self._folder)
         pending = entry.base_offset, entry.end_offset
         return lambda manifest: manifest.with_segments_swapped(entry).changed(pending_swap=pending)

@@ -37,7 +37,7 @@ def single_use_buffer(size: int) -> memoryview:
     return memoryview(_MappedBuffer(-1, size, flags=mmap.MAP_PRIVATE))
 
 
-def share_one_heap() -> None:
+def use_single_malloc_arena() -> None:
     """Let all threads use glibc's main heap. Call this before the first thread starts.
 
     By default, threads get up to eight heaps for each core (mallopt(3), M_ARENA_MAX). Each of them
@@ -48,7 +48,7 @@ def share_one_heap() -> None:
         libc.mallopt(_M_ARENA_MAX, 1)
 
 
-def reuse_freed_buffers() -> None:
+def let_malloc_keep_freed_memory() -> None:
     """Let glibc keep up to 16 MiB of a heap's freed memory. Other allocators ignore this.
 
     glibc keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). This

@@ -19,13 +19,13 @@ GC_THRESHOLDS: Final = (10_000, 0, 10)
 Waiting requests have about 20 objects each. With Python's own thresholds, the collector would visit
 them again and again, for 4 % of the CPU time with 1,000 busy connections.
 """
-_PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
+_PAUSED_WORK_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
 """The collector's thresholds while work is paused.
 
 The objects of the paused work all stay alive, so a young collection of the usual size would take 10
 ms. A full collection would visit all of them, although they are freed when the work ends.
 """
-_PAUSED_GC_SECONDS: Final = 2.0
+_GC_THRESHOLD_RESET_SECONDS: Final = 2.0
 """How long the thresholds for paused work still apply after the last pause.
 
 The work may be waiting for the controller, and continue afterwards.
@@ -45,7 +45,9 @@ def _on_paused_work(is_paused: bool) -> None:
     if _reset_timer is not None:
         _reset_timer.cancel()
     if is_paused:
-        gc.set_threshold(*_PAUSED_GC_THRESHOLDS)
+        gc.set_threshold(*_PAUSED_WORK_GC_THRESHOLDS)
     else:
         loop = asyncio.get_running_loop()
-        _reset_timer = loop.call_later(_PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS)
+        _reset_timer = loop.call_later(
+            _GC_THRESHOLD_RESET_SECONDS, gc.set_threshold, *GC_THRESHOLDS
+        )

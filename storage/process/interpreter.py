@@ -15,7 +15,7 @@ T = TypeVar("T")
 GIL_SWITCH_SECONDS: Final = 0.00025
 
 _usual_switch_seconds: Final = sys.getswitchinterval()
-_computing_threads = 0
+_computing_thread_count = 0
 _lock: Final = threading.Lock()
 
 
@@ -27,16 +27,16 @@ def short_gil_switch_interval() -> Iterator[None]:
     default interval is 5 ms, and one request makes several system calls. A busy thread would
     therefore delay every request.
     """
-    global _computing_threads
+    global _computing_thread_count
     with _lock:
-        _computing_threads += 1
+        _computing_thread_count += 1
         sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:
         yield
     finally:
         with _lock:
-            _computing_threads -= 1
-            if not _computing_threads:
+            _computing_thread_count -= 1
+            if not _computing_thread_count:
                 sys.setswitchinterval(_usual_switch_seconds)
 
 

@@ -70,7 +70,7 @@ LOOP_LAG_SAMPLE_SECONDS = 0.1
 LOOP_LAG_WARNING_MS = 500.0
 
 
-class LoopLag:
+class LoopLagMonitor:
     """Measures the delay of a timer on the event loop, in milliseconds."""
 
     __slots__ = ("durations", "last_ms", "stalls", "worst_ms")

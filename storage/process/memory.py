@@ -16,7 +16,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 MIB: Final = 1024 * 1024
 UNLIMITED: Final = sys.maxsize
-SHORTAGE_REPORT_MS: Final = 30_000
+SHORTAGE_REPORT_DURATION_MS: Final = 30_000
 """How long a memory shortage is still reported after its end, so that a scrape of the metrics sees
 it.
 """
@@ -87,13 +87,13 @@ class MemoryBudget:
         low while many responses wait for their clients."""
         self._caches: list[WeakMethod[Callable[[], object]]] = []
 
-    def bytes_for(self, use: BufferKind, at_most: int = UNLIMITED) -> int:
+    def byte_limit_for(self, use: BufferKind, at_most: int = UNLIMITED) -> int:
         """Return the memory limit for one kind of buffer, which never exceeds `at_most`."""
         return min(at_most, self.limit_bytes // LIMIT_DIVISOR_BY_KIND[use])
 
     def item_limit_for(self, use: BufferKind, bytes_each: int, at_most: int = UNLIMITED) -> int:
         """Return how many items of `bytes_each` fit into the bound. The result is at least one."""
-        return min(at_most, max(1, self.bytes_for(use) // bytes_each))
+        return min(at_most, max(1, self.byte_limit_for(use) // bytes_each))
 
     def cap_by_free_memory(self, bytes_max: int) -> int:
         """Return `bytes_max`, lowered if little memory is free.

@@ -20,7 +20,7 @@ from ottla.core.system.operating_system import PROCESS_FOLDER
 
 _PROC_PATH: Final = Path(PROCESS_FOLDER)
 _PROC_SELF_PATH: Final = _PROC_PATH / "self"
-_NO_LIMIT: Final = 1 << 60
+_CGROUP_V1_UNLIMITED_BYTES_MIN: Final = 1 << 60
 """cgroup version 1 reports "no limit" as a number above this.
 
 The exact number depends on the page size.
@@ -42,7 +42,9 @@ class Cgroup:
             ]
         else:  # above memory.high, the kernel nearly stops a process
             limits = [self._read_number("memory.max"), self._read_number("memory.high")]
-        return min((limit for limit in limits if 0 < limit < _NO_LIMIT), default=None)
+        return min(
+            (limit for limit in limits if 0 < limit < _CGROUP_V1_UNLIMITED_BYTES_MIN), default=None
+        )
 
     def used_bytes(self) -> int:
         """Return the memory that all the cgroup's processes use.

@@ -37,7 +37,7 @@ TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
 LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
 """Key of a field's metadata: the field receives the settings that are overridden per listener."""
-EXPLICIT_NAMES_FIELD: Final = "ottla.given"
+EXPLICIT_NAMES_METADATA_KEY: Final = "ottla.given"
 """Key of a field's metadata: the field receives the names of the settings that were set."""
 SECTION_METADATA_KEY: Final = "ottla.section"
 """Key of a field's metadata: `role` and `needs` for the settings of the class that it holds."""
@@ -48,9 +48,9 @@ BROKER_ROLE: Final = "broker"
 CONTROLLER_ROLE: Final = "controller"
 ANY_ROLE: Final = ""
 NO_PREREQUISITE: Final = ""
-TLS_LISTENER: Final = "a listener with TLS"
-SASL_LISTENER: Final = "a listener with SASL"
-OAUTH_LISTENER: Final = "a listener with OAUTHBEARER in sasl.enabled.mechanisms"
+NEEDS_TLS_LISTENER: Final = "a listener with TLS"
+NEEDS_SASL_LISTENER: Final = "a listener with SASL"
+NEEDS_OAUTH_LISTENER: Final = "a listener with OAUTHBEARER in sasl.enabled.mechanisms"
 
 
 class UpdateMode(Enum):
@@ -199,9 +199,9 @@ def topic_defaults_of_node() -> Any:
     return dataclasses.field(default_factory=dict, metadata={TOPIC_DEFAULTS_FIELD: True})
 
 
-def explicit_setting_names() -> Any:
+def explicit_setting_names_field() -> Any:
     """Return a field that receives the names of the settings in the file or the environment."""
-    return dataclasses.field(default=frozenset(), metadata={EXPLICIT_NAMES_FIELD: True})
+    return dataclasses.field(default=frozenset(), metadata={EXPLICIT_NAMES_METADATA_KEY: True})
 
 
 def listener_values() -> Any:

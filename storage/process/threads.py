@@ -74,12 +74,16 @@ def decompressed_records(
     if data is not None:
         yield data
     else:
-        with _reserve_memory(bytes_max) if pace is PAUSING_PACE else contextlib.nullcontext():
+        with (
+            _acquire_decompression_slot(bytes_max)
+            if pace is PAUSING_PACE
+            else contextlib.nullcontext()
+        ):
             yield pace.in_thread(codec_pool, lambda: decompress_to_view(packed, codec, bytes_max))
 
 
 @contextlib.contextmanager
-def _reserve_memory(bytes_max: int) -> Iterator[None]:
+def _acquire_decompression_slot(bytes_max: int) -> Iterator[None]:
     """Wait until another large batch may be in memory."""
     loop = asyncio.get_running_loop()
     size = (

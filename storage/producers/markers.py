@@ -13,7 +13,7 @@ from ottla.record.control import ControlRecordType, control_record_type, coordin
 from storage.producers.state import ProducerState
 from storage.segments.transaction_index import AbortedTransaction
 
-_MARKERS = frozenset({ControlRecordType.ABORT, ControlRecordType.COMMIT})
+_MARKER_CONTROL_TYPES = frozenset({ControlRecordType.ABORT, ControlRecordType.COMMIT})
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ def read_marker(batch: Buffer, position: int, header: BatchHeader) -> Marker | N
         return None
     for record in iter_records(batch, position, header):
         control_type = control_record_type(record.key)
-        if control_type in _MARKERS:
+        if control_type in _MARKER_CONTROL_TYPES:
             return Marker(control_type, coordinator_epoch_of(record.value), record.offset)
     return None
 
@@ -66,6 +66,6 @@ def note_batch(
     )
     if first_offset is None or marker.control_type is not ControlRecordType.ABORT:
         return None
-    oldest_open_offset = producers.first_open_offset()
+    oldest_open_offset = producers.first_open_txn_offset()
     last_stable_offset = marker_offset + 1 if oldest_open_offset is None else oldest_open_offset
     return AbortedTransaction(header.producer_id, first_offset, marker_offset, last_stable_offset)

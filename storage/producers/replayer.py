@@ -43,7 +43,7 @@ def marker_at(batches: BatchWalker, position: int, header: BatchHeader) -> Marke
         return None
 
 
-class Replayer:
+class ProducerStateReplayer:
     """Applies batches to `producers`, the state that results from all batches below `offset`."""
 
     def __init__(self, offset: int, producers: ProducerState, timestamp_ms: int) -> None:
@@ -69,7 +69,7 @@ class Replayer:
 
     def note_damage(self, damage: Damage) -> None:
         """Record a skipped range, with the oldest open transaction whose marker may be in it."""
-        open_offset = self.producers.first_open_offset() if damage.may_hold_marker else None
+        open_offset = self.producers.first_open_txn_offset() if damage.may_hold_marker else None
         self.unreplayed.append(UnreplayedRange(damage.base_offset, damage.end_offset, open_offset))
 
     def replay_segment(self, segment: Segment) -> None:

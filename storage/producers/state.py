@@ -40,7 +40,7 @@ from struct import error as struct_error
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import TRANSACTIONAL_BIT, BatchHeader
 
-BATCHES_KEPT = 5
+BATCHES_KEPT_PER_PRODUCER = 5
 MIRRORED_ID_MIN = 1 << 48  # the ids that controllers allocate are below this
 DERIVED_ID_MIN = 1 << 62
 DERIVED_PRODUCERS_MAX = 10_000
@@ -50,13 +50,15 @@ _NO_VALUE = -1
 _ENCODED_PER_STEP = 1_000
 
 _VERSION = 1
-_SNAPSHOT_HEADER = Struct(">BI")
+_SNAPSHOT_HEADER_STRUCT = Struct(">BI")
 _PRODUCER_STRUCT = Struct(">qhiqqB")
-_BATCH = Struct(">iiqqq")
+_BATCH_STRUCT = Struct(">iiqqq")
 _COUNT_STRUCT = Struct(">I")
 _ENDED_TRANSACTION_STRUCT = Struct(">qq")
 
-_batch_metadata = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
+_get_batch_metadata = attrgetter(
+    "base_sequence", "last_offset_delta", "base_offset", "max_timestamp"
+)
 """Returns the entry of `Producer.batch_metadata` for a batch header."""
 
 
@@ -260,8 +262,8 @@ class ProducerState:
             self._changed_while_encoding[header.producer_id] = producer
         if header.base_sequence != _NO_VALUE:
             producer.batch_metadata = (
-                *producer.batch_metadata[1 - BATCHES_KEPT :],
-                _batch_metadata(header),
+                *producer.batch_metadata[1 - BATCHES_KEPT_PER_PRODUCER :],
+                _get_batch_metadata(header),
             )
         if header.attributes & TRANSACTIONAL_BIT and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
@@ -321,15 +323,15 @@ class ProducerState:
             ended.pop()
         ended.append((first_offset, marker_offset))
 
-    def open_producers(self) -> dict[int, Producer]:
+    def producers_with_open_txn(self) -> dict[int, Producer]:
         """Return the producers that have an open transaction, by id."""
         return {producer_id: self._producers[producer_id] for producer_id in self._open}
 
-    def first_open_offset(self) -> int | None:
+    def first_open_txn_offset(self) -> int | None:
         """Return the first offset of the oldest open transaction, or None if there is none."""
         return next(iter(self._open.values()), None)
 
-    def first_open_seen_ms(self) -> int | None:
+    def oldest_open_txn_last_write_ms(self) -> int | None:
         """Return when the producer of the oldest open transaction last wrote here, or None."""
         producer_id = next(iter(self._open), None)
         return None if producer_id is None else self._producers[producer_id].seen_ms
@@ -344,13 +346,13 @@ class ProducerState:
         if not self.has_transactions:
             return None
         if ended := self._ended_transactions:
-            self.forget_decided(high_watermark)
-        oldest_open_offset = self.first_open_offset()
+            self.forget_decided_transactions(high_watermark)
+        oldest_open_offset = self.first_open_txn_offset()
         if ended and (oldest_open_offset is None or ended[0][0] < oldest_open_offset):
             return ended[0][0]
         return oldest_open_offset
 
-    def forget_decided(self, high_watermark: int) -> None:
+    def forget_decided_transactions(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below `high_watermark`."""
         ended = self._ended_transactions
         while ended and ended[0][1] < high_watermark:
@@ -372,7 +374,7 @@ class ProducerState:
             self.forget(producer_id)
         return len(expired)
 
-    def oldest_seen_ms(self) -> int | None:
+    def idlest_producer_last_write_ms(self) -> int | None:
         """Return the time of the last write of the producer that has been idle longest.
 
         Returns None if there are no producers.
@@ -408,7 +410,7 @@ class ProducerState:
 
     def _assemble_snapshot(self, count: int, entries: list[bytearray]) -> bytes:
         decided = [_ENDED_TRANSACTION_STRUCT.pack(*pair) for pair in self._ended_transactions]
-        head = _SNAPSHOT_HEADER.pack(_VERSION, count)
+        head = _SNAPSHOT_HEADER_STRUCT.pack(_VERSION, count)
         return b"".join([head, *entries, _COUNT_STRUCT.pack(len(decided)), *decided])
 
     @classmethod
@@ -421,11 +423,11 @@ class ProducerState:
 
     @classmethod
     def _decode(cls, data: bytes) -> ProducerState:
-        version, count = _SNAPSHOT_HEADER.unpack_from(data)
+        version, count = _SNAPSHOT_HEADER_STRUCT.unpack_from(data)
         if version != _VERSION:
             raise DecodeError(f"producer snapshot version {version}")
         state = cls()
-        position = _SNAPSHOT_HEADER.size
+        position = _SNAPSHOT_HEADER_STRUCT.size
         for _ in range(count):
             producer_id, producer_epoch, coordinator_epoch, seen_ms, first_offset, batch_count = (
                 _PRODUCER_STRUCT.unpack_from(data, position)
@@ -436,9 +438,9 @@ class ProducerState:
             if first_offset >= 0:
                 producer.transaction_first_offset = first_offset
             for _ in range(batch_count):
-                first, _, offset, last_offset, timestamp = _BATCH.unpack_from(data, position)
+                first, _, offset, last_offset, timestamp = _BATCH_STRUCT.unpack_from(data, position)
                 producer.batch_metadata += ((first, last_offset - offset, offset, timestamp),)
-                position += _BATCH.size
+                position += _BATCH_STRUCT.size
         state._open = dict(_open_transactions_by_offset(state._producers))
         derived = [
             (producer.last_offset, producer_id)
@@ -485,7 +487,7 @@ def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
         )
         for first, delta, offset, timestamp in producer.batch_metadata:
             last = (first + delta) & _SEQUENCE_MAX
-            out += _BATCH.pack(first, last, offset, offset + delta, timestamp)
+            out += _BATCH_STRUCT.pack(first, last, offset, offset + delta, timestamp)
     return out
 
 

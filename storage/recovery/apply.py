@@ -25,26 +25,26 @@ from storage import names
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.config import LogConfig
 from storage.directories.directory import LogDirectory, StopState
-from storage.errors import DISK_FULL, LogDamaged
+from storage.errors import DISK_FULL_ERRNOS, LogDamaged
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
 from storage.manifest.marker_files import (
     MarkerFiles,
     has_unclean_marker,
     is_marker,
-    is_obsolete,
-    is_transient,
+    is_obsolete_marker,
+    is_transient_marker,
 )
 from storage.manifest.recorder import ManifestRecorder
 from storage.manifest.trust import LogTrust
 from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.loading import LoadedLog, SegmentLoader
-from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
-from storage.recovery.tail_scan import EndMissing
-from storage.recovery.verdict import Finding, Judgement, Verdict, judge
+from storage.recovery.survey import LogFolderScan, ManifestSource, RecoveryContext, scan_log_folder
+from storage.recovery.tail_scan import SyncedTailMissing
+from storage.recovery.verdict import Finding, RecoveryDecision, Verdict, judge
 from storage.segments import swap
-from storage.segments.cut_files import CutFile, CutFileWriter
-from storage.segments.entries import SegmentEntry
+from storage.segments.cut_files import RemovedBytesSaver, SavedTailFile
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.transaction_index import refuse_newer_format
 from storage.vfs import OpenMode, Vfs
 
@@ -62,7 +62,7 @@ class RecoveredLog:
 
     loaded: LoadedLog
     recorder: ManifestRecorder
-    cut_files: list[CutFile]
+    cut_files: list[SavedTailFile]
     is_changed: bool
     """Whether the manifest must be committed before the log changes again."""
 
@@ -84,14 +84,14 @@ def recover_log(
     file, and OSError if the disk fails.
     """
     file, markers = ManifestFile(vfs, folder), MarkerFiles(vfs, folder)
-    file_names = _complete_old_swaps(vfs, folder, markers)
+    file_names = _complete_marker_file_swaps(vfs, folder, markers)
     stop = directory.stop_state
     if stop is StopState.PROCESS_CRASH and (
         checkpoints.is_unclean(key) or has_unclean_marker(file_names)
     ):
         stop = StopState.UNCLEAN
     # The time of the last clean stop is used only if the directory can tell where its logs ended.
-    can_use_stop_time = directory.can_detect_short_logs and directory.has_manifests
+    can_use_stop_time = directory.can_detect_lost_log_tails and directory.has_manifests
     circumstances = RecoveryContext(
         key.topic_id,
         key.partition,
@@ -107,19 +107,21 @@ def recover_log(
         if can_use_stop_time
         else None,
     )
-    survey = take_survey(vfs, folder, circumstances, found=file_names, file=file, markers=markers)
+    survey = scan_log_folder(
+        vfs, folder, circumstances, found=file_names, file=file, markers=markers
+    )
     for base_offset in names.offsets_in_file_names(file_names, names.TRANSACTION_INDEX_SUFFIX):
         path = _path(folder, base_offset, names.TRANSACTION_INDEX_SUFFIX)
-        refuse_newer_format(vfs, path, survey.transaction_sums.get(base_offset))
+        refuse_newer_format(vfs, path, survey.transaction_index_checksums.get(base_offset))
     judgement = judge(survey)
-    if judgement.stays_closed:
+    if judgement.needs_copy_from_leader:
         what = "lacks its last records" if survey.files else "has no segments"
-        raise EndMissing(folder, what, judgement.synced_offset)
+        raise SyncedTailMissing(folder, what, judgement.synced_offset)
 
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
     # This writer keeps the bytes that recovery removes from the log, in separate files.
-    keeper = CutFileWriter(vfs, folder, clock.timestamp_ms(), file_names)
+    keeper = RemovedBytesSaver(vfs, folder, clock.timestamp_ms(), file_names)
     bases = _apply_verdicts(vfs, folder, survey, judgement, keeper)
     snapshots = ProducerSnapshots(checkpoints, key)
 
@@ -129,13 +131,13 @@ def recover_log(
 
     try:
         loaded = load()
-    except EndMissing as missing:
+    except SyncedTailMissing as missing:
         if is_replicated or survey.source is ManifestSource.MARKERS or missing.offset in bases:
             raise
         # No other replica can supply the missing end, so serve the remaining records. An empty
         # segment at the synced offset turns the missing records into a damaged range.
         logger.error("%s", missing.what)
-        _create_empty(vfs, folder, missing.offset)
+        _create_empty_segment_file(vfs, folder, missing.offset)
         vfs.fsync_dir(folder)
         bases = sorted([*bases, missing.offset])
         loaded = replace(load(), is_shortened=True)
@@ -162,7 +164,7 @@ def recover_log(
     return RecoveredLog(loaded, recorder, keeper.files, is_changed)
 
 
-def _sync_newest_manifest(survey: FolderSurvey, file: ManifestFile) -> None:
+def _sync_newest_manifest(survey: LogFolderScan, file: ManifestFile) -> None:
     """Sync a manifest that is newer than its copy, since it may be only in the page cache.
 
     The log is about to act on that manifest and to copy it. If a power cut then undid the write,
@@ -173,22 +175,26 @@ def _sync_newest_manifest(survey: FolderSurvey, file: ManifestFile) -> None:
         try:
             file.sync()
         except OSError as error:
-            if error.errno not in DISK_FULL:  # a full disk must not keep the log closed
+            if error.errno not in DISK_FULL_ERRNOS:  # a full disk must not keep the log closed
                 raise
 
 
-def _complete_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:
+def _complete_marker_file_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:
     """Complete a compaction that marker files describe. Returns the names in the folder."""
     file_names = vfs.listdir(folder)
     try:
-        has_changed = names.MANIFEST not in file_names and markers.complete_swaps(file_names)
+        has_changed = names.MANIFEST_FILE not in file_names and markers.complete_swaps(file_names)
     except DecodeError as error:
         raise LogDamaged(f"{folder}: {error}, although it was synced") from error
     return vfs.listdir(folder) if has_changed else file_names
 
 
 def _apply_verdicts(
-    vfs: Vfs, folder: str, survey: FolderSurvey, judgement: Judgement, keeper: CutFileWriter
+    vfs: Vfs,
+    folder: str,
+    survey: LogFolderScan,
+    judgement: RecoveryDecision,
+    keeper: RemovedBytesSaver,
 ) -> list[int]:
     """Apply the verdicts to the files.
 
@@ -209,7 +215,7 @@ def _apply_verdicts(
 
 
 def _apply_finding(
-    vfs: Vfs, folder: str, finding: Finding, keeper: CutFileWriter, bases: set[int]
+    vfs: Vfs, folder: str, finding: Finding, keeper: RemovedBytesSaver, bases: set[int]
 ) -> None:
     """Remove, set aside or create the file of one verdict, and update the base offsets
     in `bases`.
@@ -229,25 +235,27 @@ def _apply_finding(
         bases.remove(base_offset)
     if verdict in (Verdict.FOREIGN, Verdict.MISSING):
         # An empty file is a damaged range up to the next segment, which a repair fills.
-        _create_empty(vfs, folder, base_offset)
+        _create_empty_segment_file(vfs, folder, base_offset)
         bases.add(base_offset)
 
 
-def _is_obsolete_file(name: str, bases: set[int], survey: FolderSurvey) -> bool:
+def _is_obsolete_file(name: str, bases: set[int], survey: LogFolderScan) -> bool:
     """Whether a file is an outdated marker, a temporary file, or derived from a segment that is
     gone.
     """
     if is_marker(name) and survey.source is not ManifestSource.MARKERS:
         return True  # a crash interrupted the switch to a manifest
-    if is_transient(name):
+    if is_transient_marker(name):
         checkpoint = survey.circumstances.checkpoint
-        return is_obsolete(name, survey.record, checkpoint.log_start_offset if checkpoint else None)
+        return is_obsolete_marker(
+            name, survey.record, checkpoint.log_start_offset if checkpoint else None
+        )
     stem, suffix = os.path.splitext(name)
     is_orphan = suffix in names.DERIVED_SUFFIXES and not (stem.isdecimal() and int(stem) in bases)
     return is_orphan or suffix in _LEFTOVER_SUFFIXES
 
 
-def _build_manifest(loaded: LoadedLog, judgement: Judgement) -> Manifest:
+def _build_manifest(loaded: LoadedLog, judgement: RecoveryDecision) -> Manifest:
     """Return the manifest that describes the loaded log.
 
     If the folder had no manifest, this lists its segments for the first time.
@@ -261,7 +269,7 @@ def _build_manifest(loaded: LoadedLog, judgement: Judgement) -> Manifest:
             entry = segment.entry
         elif entry is None and segment.base_offset < synced_offset:
             checksum = segment.transactions.checksum
-            entry = SegmentEntry(segment.base_offset, synced_offset, None, checksum)
+            entry = ManifestSegmentEntry(segment.base_offset, synced_offset, None, checksum)
         if entry is None:
             break
         entries.append(entry)
@@ -275,7 +283,7 @@ def _build_manifest(loaded: LoadedLog, judgement: Judgement) -> Manifest:
     )
 
 
-def _create_empty(vfs: Vfs, folder: str, base_offset: int) -> None:
+def _create_empty_segment_file(vfs: Vfs, folder: str, base_offset: int) -> None:
     vfs.open(_path(folder, base_offset, names.LOG_SUFFIX), OpenMode.CREATE).close()
 
 

@@ -18,9 +18,9 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
 from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
 from storage.segments.epochs import LeaderEpochCache
-from storage.segments.indexing import WalkedTail
+from storage.segments.indexing import BatchesAfterLastIndexEntry
 from storage.segments.locating import walk_from
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile
 
@@ -45,7 +45,7 @@ class EpochCollector:
         self._last_read: BatchHeader | None = None
         """The first and the last intact batch that this recovery has read."""
 
-    def note_walked_tail(self, walked: WalkedTail) -> None:
+    def note_batches_below_recovery_point(self, walked: BatchesAfterLastIndexEntry) -> None:
         """Note batches below the recovery point, whose epochs the checkpoint has."""
         self._first_read = self._first_read or walked.first
         self._last_read = walked.last or self._last_read
@@ -153,7 +153,7 @@ def batches_with_following_header(segment: Segment, following: VfsFile) -> Batch
     """Return a segment's batches, set up to check their last epoch against the next file."""
     batches = segment.batches(CHUNK_BYTES)
     with contextlib.suppress(DecodeError):
-        batches.following = read_header(read_pages(following, HEADER_SIZE, 0))
+        batches.following = read_header(read_filling_bad_pages(following, HEADER_SIZE, 0))
     return batches
 
 

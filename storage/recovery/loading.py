@@ -25,18 +25,22 @@ from ottla.core.errors import DecodeError
 from storage import names
 from storage.config import NEVER, LogConfig
 from storage.directories.directory import StopState
-from storage.producers.replayer import Replayer, UnreplayedRange
+from storage.producers.replayer import ProducerStateReplayer, UnreplayedRange
 from storage.producers.snapshots import ProducerSnapshots
 from storage.producers.state import ProducerState
 from storage.recovery.found_epochs import EpochCollector
-from storage.recovery.survey import FolderSurvey
-from storage.recovery.tail_scan import EndMissing, TailScan, cut_off
-from storage.recovery.verdict import Judgement
-from storage.segments.cut_files import CutFileWriter
-from storage.segments.entries import NO_BATCHES
+from storage.recovery.survey import LogFolderScan
+from storage.recovery.tail_scan import SyncedTailMissing, TailScan, truncate_and_save_tail
+from storage.recovery.verdict import RecoveryDecision
+from storage.segments.cut_files import RemovedBytesSaver
+from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT
 from storage.segments.epochs import LeaderEpochCache
-from storage.segments.indexing import open_indexes, rebuild_indexes, use_or_rebuild_indexes
-from storage.segments.locating import boundary_at
+from storage.segments.indexing import (
+    load_indexes_for_append,
+    rebuild_indexes,
+    use_or_rebuild_indexes,
+)
+from storage.segments.locating import batch_boundary_at_offset
 from storage.segments.segment import BatchExpectations, Segment
 from storage.vfs import OpenMode, Vfs
 
@@ -64,9 +68,9 @@ class LoadedLog:
     unreplayed: list[UnreplayedRange] = field(default_factory=list)
     replay_offset: int | None = None
     """If set, producers and aborted transactions are still to be derived from this offset on."""
-    has_snapshot_producers: bool = False
+    has_producers_from_snapshot: bool = False
     """Whether a snapshot has supplied the producers of removed first segments
-    (`LogDamage.has_snapshot_producers`).
+    (`LogDamage.has_producers_from_snapshot`).
     """
     suspects: list[int] = field(default_factory=list)
     """Offsets whose batches are still to be examined."""
@@ -75,7 +79,7 @@ class LoadedLog:
 
 
 class SegmentLoader:
-    """One attempt to load a log. Blocks. Raises EndMissing and OSError."""
+    """One attempt to load a log. Blocks. Raises SyncedTailMissing and OSError."""
 
     def __init__(
         self,
@@ -83,9 +87,9 @@ class SegmentLoader:
         folder: str,
         config: LogConfig,
         clock: Clock,
-        survey: FolderSurvey,
-        judgement: Judgement,
-        keeper: CutFileWriter,
+        survey: LogFolderScan,
+        judgement: RecoveryDecision,
+        keeper: RemovedBytesSaver,
     ) -> None:
         self._vfs = vfs
         self._folder = folder
@@ -122,7 +126,7 @@ class SegmentLoader:
             if uses_snapshot
             else (NEVER, ProducerState())
         )
-        replayer = Replayer(*snapshot, self._clock.timestamp_ms())
+        replayer = ProducerStateReplayer(*snapshot, self._clock.timestamp_ms())
         epochs = EpochCollector(
             checkpoint.epochs if checkpoint else (), max(first_offset, saved_recovery_point)
         )
@@ -132,13 +136,15 @@ class SegmentLoader:
         segments = self._load_segments(bases, scan, rewrites_tail)
         log_end_offset = segments[-1].next_offset
         if log_end_offset < scan.synced_offset:
-            raise EndMissing(self._folder, f"ends at offset {log_end_offset}", scan.synced_offset)
+            raise SyncedTailMissing(
+                self._folder, f"ends at offset {log_end_offset}", scan.synced_offset
+            )
         log_start_offset = min(max(manifest.start_offset, first_offset), log_end_offset)
         suspects = epochs.check(segments, log_start_offset)
         self._expected.epochs = epochs.cache
         epochs.cache.forget_below(log_start_offset)
         for segment in segments[:-1]:
-            segment.drop_files()  # each has three files, and a broker has thousands
+            segment.close_files_until_needed()  # each has three files, and a broker has thousands
         # The aborted transactions of a missing segment are lost with it.
         replay_offsets += (
             d.base_offset for segment in segments for d in segment.damage if not d.size
@@ -157,7 +163,7 @@ class SegmentLoader:
             gap_offset=scan.gap_offset if self._expected.config.compacts else 0,
             unreplayed=replayer.unreplayed,
             replay_offset=min(*replay_offsets, epochs.recovery_point) if replay_offsets else None,
-            has_snapshot_producers=uses_snapshot
+            has_producers_from_snapshot=uses_snapshot
             and {*replay_offsets} == {first_offset}
             and not replayer.unreplayed,
             suspects=[*manifest.damaged_offsets, *suspects],
@@ -167,7 +173,7 @@ class SegmentLoader:
     def _create_empty_log(self) -> LoadedLog:
         start_offset = self._judgement.manifest.start_offset
         if self._judgement.synced_offset > start_offset:
-            raise EndMissing(self._folder, "has no segments", self._judgement.synced_offset)
+            raise SyncedTailMissing(self._folder, "has no segments", self._judgement.synced_offset)
         segment = Segment.create(self._vfs, self._folder, start_offset, self._clock.timestamp_ms())
         segment.expected = self._expected
         return LoadedLog([segment], start_offset, self._expected.epochs, ProducerState())
@@ -188,7 +194,7 @@ class SegmentLoader:
                 scan.replayer.replay_segment(segment)
             else:
                 scan.run(segments, bases[number + 1 :], rewrites=rewrites_tail)
-            self._expect_recorded_content(segment)
+            self._set_expected_size_and_digest(segment)
             if segment.next_offset != following:
                 break
         return segments
@@ -207,7 +213,7 @@ class SegmentLoader:
         )
         segment = Segment(self._vfs, self._folder, base_offset, size=size, next_offset=base_offset)
         segment.on_open, segment.expected = self._note_open, self._expected
-        segment.transactions.checksum = self._survey.transaction_sums.get(base_offset)
+        segment.transactions.checksum = self._survey.transaction_index_checksums.get(base_offset)
         modified_ms = self._vfs.modified_ms(segment.file_path(names.LOG_SUFFIX))
         if modified_ms is not None:
             modified_ms = file_timestamp_ms(self._clock, modified_ms)
@@ -220,7 +226,7 @@ class SegmentLoader:
         if len(self._open_segments) > _OPEN_SEGMENTS_MAX:
             self._open_segments.pop(0).sync_and_close()
 
-    def _expect_recorded_content(self, segment: Segment) -> None:
+    def _set_expected_size_and_digest(self, segment: Segment) -> None:
         """Set the size and digest that the segment should have, from the log manifest.
 
         A scrub compares the file with them.
@@ -229,7 +235,7 @@ class SegmentLoader:
         if entry and entry.content and entry.end_offset == segment.next_offset:
             segment.checksums.expect(entry.content, entry.end_offset)
         elif segment.next_offset == segment.base_offset:
-            segment.checksums.expect(NO_BATCHES, segment.base_offset)
+            segment.checksums.expect(EMPTY_SEGMENT_FINGERPRINT, segment.base_offset)
         if not segment.sealed:
             # Load the checksums here, so that the first append does not read the disk.
             _ = segment.checksums.sums
@@ -245,8 +251,8 @@ class SegmentLoader:
             rebuild_indexes(segment, interval)
         # A segment that ends at the recovery point may have been truncated without a sync.
         segment.dirty |= following == recovery_point and circumstances.stop is not StopState.CLEAN
-        segment.size, _ = boundary_at(segment, following)
-        cut_off(segment, size, self._keeper, names.TORN_SUFFIX)
+        segment.size, _ = batch_boundary_at_offset(segment, following)
+        truncate_and_save_tail(segment, size, self._keeper, names.TORN_SUFFIX)
         segment.transactions.load(segment.base_offset, recovery_point)
 
     def _try_open_without_scan(self, segment: Segment, epochs: EpochCollector) -> bool:
@@ -254,12 +260,12 @@ class SegmentLoader:
         if self._survey.circumstances.stop is not StopState.CLEAN:
             return False
         try:
-            walked = open_indexes(segment)
+            walked = load_indexes_for_append(segment)
         except DecodeError as error:
             logger.warning("scanning the last segment: %s", error)
             return False
         if segment.next_offset != epochs.recovery_point:
             return False
-        epochs.note_walked_tail(walked)
+        epochs.note_batches_below_recovery_point(walked)
         segment.transactions.load(segment.base_offset, epochs.recovery_point)
         return True

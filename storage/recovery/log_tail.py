@@ -20,13 +20,13 @@ from storage.segments.placeholders import PLACEHOLDER_CRC_MASK
 
 def measure_bad_batches(batches: BatchWalker, damage: Damage, *, is_last_file: bool) -> BadBatches:
     """Measure bad batches for a verdict. `is_last_file` means that no later segment has bytes."""
-    whole = complete_batches(batches, damage)
+    whole = whole_batches_part_of_damage(batches, damage)
     return BadBatches(
         damage,
         whole,
         is_last=is_last_file and damage.position + damage.size == batches.size,
         is_unfinished=is_torn(batches, damage.position, damage.base_offset),
-        is_rest_unfinished=is_torn(batches, whole.position + whole.size, whole.end_offset),
+        is_next_batch_torn=is_torn(batches, whole.position + whole.size, whole.end_offset),
     )
 
 
@@ -40,16 +40,19 @@ def is_torn(batches: BatchWalker, position: int, offset: int) -> bool:
         header.magic == MAGIC
         and header.base_offset >= offset
         and header.size > bytes_left
-        and batches.size_at(position) is None
+        and batches.confirmed_batch_size_at(position) is None
         and batches.crc_of(position + ATTRIBUTES_POSITION, batches.size) != header.crc
     )
 
 
-def complete_batches(batches: BatchWalker, damage: Damage) -> Damage:
+def whole_batches_part_of_damage(batches: BatchWalker, damage: Damage) -> Damage:
     """Return the first part of `damage`: whole batches whose number of offsets is certain."""
     position, offset = damage.position, damage.base_offset
     while position < damage.position + damage.size:
-        header, size = batches.unchecked_header_at(position), batches.size_at(position)
+        header, size = (
+            batches.unchecked_header_at(position),
+            batches.confirmed_batch_size_at(position),
+        )
         if header is None or size is None:
             break
         count = _offset_count(batches, position, size, header)

@@ -28,7 +28,7 @@ from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest, decode
 from storage.manifest.marker_files import MarkerFiles
 from storage.segments.checked_batches import BatchWalker
-from storage.segments.entries import SegmentContent, TransactionIndexChecksum
+from storage.segments.entries import SegmentFingerprint, TransactionIndexChecksum
 from storage.vfs import OpenMode, Vfs
 
 
@@ -72,7 +72,7 @@ class BatchMatch(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentFile:
+class SegmentFileFacts:
     """The size of a segment's file, and whether its first and last batch are as recorded."""
 
     size: int
@@ -87,7 +87,7 @@ class SegmentFile:
 
 
 @dataclass(frozen=True, slots=True)
-class FolderSurvey:
+class LogFolderScan:
     """The files in a log's folder, and the newest manifest (`record`) that describes them."""
 
     circumstances: RecoveryContext
@@ -99,15 +99,15 @@ class FolderSurvey:
     """
     names: Sequence[str]
     """The names of all files in the folder."""
-    files: Mapping[int, SegmentFile]
+    files: Mapping[int, SegmentFileFacts]
     """The segment files by base offset, ascending, as they are once a pending swap is complete."""
     completes_swap: bool
     """Whether the manifest has a pending swap that recovery must complete."""
-    transaction_sums: Mapping[int, TransactionIndexChecksum]
+    transaction_index_checksums: Mapping[int, TransactionIndexChecksum]
     """The checksums of the transaction indexes, by base offset."""
 
 
-def take_survey(
+def scan_log_folder(
     vfs: Vfs,
     folder: str,
     circumstances: RecoveryContext,
@@ -115,7 +115,7 @@ def take_survey(
     found: Sequence[str] | None = None,
     file: ManifestFile | None = None,
     markers: MarkerFiles | None = None,
-) -> FolderSurvey:
+) -> LogFolderScan:
     """Read what a log's folder holds, and what was recorded about it.
 
     A caller that will write afterwards passes its own `file` and `markers`, which remember the
@@ -123,11 +123,11 @@ def take_survey(
     """
     found = vfs.listdir(folder) if found is None else found
     from_file = None
-    if names.MANIFEST in found:
+    if names.MANIFEST_FILE in found:
         from_file = _manifest_if_ids_match(
             (file or ManifestFile(vfs, folder)).read(), circumstances
         )
-    copy = _decode_copy(circumstances)
+    copy = _decode_manifest_copy(circumstances)
     if copy is not None and copy.generation > (from_file.generation if from_file else 0):
         record, source, sums = copy, ManifestSource.COPY, _transaction_index_sums(copy)
     elif from_file is not None:
@@ -151,11 +151,13 @@ def take_survey(
     }
     completes_swap = _apply_pending_swap_to_paths(vfs, folder, record, paths)
     contents = {entry.base_offset: entry.content for entry in record.segments}
-    files = {base: _segment_file(vfs, paths[base], contents.get(base)) for base in sorted(paths)}
+    files = {
+        base: _inspect_segment_file(vfs, paths[base], contents.get(base)) for base in sorted(paths)
+    }
     if circumstances.clean_stop_timestamp_ms is not None:
         for base in files.keys() - contents.keys():
-            files[base] = _unlisted_file(vfs, paths[base])
-    return FolderSurvey(circumstances, record, source, copy, found, files, completes_swap, sums)
+            files[base] = _inspect_unlisted_file(vfs, paths[base])
+    return LogFolderScan(circumstances, record, source, copy, found, files, completes_swap, sums)
 
 
 def _transaction_index_sums(manifest: Manifest) -> dict[int, TransactionIndexChecksum]:
@@ -173,7 +175,7 @@ def _manifest_if_ids_match(
     )
 
 
-def _decode_copy(circumstances: RecoveryContext) -> Manifest | None:
+def _decode_manifest_copy(circumstances: RecoveryContext) -> Manifest | None:
     if circumstances.cached is not None:
         with contextlib.suppress(DecodeError):
             return _manifest_if_ids_match(decode(circumstances.cached), circumstances)
@@ -201,26 +203,28 @@ def _apply_pending_swap_to_paths(
     return True
 
 
-def _segment_file(vfs: Vfs, path: str, content: SegmentContent | None) -> SegmentFile:
+def _inspect_segment_file(
+    vfs: Vfs, path: str, content: SegmentFingerprint | None
+) -> SegmentFileFacts:
     """Compare a file's first and last batch with the `content` that the manifest records."""
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
         if content is None or not content.size:
-            return SegmentFile(size)
+            return SegmentFileFacts(size)
         batches = BatchWalker(file, size, 0, None, window_bytes=HEADER_SIZE)
-        return SegmentFile(
+        return SegmentFileFacts(
             size,
             first=_match_batch(batches, 0, content.first_crc),
             last=_match_batch(batches, content.size - content.last_size, content.last_crc),
         )
 
 
-def _unlisted_file(vfs: Vfs, path: str) -> SegmentFile:
+def _inspect_unlisted_file(vfs: Vfs, path: str) -> SegmentFileFacts:
     """Read the size and the times of a segment file that the manifest does not list."""
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
         header = BatchWalker(file, size, 0, None, window_bytes=HEADER_SIZE).unchecked_header_at(0)
-    return SegmentFile(
+    return SegmentFileFacts(
         size,
         modified_ms=vfs.modified_ms(path),
         first_timestamp_ms=None if header is None else header.max_timestamp,

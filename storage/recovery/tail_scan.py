@@ -27,23 +27,23 @@ from ottla.record.batch import BatchHeader, read_header
 from ottla.record.build import empty_batch
 from storage import names
 from storage.directories.directory import StopState
-from storage.errors import DISK_FULL, LogDamaged
-from storage.producers.replayer import Replayer
+from storage.errors import DISK_FULL_ERRNOS, LogDamaged
+from storage.producers.replayer import ProducerStateReplayer
 from storage.recovery.found_epochs import EpochCollector, batches_with_following_header
-from storage.recovery.log_tail import complete_batches, is_torn, measure_bad_batches
-from storage.recovery.survey import FolderSurvey
+from storage.recovery.log_tail import is_torn, measure_bad_batches, whole_batches_part_of_damage
+from storage.recovery.survey import LogFolderScan
 from storage.recovery.verdict import (
     BadBatches,
-    Judgement,
+    RecoveryDecision,
     Verdict,
-    is_from_another_program,
+    is_externally_added_log,
     judge_bad_batches,
 )
 from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
-from storage.segments.cut_files import CutFileWriter
-from storage.segments.entries import NO_BATCHES
-from storage.segments.indexing import resume_indexes
-from storage.segments.scan import read_pages
+from storage.segments.cut_files import RemovedBytesSaver
+from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT
+from storage.segments.indexing import restore_up_to_index_point
+from storage.segments.scan import read_filling_bad_pages
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile
 
@@ -52,7 +52,7 @@ logger = logging.getLogger(__name__)
 _REPORT_INTERVAL_MS = 2_000
 
 
-class EndMissing(LogDamaged):
+class SyncedTailMissing(LogDamaged):
     """The log ends below `offset`, up to which it was synced."""
 
     def __init__(self, folder: str, what: str, offset: int) -> None:
@@ -68,11 +68,11 @@ class TailScan:
         self,
         vfs: Vfs,
         clock: Clock,
-        survey: FolderSurvey,
-        judgement: Judgement,
-        keeper: CutFileWriter,
+        survey: LogFolderScan,
+        judgement: RecoveryDecision,
+        keeper: RemovedBytesSaver,
         epochs: EpochCollector,
-        replayer: Replayer,
+        replayer: ProducerStateReplayer,
     ) -> None:
         self.epochs = epochs
         self.replayer = replayer
@@ -103,7 +103,7 @@ class TailScan:
         """
         segment, recovery_point = segments[-1], self.epochs.recovery_point
         size = segment.size
-        self._skip_indexed(segment)
+        self._resume_from_index_point(segment)
         if segment.next_offset <= recovery_point:
             self._last_epoch = self.epochs.last_synced_epoch(segments)
         if later:
@@ -115,31 +115,35 @@ class TailScan:
         synced_bytes, verdict = self._walk(segment, batches, later)
         if segment.next_offset < min([self.synced_offset, *later[:1]]):  # before anything is cut
             what = f"{segment.path}.log ends at offset {segment.next_offset}"
-            raise EndMissing(os.path.dirname(segment.path), what, self.synced_offset)
+            raise SyncedTailMissing(os.path.dirname(segment.path), what, self.synced_offset)
         self.scanned_bytes += segment.size - synced_bytes
         if rewrites:
             _rewrite_range_for_sync(segment.file, synced_bytes, segment.size)
         if later and segment.next_offset != later[0]:
             self._set_later_segments_aside(segment, later)
         suffix = names.CUT_SUFFIX if verdict is Verdict.UNPROVEN else names.TORN_SUFFIX
-        cut_off(segment, size, self._keeper, suffix)
+        truncate_and_save_tail(segment, size, self._keeper, suffix)
         # Seal the last segment too. A truncation in the last run may not be synced, and a power
         # cut could then bring the removed bytes back below new ones.
         segment.seal()
 
-    def _skip_indexed(self, segment: Segment) -> None:
+    def _resume_from_index_point(self, segment: Segment) -> None:
         """Reset the segment in memory, and then restore its state below the index point from the
         saved indexes, so that the scan can skip those batches.
         """
         checkpoint, size = self._survey.circumstances.checkpoint, segment.size
         recovery_point = self.epochs.recovery_point
-        segment.begin_indexes()
+        segment.reset_indexes()
         segment.transactions.load(segment.base_offset, recovery_point)
         segment.size, segment.next_offset = 0, segment.base_offset
         if checkpoint and segment.base_offset < checkpoint.index_point <= recovery_point:
-            self.epochs.note_walked_tail(resume_indexes(segment, size, checkpoint.index_point))
+            self.epochs.note_batches_below_recovery_point(
+                restore_up_to_index_point(segment, size, checkpoint.index_point)
+            )
             self.replayer.replay_segment(segment)
-        segment.checksums.expect(None if segment.size else NO_BATCHES, segment.next_offset)
+        segment.checksums.expect(
+            None if segment.size else EMPTY_SEGMENT_FINGERPRINT, segment.next_offset
+        )
 
     def _walk(
         self, segment: Segment, batches: BatchWalker, later: Sequence[int]
@@ -224,7 +228,7 @@ class TailScan:
         """Whether compaction can explain a gap between `offset` and the last batch."""
         # Without recovery points, the scan includes old data, which may have been written under
         # another cleanup.policy.
-        if self._survey.circumstances.checkpoints_lost or is_from_another_program(self._survey):
+        if self._survey.circumstances.checkpoints_lost or is_externally_added_log(self._survey):
             return True
         # The manifest records where the last gap ends. If the scan has already accepted a later
         # gap, the log's writer did not record gaps, so this gap is plausible too.
@@ -242,7 +246,7 @@ class TailScan:
             return False
         if self._may_have_gap(damage.base_offset, last):
             return False
-        counted = complete_batches(batches, damage)
+        counted = whole_batches_part_of_damage(batches, damage)
         wrong_bits = counted.end_offset ^ damage.end_offset
         return counted.size == damage.size and wrong_bits.bit_count() == 1
 
@@ -256,7 +260,7 @@ class TailScan:
         The log ends here unless this returns DAMAGED.
         """
         circumstances = self._survey.circumstances
-        if later and not damage.size and is_from_another_program(self._survey):
+        if later and not damage.size and is_externally_added_log(self._survey):
             # Close the gap before the next segment. The result DAMAGED only lets the scan continue.
             filler = empty_batch(damage.base_offset, later[0] - 1, self._last_epoch)
             segment.append(filler)
@@ -296,7 +300,10 @@ class TailScan:
         next_header = batches.unchecked_header_at(end) or batches.following
         if (
             header
-            and (header.base_offset == damage.base_offset or batches.size_at(damage.position))
+            and (
+                header.base_offset == damage.base_offset
+                or batches.confirmed_batch_size_at(damage.position)
+            )
             and (next_header is None or header.leader_epoch <= next_header.leader_epoch)
         ):
             self.epochs.note_start(header.leader_epoch, damage.base_offset)
@@ -322,7 +329,9 @@ class TailScan:
         return self._vfs.open(os.path.join(os.path.dirname(sibling.path), name), OpenMode.READ)
 
 
-def cut_off(segment: Segment, size: int, keeper: CutFileWriter, suffix: str) -> None:
+def truncate_and_save_tail(
+    segment: Segment, size: int, keeper: RemovedBytesSaver, suffix: str
+) -> None:
     """Truncate the segment's file from `size` to `segment.size` bytes. The removed bytes are saved
     in a file with `suffix`.
 
@@ -335,7 +344,7 @@ def cut_off(segment: Segment, size: int, keeper: CutFileWriter, suffix: str) -> 
         keeper.copy(segment.file, end, size, offset, suffix)
     except OSError as error:
         rest = BatchWalker(segment.file, size, segment.base_offset, None)
-        if error.errno not in DISK_FULL or not is_torn(rest, end, offset):
+        if error.errno not in DISK_FULL_ERRNOS or not is_torn(rest, end, offset):
             raise
         logger.warning("the disk has no room to keep the torn batch of %s.log", segment.path)
     segment.file.truncate(end)
@@ -348,5 +357,5 @@ def _rewrite_range_for_sync(file: VfsFile, start: int, end: int) -> None:
     The kernel counts pages whose sync failed as clean, so a later sync would skip them.
     """
     while start < end:
-        data = read_pages(file, min(CHUNK_BYTES, end - start), start)
+        data = read_filling_bad_pages(file, min(CHUNK_BYTES, end - start), start)
         start += file.pwrite(data, start)

@@ -32,11 +32,11 @@ from typing import Final
 
 from storage import names
 from storage.directories.directory import StopState
-from storage.manifest.manifest import Manifest, empty_entry
+from storage.manifest.manifest import Manifest, empty_segment_entry
 from storage.manifest.trust import LogTrust
-from storage.recovery.survey import BatchMatch, FolderSurvey, ManifestSource
+from storage.recovery.survey import BatchMatch, LogFolderScan, ManifestSource
 from storage.segments.checked_batches import Damage
-from storage.segments.entries import SegmentEntry
+from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
 _OFFSETS_PER_BATCH_MAX: Final = 1 << 20  # librdkafka's limit is a million records in a batch
@@ -78,7 +78,7 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class RecoveryDecision:
     """Recovery's decision about all files of a log."""
 
     manifest: Manifest
@@ -89,13 +89,13 @@ class Judgement:
     """The verdicts on everything but the intact segments."""
     synced_offset: int
     """Everything below this offset was synced, so no crash explains a fault there."""
-    stays_closed: bool
+    needs_copy_from_leader: bool
     """Whether synced records are missing at the end. Nothing is changed then, and the log is copied
     again.
     """
 
 
-def judge(survey: FolderSurvey) -> Judgement:
+def judge(survey: LogFolderScan) -> RecoveryDecision:
     """Return the verdicts on all files of a log, and the manifest with which the log continues."""
     stale = _stale_files_after_end(survey)
     if not stale:
@@ -107,10 +107,10 @@ def judge(survey: FolderSurvey) -> Judgement:
     return replace(judgement, findings=[*judgement.findings, *leftovers])
 
 
-def _judge_files(survey: FolderSurvey) -> Judgement:
+def _judge_files(survey: LogFolderScan) -> RecoveryDecision:
     """Judge the surveyed files, after the stale files beyond the log's end are left out."""
     circumstances = survey.circumstances
-    manifest = _without_deleted_segments(survey, _with_recorded_start(survey))
+    manifest = _without_deleted_segments(survey, _with_recorded_log_start(survey))
     findings = [*_judge_listed_segments(survey, manifest), *_judge_unlisted_files(survey, manifest)]
     trust = max(manifest.trust, _trust_from_findings(survey, manifest, findings))
     is_current = circumstances.stop is StopState.CLEAN and not findings
@@ -127,13 +127,13 @@ def _judge_files(survey: FolderSurvey) -> Judgement:
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
     synced_offset = max(recovery_point, _end_offset_of_listed_segments(survey, manifest, findings))
     stays_closed = _is_end_missing(survey, manifest, findings, synced_offset)
-    return Judgement(manifest.changed(trust=trust), findings, synced_offset, stays_closed)
+    return RecoveryDecision(manifest.changed(trust=trust), findings, synced_offset, stays_closed)
 
 
 # The end of a log after a clean stop
 
 
-def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
+def _stale_files_after_end(survey: LogFolderScan) -> list[int]:
     """Return the base offsets of the files beyond the log's end that predate its clean stop.
 
     A clean stop alone does not prove that such files are stale. Somebody may have restored the
@@ -161,7 +161,7 @@ def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
     return [base for base, file in later_files.items() if is_older(file.modified_ms)]
 
 
-def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
+def _confirmed_last_segment(survey: LogFolderScan) -> ManifestSegmentEntry | None:
     """Return the last segment if the manifest, the checkpoints and the file agree on its end.
 
     Returns None if they differ.
@@ -169,7 +169,9 @@ def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
     checkpoint, segments = survey.circumstances.checkpoint, survey.record.segments
     if segments != (survey.copy.segments if survey.copy else ()):
         return None
-    last = segments[-1] if segments else empty_entry(0)  # a log without records has no manifest
+    last = (
+        segments[-1] if segments else empty_segment_entry(0)
+    )  # a log without records has no manifest
     file = survey.files.get(last.base_offset)
     is_end_confirmed = (
         checkpoint is not None
@@ -185,7 +187,7 @@ def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
 # The start
 
 
-def _with_recorded_start(survey: FolderSurvey) -> Manifest:
+def _with_recorded_log_start(survey: LogFolderScan) -> Manifest:
     """Return the manifest with the recorded log start.
 
     The checkpoints may have a later start than the folder.
@@ -206,16 +208,16 @@ def _with_recorded_start(survey: FolderSurvey) -> Manifest:
     return record.changed(start_offset=start, deleted_below=deleted_below, trust=trust)
 
 
-def _without_deleted_segments(survey: FolderSurvey, manifest: Manifest) -> Manifest:
+def _without_deleted_segments(survey: LogFolderScan, manifest: Manifest) -> Manifest:
     """Drop faulty segments whose records are all deleted, since nothing needs them."""
     for entry in reversed(manifest.segments[:-1]):
         is_deleted = entry.end_offset <= manifest.deleted_below
-        if is_deleted and _judge_listed(survey, entry, is_last=False) is not None:
+        if is_deleted and _verdict_on_listed_segment(survey, entry, is_last=False) is not None:
             return manifest.without_segments_below(entry.end_offset)
     return manifest
 
 
-def _judge_missing_start(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_missing_start(survey: LogFolderScan, manifest: Manifest) -> Iterator[Finding]:
     """Yield verdicts on the offsets between the recorded start and the first file.
 
     Call this only if the manifest lists no segment.
@@ -234,13 +236,13 @@ def _judge_missing_start(survey: FolderSurvey, manifest: Manifest) -> Iterator[F
         yield Finding(Verdict.UNPROVEN, start, first, "no deletion of these records is recorded")
 
 
-def _trust_with_missing_start(survey: FolderSurvey, gap: Sequence[Finding]) -> LogTrust:
+def _trust_with_missing_start(survey: LogFolderScan, gap: Sequence[Finding]) -> LogTrust:
     if gap[0].verdict is Verdict.MISSING:
         return LogTrust.SHORTENED
-    return LogTrust.SOUND if is_from_another_program(survey) else LogTrust.START_UNPROVEN
+    return LogTrust.SOUND if is_externally_added_log(survey) else LogTrust.START_UNPROVEN
 
 
-def is_from_another_program(survey: FolderSurvey) -> bool:
+def is_externally_added_log(survey: LogFolderScan) -> bool:
     """Whether the log was put into a cleanly stopped directory, and Ottla has never opened it."""
     circumstances = survey.circumstances
     return (
@@ -251,7 +253,7 @@ def is_from_another_program(survey: FolderSurvey) -> bool:
     )
 
 
-def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
+def _is_manifest_lost(survey: LogFolderScan, manifest: Manifest) -> bool:
     """Whether the log should have a manifest, but neither a valid file nor its copy was found."""
     circumstances, checkpoint = survey.circumstances, survey.circumstances.checkpoint
     if survey.source is not ManifestSource.MARKERS or not any(
@@ -259,7 +261,7 @@ def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
     ):
         return False
     # The file is created by a rename, so a crash cannot explain an invalid manifest.
-    if names.MANIFEST in survey.names:
+    if names.MANIFEST_FILE in survey.names:
         return True
     if not circumstances.expects_manifest or (checkpoint and checkpoint.recovery_point):
         return False  # the log still uses the marker files of `metadata.version` below 29
@@ -271,16 +273,16 @@ def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
 # Listed and unlisted segments
 
 
-def _judge_listed_segments(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_listed_segments(survey: LogFolderScan, manifest: Manifest) -> Iterator[Finding]:
     for entry in manifest.segments:
         is_last = entry is manifest.segments[-1]
-        if (judged := _judge_listed(survey, entry, is_last=is_last)) is not None:
+        if (judged := _verdict_on_listed_segment(survey, entry, is_last=is_last)) is not None:
             verdict, reason = judged
             yield Finding(verdict, entry.base_offset, entry.end_offset, reason)
 
 
-def _judge_listed(
-    survey: FolderSurvey, entry: SegmentEntry, *, is_last: bool
+def _verdict_on_listed_segment(
+    survey: LogFolderScan, entry: ManifestSegmentEntry, *, is_last: bool
 ) -> tuple[Verdict, str] | None:
     """Return a verdict and its reason, or None if the file's size and ends show no fault."""
     file, content = survey.files.get(entry.base_offset), entry.content
@@ -303,7 +305,7 @@ def _judge_listed(
     return None
 
 
-def _judge_unlisted_files(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_unlisted_files(survey: LogFolderScan, manifest: Manifest) -> Iterator[Finding]:
     """Yield verdicts on the files below the synced offset that the manifest does not list."""
     listed = {entry.base_offset for entry in manifest.segments}
     first = min(listed, default=0)
@@ -317,7 +319,7 @@ def _judge_unlisted_files(survey: FolderSurvey, manifest: Manifest) -> Iterator[
 
 
 def _trust_from_findings(
-    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]
+    survey: LogFolderScan, manifest: Manifest, findings: Sequence[Finding]
 ) -> LogTrust:
     """Return how far the log can be trusted, given the findings.
 
@@ -343,7 +345,7 @@ def _trust_from_findings(
 
 
 def _end_offset_of_listed_segments(
-    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]
+    survey: LogFolderScan, manifest: Manifest, findings: Sequence[Finding]
 ) -> int:
     """Return the end offset of the listed segments.
 
@@ -360,7 +362,7 @@ def _end_offset_of_listed_segments(
 
 
 def _is_end_missing(
-    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding], synced_offset: int
+    survey: LogFolderScan, manifest: Manifest, findings: Sequence[Finding], synced_offset: int
 ) -> bool:
     """Whether the log stays closed because synced records are missing at its end.
 
@@ -396,12 +398,12 @@ class BadBatches:
     """Whether no bytes follow `damage` in the log."""
     is_unfinished: bool
     """Whether the file ends within the first bad batch, as after an interrupted write."""
-    is_rest_unfinished: bool
+    is_next_batch_torn: bool
     """Whether the file ends within the batch that follows `whole`."""
 
 
 @dataclass(frozen=True, slots=True)
-class TailJudgement:
+class TailDecision:
     """The verdict on bad batches in the tail.
 
     With DAMAGED, the scan continues after `kept`. Any other verdict ends the log there. TORN and
@@ -419,7 +421,7 @@ class TailJudgement:
 
 def judge_bad_batches(
     bad: BadBatches, stop: StopState, synced_offset: int, *, checkpoints_lost: bool
-) -> TailJudgement:
+) -> TailDecision:
     """Decide whether bad bytes in the tail stay as a damaged range or end the log.
 
     `stop` is how the broker last stopped. After a process crash only the last write can be
@@ -430,18 +432,18 @@ def judge_bad_batches(
     is_crash = stop is StopState.PROCESS_CRASH
     may_be_torn = may_lack_writes or (is_crash and bad.is_last and bad.is_unfinished)
     if offset < damage.end_offset and (damage.end_offset <= synced_offset or not may_be_torn):
-        return TailJudgement(Verdict.DAMAGED, damage)
-    kept, is_rest_unfinished, is_shortened = bad.whole, bad.is_rest_unfinished, False
+        return TailDecision(Verdict.DAMAGED, damage)
+    kept, is_rest_unfinished, is_shortened = bad.whole, bad.is_next_batch_torn, False
     if offset < synced_offset and kept.end_offset != synced_offset:
         if is_crash and bad.is_unfinished:
-            return TailJudgement(Verdict.MISSING)
+            return TailDecision(Verdict.MISSING)
         if may_lack_writes or kept.end_offset < synced_offset:
             kept = replace(damage, end_offset=synced_offset)
             is_rest_unfinished, is_shortened = True, is_crash
     kept_damage = kept if kept.size and (offset < synced_offset or not may_lack_writes) else None
     if may_lack_writes:
         # Without recovery points, bytes that look like an unsynced write may be old, synced data.
-        return TailJudgement(Verdict.UNPROVEN if checkpoints_lost else Verdict.TORN, kept_damage)
+        return TailDecision(Verdict.UNPROVEN if checkpoints_lost else Verdict.TORN, kept_damage)
     if is_rest_unfinished:
-        return TailJudgement(Verdict.TORN, kept_damage, is_shortened)
-    return TailJudgement(Verdict.UNPROVEN, kept_damage, is_shortened=True)
+        return TailDecision(Verdict.TORN, kept_damage, is_shortened)
+    return TailDecision(Verdict.UNPROVEN, kept_damage, is_shortened=True)

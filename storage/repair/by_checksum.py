@@ -22,7 +22,7 @@ from storage.lookups import run_lookup
 from storage.repair.ranges import repair
 from storage.segments.blocks import BlockBoundary, BlockChecksums, checksum
 from storage.segments.checked_batches import Damage
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.segments.segment import Segment
 
 
@@ -86,7 +86,9 @@ async def read_damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> Damag
         end = min(end or start, blocks.floor(start.position + bytes_max))
         if not (size := end.position - start.position):
             return None
-        stored = await asyncio.to_thread(read_pages, segment.batches().file, size, start.position)
+        stored = await asyncio.to_thread(
+            read_filling_bad_pages, segment.batches().file, size, start.position
+        )
     except OSError as error:
         if segment.removed:
             return None
@@ -150,7 +152,7 @@ async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | No
     compaction is under way. Raises the errors of `repair`.
     """
     segment = blocks.segment
-    wrong_range = await asyncio.to_thread(_wrong_batches, blocks, proven)
+    wrong_range = await asyncio.to_thread(_range_of_wrong_batches, blocks, proven)
     if not segment.is_unchanged(blocks.changes):
         return None
     # Replace the marked range with the range that really differs. The batch-by-batch check is less
@@ -178,7 +180,7 @@ async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | No
             segment.changes += 1
 
 
-def _wrong_batches(blocks: DamagedBlocks, proven: bytes) -> Damage:
+def _range_of_wrong_batches(blocks: DamagedBlocks, proven: bytes) -> Damage:
     """Return the range from the first to the last batch that differs or is marked as damaged."""
     offset, wrong = blocks.start.offset, []
     for at, header in iter_headers(proven):

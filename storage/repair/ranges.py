@@ -35,7 +35,7 @@ from ottla.record.batch import (
 from ottla.record.build import empty_batch
 from ottla.record.control import end_transaction_batch
 from storage import names
-from storage.damage.block_check import matches_after_write
+from storage.damage.block_check import would_match_after_write
 from storage.damage.replaying import replay_up_to, replayer_before_segment
 from storage.log.log import Log
 from storage.log.validation import check_replicated
@@ -46,18 +46,18 @@ from storage.segments import swap
 from storage.segments.checked_batches import (
     CHUNK_BYTES,
     Damage,
-    Epochs,
+    EpochStartOffsets,
     MissingFile,
     epoch_span,
-    fits_epochs,
+    matches_leader_epochs,
 )
-from storage.segments.cut_files import CutFileWriter, copy_bytes
+from storage.segments.cut_files import RemovedBytesSaver, copy_bytes
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.indexing import build_indexes, install_indexes
+from storage.segments.indexing import copy_with_rebuilt_indexes, install_indexes
 from storage.segments.locating import load_first_timestamp
-from storage.segments.placeholders import build_placeholder, given_up, is_given_up
-from storage.segments.scan import read_pages
+from storage.segments.placeholders import build_damage_placeholder, given_up, is_given_up
+from storage.segments.scan import read_filling_bad_pages
 from storage.segments.segment import Segment
 from storage.vfs import Buffer, OpenMode, VfsFile, write_all
 
@@ -83,7 +83,7 @@ async def read_damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
         return b""
     try:
         file, size = segment.batches().file, min(damage.size, bytes_max)
-        return await asyncio.to_thread(read_pages, file, size, damage.position)
+        return await asyncio.to_thread(read_filling_bad_pages, file, size, damage.position)
     except OSError as error:
         log.reader.fail_reading(error)
 
@@ -113,7 +113,7 @@ async def repair(
             if (whole := await _with_filler_below_log_start(log, segment, damage, batches)) is None:
                 return False
             batches = whole
-        return await _Repair(log, segment, damage, base_offset, end_offset).run(batches)
+        return await _RepairAttempt(log, segment, damage, base_offset, end_offset).run(batches)
     except OSError as error:
         if segment.removed:
             return False
@@ -134,7 +134,7 @@ def _find_damage(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, 
     return segment, None
 
 
-def _epoch_at(epochs: Epochs, offset: int) -> int:
+def _epoch_at(epochs: EpochStartOffsets, offset: int) -> int:
     """Return the leader epoch at `offset`, the first epoch if `offset` is below it, or -1."""
     if not epochs:
         return -1
@@ -151,7 +151,7 @@ def _is_unreplayed(log: Log, damage: Damage) -> bool:
     )
 
 
-class _Repair:
+class _RepairAttempt:
     """One attempt to replace the offsets [`base_offset`, `end_offset`) of a damaged range."""
 
     def __init__(
@@ -228,13 +228,13 @@ class _Repair:
         # batch that other replicas still have.
         is_inner = end_offset == self._damage.end_offset < self._segment.next_offset
         may_have_gap = is_inner and (bool(parts) or self._may_be_compacted)
-        if offset < end_offset and (self._is_before_damage or not may_have_gap):
+        if offset < end_offset and (self._is_followed_by_damage or not may_have_gap):
             last = end_offset - 1
             parts.append(empty_batch(last, last, _epoch_at(self._epochs, last)))
         return b"".join(parts)
 
     @property
-    def _is_before_damage(self) -> bool:
+    def _is_followed_by_damage(self) -> bool:
         """Whether a damaged range begins where the repaired offsets end."""
         return any(damage.base_offset == self._end_offset for damage in self._segment.damage)
 
@@ -245,7 +245,9 @@ class _Repair:
             self._log.log_start_offset < header.next_offset <= first_offset
             and 0 <= header.leader_epoch <= first_epoch
         )
-        if not is_unknown and fits_epochs(self._epochs, header.leader_epoch, header.base_offset):
+        if not is_unknown and matches_leader_epochs(
+            self._epochs, header.leader_epoch, header.base_offset
+        ):
             return
         # The log's epochs may have been derived while these batches were unreadable. Accept any
         # epoch between the epochs of the intact neighbours, and correct the log's epochs.
@@ -268,7 +270,9 @@ class _Repair:
         # A copy that is compacted further, or was given up, may have other markers.
         indexed_aborts = self._segment.transactions.marker_offsets(first, end)
         aborts_differ = indexed_aborts is not None and indexed_aborts != self._abort_offsets
-        log.damage.note_unreplayed([UnreplayedRange(first, end, None)] if aborts_differ else [])
+        log.damage.note_unreplayed_ranges(
+            [UnreplayedRange(first, end, None)] if aborts_differ else []
+        )
 
     async def _is_original_content(self, data: bytes) -> bool:
         """Whether `data` is what the range held. Only then does the segment keep its checksums.
@@ -279,7 +283,9 @@ class _Repair:
         segment, damage = self._segment, self._damage
         if (blocks := await run_lookup(lambda: segment.checksums.blocks)) is not None:
             segment.checksums.end_block()
-            compare = partial(matches_after_write, segment.batches(), blocks, damage.position, data)
+            compare = partial(
+                would_match_after_write, segment.batches(), blocks, damage.position, data
+            )
             if (matches := await asyncio.to_thread(compare)) is not None:
                 return matches
         if len(data) != damage.size or self._may_be_compacted or self._epoch_corrections:
@@ -314,7 +320,9 @@ class _Repair:
             return False
         if not is_original:
             log.facts.forget_checksums(segment)
-        log.queue_change(write)  # queued, so that a later truncation cannot run before this write
+        log.queue_file_change(
+            write
+        )  # queued, so that a later truncation cannot run before this write
         await asyncio.to_thread(log.flush)
         if outcomes and (error := outcomes[0]) is not None and error.errno != errno.EIO:
             raise error
@@ -322,7 +330,9 @@ class _Repair:
             return False
         end = damage.position + len(data)
         rest = replace(damage, base_offset=self._end_offset, position=end, size=0)
-        segment.note_overwritten(damage, end, rest if rest.base_offset < rest.end_offset else None)
+        segment.note_damage_overwritten(
+            damage, end, rest if rest.base_offset < rest.end_offset else None
+        )
         self._finish()
         if (
             segment.has_unindexed_damage
@@ -356,7 +366,7 @@ class _Repair:
                     Damage(first, end_offset, target.size(), HEADER_SIZE + size, damage.reason)
                 )
                 leader_epoch = _epoch_at(self._epochs, first)
-                write_all(target, build_placeholder(first, end_offset, leader_epoch, size))
+                write_all(target, build_damage_placeholder(first, end_offset, leader_epoch, size))
                 copy_bytes(source, damage.position, damage.position + size, target)
 
         keep_damaged(damage.base_offset, self._base_offset)
@@ -369,7 +379,9 @@ class _Repair:
         target.fsync()
         copy = segment.copy_with_file(target, copy_ranges)
         batches = copy.batches(CHUNK_BYTES, self._epochs)
-        install_indexes(copy, build_indexes(copy, batches, log.config.index_interval_bytes))
+        install_indexes(
+            copy, copy_with_rebuilt_indexes(copy, batches, log.config.index_interval_bytes)
+        )
         return copy
 
 
@@ -384,7 +396,7 @@ async def rewrite(
     if not is_current():
         return False
     log.seal(segment)
-    await asyncio.to_thread(log.flush_sealed)
+    await asyncio.to_thread(log.flush_sealed_segments)
     path = segment.file_path(names.LOG_SUFFIX) + names.CLEANED_SUFFIX
 
     def create() -> Segment:
@@ -401,7 +413,7 @@ async def rewrite(
         if not is_replaced:
             with contextlib.suppress(OSError):
                 await asyncio.to_thread(log.vfs.unlink, path)
-    await asyncio.to_thread(log.flush_sealed)
+    await asyncio.to_thread(log.flush_sealed_segments)
     return is_replaced
 
 
@@ -433,7 +445,7 @@ async def give_up(
 
 
 def _build_empty_batches(
-    base_offset: int, end_offset: int, markers: dict[int, bytearray], epochs: Epochs
+    base_offset: int, end_offset: int, markers: dict[int, bytearray], epochs: EpochStartOffsets
 ) -> bytearray:
     """Return batches that fill the offsets: the `markers`, and empty batches between them."""
     parts = bytearray()
@@ -481,7 +493,7 @@ async def _with_filler_below_log_start(
     return _build_empty_batches(first, end, markers, [(leader_epoch, first)]) + batches
 
 
-async def with_needed_markers(
+async def add_missing_txn_markers(
     log: Log, base_offset: int, end_offset: int, batches: bytes
 ) -> bytes | None:
     """Add markers to a copy whose source has removed some. Returns None if the log has changed.
@@ -502,11 +514,13 @@ async def with_needed_markers(
         log.reader.fail_reading(error)
     if markers is None:
         return None
-    return await asyncio.to_thread(_with_markers, batches, part, markers, log.epochs.entries)
+    return await asyncio.to_thread(
+        _insert_markers_into_gaps, batches, part, markers, log.epochs.entries
+    )
 
 
-def _with_markers(
-    batches: bytes, part: Damage, markers: dict[int, bytearray], epochs: Epochs
+def _insert_markers_into_gaps(
+    batches: bytes, part: Damage, markers: dict[int, bytearray], epochs: EpochStartOffsets
 ) -> bytes:
     """Put the markers of producers that have no batch in the copy into its gaps."""
     parts: dict[int, Buffer] = {}
@@ -541,7 +555,7 @@ def _check_file_not_restored(log: Log, segment: Segment) -> None:
 def _save_damaged_bytes(log: Log, file: VfsFile, damage: Damage) -> None:
     """Keep the bytes of a range that is given up in a separate file."""
     if damage.size and not isinstance(file, MissingFile):
-        keeper = CutFileWriter(log.vfs, log.folder, log.clock.timestamp_ms(), ())
+        keeper = RemovedBytesSaver(log.vfs, log.folder, log.clock.timestamp_ms(), ())
         end = damage.position + damage.size
         keeper.copy(file, damage.position, end, damage.base_offset, names.GIVEN_UP_SUFFIX)
 

@@ -26,7 +26,7 @@ from storage import names
 from storage.directories import marks
 from storage.log.log import Log
 from storage.repair.ranges import rewrite
-from storage.segments.cut_files import CutFileWriter, copy_bytes
+from storage.segments.cut_files import RemovedBytesSaver, copy_bytes
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
@@ -52,23 +52,26 @@ def is_active_file_removed(vfs: Vfs, log: Log) -> bool:
         return False
 
 
-def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
+def logs_with_removed_active_file(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
     """Return the logs whose active segment's file is gone."""
     return [log for log in logs if is_active_file_removed(vfs, log)]
 
 
 def find_removed_by_path(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
-    """Return the logs whose active file is removed, faster than `find_removed` does.
+    """Return the logs whose active file is removed, faster than `logs_with_removed_active_file`
+    does.
 
     `paths` has the recent path of each log's active file.
     """
     try:
-        return find_removed(vfs, [log for log, path in paths.items() if not vfs.exists(path)])
+        return logs_with_removed_active_file(
+            vfs, [log for log, path in paths.items() if not vfs.exists(path)]
+        )
     except OSError:
-        return find_removed(vfs, paths)
+        return logs_with_removed_active_file(vfs, paths)
 
 
-def is_detached(vfs: Vfs, segment: Segment) -> bool:
+def is_file_unlinked_or_replaced(vfs: Vfs, segment: Segment) -> bool:
     """Whether the segment's path is gone, or refers to another file than the open one. Blocks.
 
     The result can also be True for a healthy segment while one of the log's own renames is still
@@ -88,13 +91,14 @@ def has_all_files(vfs: Vfs, log: Log) -> bool:
     """Whether the next start would find the segments that the log reads, except damaged ones.
     Blocks. A queued change of the files can make this false for a moment."""
     return all(
-        vfs.exists(segment.file_path(names.LOG_SUFFIX)) and not is_detached(vfs, segment)
+        vfs.exists(segment.file_path(names.LOG_SUFFIX))
+        and not is_file_unlinked_or_replaced(vfs, segment)
         for segment in [*log.segments]
         if segment.size and segment.files.is_created and not segment.damage
     )
 
 
-async def rewrite_detached_file(log: Log, segment: Segment) -> bool:
+async def restore_unlinked_file(log: Log, segment: Segment) -> bool:
     """Copy a detached file to its place, and return whether that was needed. Raises OSError."""
     if log.rewrites.is_running or (source := segment.files.log) is None:
         return False
@@ -104,7 +108,7 @@ async def rewrite_detached_file(log: Log, segment: Segment) -> bool:
         # Keep the file at that path: it may be the only copy of another segment.
         if vfs.exists(path):
             other = vfs.open(path, OpenMode.READ)
-            keeper = CutFileWriter(vfs, log.folder, log.clock.timestamp_ms(), ())
+            keeper = RemovedBytesSaver(vfs, log.folder, log.clock.timestamp_ms(), ())
             keeper.copy(other, 0, other.size(), segment.base_offset, names.REPLACED_SUFFIX)
         copy_bytes(source, 0, segment.size, target)
         target.fsync()
@@ -115,7 +119,9 @@ async def rewrite_detached_file(log: Log, segment: Segment) -> bool:
     log.rewrites.is_running = True
     try:
         await asyncio.to_thread(log.write_queued)
-        return await asyncio.to_thread(is_detached, vfs, segment) and await rewrite(
+        return await asyncio.to_thread(
+            is_file_unlinked_or_replaced, vfs, segment
+        ) and await rewrite(
             log, segment, write, lambda: segment.is_unchanged(changes), log.damage.refresh
         )
     finally:
@@ -170,7 +176,7 @@ class RemovedFilesRescue:
         with contextlib.suppress(OSError):  # the log counts as not synced in any case
             for copy in self._copies.values():
                 copy.fsync()
-            self._log.recorder.write_again()
+            self._log.recorder.rewrite_lost_manifest()
             self._vfs.fsync_dir(self._log.folder)
             self._vfs.fsync_dir(self._log.directory.path)
 

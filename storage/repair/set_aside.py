@@ -25,7 +25,7 @@ from storage.errors import NewerFormat
 from storage.segments.checked_batches import BatchWalker, Damage
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-_INDEX_ENTRY: Final = struct.Struct(">II")
+_INDEX_ENTRY_STRUCT: Final = struct.Struct(">II")
 """An entry of the offset index: relative offset and position."""
 
 
@@ -74,9 +74,11 @@ def _find_scan_start(
     ):
 
         def entry(number: int) -> tuple[int, ...]:
-            return _INDEX_ENTRY.unpack(index.pread(_INDEX_ENTRY.size, number * _INDEX_ENTRY.size))
+            return _INDEX_ENTRY_STRUCT.unpack(
+                index.pread(_INDEX_ENTRY_STRUCT.size, number * _INDEX_ENTRY_STRUCT.size)
+            )
 
-        numbers = range(index.size() // _INDEX_ENTRY.size)
+        numbers = range(index.size() // _INDEX_ENTRY_STRUCT.size)
         earlier = bisect_left(numbers, offset - base_offset, key=lambda number: entry(number)[0])
         if earlier:
             _, position = entry(earlier - 1)

@@ -22,9 +22,9 @@ IDLE_LOAD_MAX of a core.
 IDLE_LOAD_MAX: Final = 0.1
 LOAD_WINDOW_MS: Final = 250
 CPU_CREDIT_MS_MAX: Final = 20.0
-JOB_OVERHEAD_MS: Final = 0.5
+LOOP_MS_PER_THREAD_JOB: Final = 0.5
 """The approximate time that the event loop spends on one job of a thread."""
-PIECE_CPU_MS: Final = 8.0
+TARGET_CPU_MS_PER_PIECE: Final = 8.0
 """The CPU time to aim at for one piece.
 
 The event loop can take the GIL during a piece (`short_gil_switch_interval`). Smaller pieces cost
@@ -35,7 +35,7 @@ PIECE_BYTES_MAX: Final = 1 << 20
 BYTES_PER_SECOND_MIN: Final = 1 << 20
 
 
-class CpuLimit:
+class CpuTokenBucket:
     """A token bucket of CPU time."""
 
     def __init__(self, now_ms: int, process_ms: float) -> None:
@@ -49,8 +49,8 @@ class CpuLimit:
 
     def spend(self, cpu_ms: float) -> None:
         """Charge the CPU time of one job in a thread, and the event loop's overhead for it."""
-        self.spent_ms += cpu_ms + JOB_OVERHEAD_MS
-        self._credit_ms -= cpu_ms + JOB_OVERHEAD_MS
+        self.spent_ms += cpu_ms + LOOP_MS_PER_THREAD_JOB
+        self._credit_ms -= cpu_ms + LOOP_MS_PER_THREAD_JOB
 
     def pause_ms(
         self, now_ms: int, process_ms: float, *, is_requested: bool, is_late: bool
@@ -77,12 +77,15 @@ class CpuLimit:
 def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int) -> int:
     """Return the size of the next piece to scrub.
 
-    A piece takes about `PIECE_CPU_MS` of CPU, and at most one second at `rate` bytes per second.
+    A piece takes about `TARGET_CPU_MS_PER_PIECE` of CPU, and at most one second at `rate` bytes per
+    second.
     """
-    wanted_bytes = int(read_bytes * PIECE_CPU_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
+    wanted_bytes = (
+        int(read_bytes * TARGET_CPU_MS_PER_PIECE / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
+    )
     return max(PIECE_BYTES_MIN, min(wanted_bytes, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
 
 
-def scheduled_rate(total_bytes: int, interval_ms: int, rate_max: int) -> int:
+def scheduled_bytes_per_second(total_bytes: int, interval_ms: int, rate_max: int) -> int:
     """Return the bytes per second with which a pass takes a quarter of its interval."""
     return min(max(4_000 * total_bytes // interval_ms, BYTES_PER_SECOND_MIN), rate_max)

@@ -15,15 +15,15 @@ from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from ottla.core.errors import ProtocolError
 from storage import names
-from storage.damage.examining import check_piece
+from storage.damage.examining import check_segment_range
 from storage.directories import marks
 from storage.log.log import Log
 from storage.repair.ranges import read_damaged_bytes, repair
-from storage.repair.removed_files import is_detached, rewrite_detached_file
+from storage.repair.removed_files import is_file_unlinked_or_replaced, restore_unlinked_file
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile, read_uncached
 
-CACHED_RANGE_BYTES_MAX: Final = 4 << 20
+PAGE_CACHE_REPAIR_BYTES_MAX: Final = 4 << 20
 """The largest damaged range that is repaired from the page cache."""
 
 ThreadRunner: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
@@ -52,14 +52,16 @@ async def scrub_piece(
     def reopen(file: VfsFile) -> VfsFile:
         return cast(VfsFile, _UncachedFile(file, piece_bytes, read_sizes))
 
-    next_offset, size = await check_piece(log, offset, piece_bytes, reopen, in_thread)
+    next_offset, size = await check_segment_range(log, offset, piece_bytes, reopen, in_thread)
     if log.directory.damage_count > damage_count:
-        await _repair_from_cache(log, offset, next_offset)
+        await _repair_from_page_cache(log, offset, next_offset)
         await asyncio.to_thread(log.flush)  # saves a rebuilt index before the pass ends
     return ScrubbedPiece(next_offset, size, sum(read_sizes))
 
 
-async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: ThreadRunner) -> list[str]:
+async def repair_log_folder_files(
+    log: Log, is_ours: Callable[[], bool], in_thread: ThreadRunner
+) -> list[str]:
     """Rewrite a log's damaged metadata files, and the files of its detached segments.
 
     Returns their paths. `is_ours` blocks, and returns whether the folder may still be written.
@@ -67,8 +69,8 @@ async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: ThreadR
     """
     damaged, detached = await in_thread(partial(_check_folder, log, is_ours))
     if damaged and log.health.usable:
-        log.queue_change(log.recorder.commit)
-    written = [segment for segment in detached if await rewrite_detached_file(log, segment)]
+        log.queue_file_change(log.recorder.commit)
+    written = [segment for segment in detached if await restore_unlinked_file(log, segment)]
     return [*damaged, *(segment.file_path(names.LOG_SUFFIX) for segment in written)]
 
 
@@ -81,16 +83,18 @@ def _check_folder(log: Log, is_ours: Callable[[], bool]) -> tuple[list[str], lis
     content = marks.partition_metadata_text(log.topic_id)
     damaged = [path] if marks.repair(log.vfs, path, content, is_ours) else []
     damaged += log.recorder.find_damaged() if is_ours() else []
-    detached = [segment for segment in [*log.segments] if is_detached(log.vfs, segment)]
+    detached = [
+        segment for segment in [*log.segments] if is_file_unlinked_or_replaced(log.vfs, segment)
+    ]
     return damaged, detached if detached and is_ours() else []
 
 
-async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
+async def _repair_from_page_cache(log: Log, offset: int, end_offset: int) -> None:
     """Repair damage from the page cache, which may still have the intact bytes."""
     for damage in [
         marked for marked in log.damage.ranges if offset < marked.end_offset <= end_offset
     ]:
-        if 0 < damage.size <= CACHED_RANGE_BYTES_MAX:
+        if 0 < damage.size <= PAGE_CACHE_REPAIR_BYTES_MAX:
             file = log.segment_at(damage.base_offset).batches().file
             cached = await read_damaged_bytes(log, damage, damage.size)
             if len(cached) != damage.size:

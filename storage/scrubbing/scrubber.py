@@ -34,8 +34,13 @@ from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.manager.open_logs import PartitionKey
 from storage.process.interpreter import short_gil_switch_interval
-from storage.scrubbing.limits import PIECE_BYTES_MIN, CpuLimit, next_piece_bytes, scheduled_rate
-from storage.scrubbing.pieces import scrub_folder, scrub_piece
+from storage.scrubbing.limits import (
+    PIECE_BYTES_MIN,
+    CpuTokenBucket,
+    next_piece_bytes,
+    scheduled_bytes_per_second,
+)
+from storage.scrubbing.pieces import repair_log_folder_files, scrub_piece
 from storage.scrubbing.state import DAY_MS, STATE_FILE_NAME, ScrubPass, ScrubState, load_state
 from storage.vfs import replace_file
 
@@ -46,13 +51,13 @@ T = TypeVar("T")
 TICK_MS: Final = 5_000
 SAVE_INTERVAL_MS_MIN: Final = 250
 SAVE_INTERVAL_MS_MAX: Final = 30_000
-IDLE_SAVE_MS: Final = 3_600_000
+IDLE_SAVE_INTERVAL_MS: Final = 3_600_000
 OVERDUE_GRACE_MS: Final = 600_000
 """How long a scrub must be overdue before that is reported.
 
 After a long downtime or a jump of the clock, this gives a small pass the time to finish first.
 """
-PASSES_MAX: Final = 16
+CONCURRENT_PASSES_MAX: Final = 16
 """The most passes that may run in one directory at a time."""
 ATTEMPTS_MAX: Final = 5
 """After this many failures in a row, a pass skips the log."""
@@ -89,13 +94,13 @@ class Scrubber:
         self.interval_ms = interval_ms
         self.bytes_per_second = bytes_per_second
         self.cpu = cpu
-        self.cpu_limit = CpuLimit(clock.now_ms(), 1000 * cpu.process_time() if cpu else 0)
+        self.cpu_limit = CpuTokenBucket(clock.now_ms(), 1000 * cpu.process_time() if cpu else 0)
         self.other_files: Callable[[LogDirectory], Awaitable[Sequence[str]]] | None = None
         """A callback that checks and repairs the files that other packages keep in a directory.
 
         It returns the paths of the damaged files.
         """
-        self.directories = [DirectoryScrub(self, directory) for directory in logs.directories]
+        self.directories = [DirectoryScrubber(self, directory) for directory in logs.directories]
         self._cut_files: list[str] = []
 
     @property
@@ -133,10 +138,10 @@ class Scrubber:
 
     def start(self, topic: str | None = None) -> None:
         """Request a pass over one topic, or over everything."""
-        if any(len(scrub.running()) >= PASSES_MAX for scrub in self.directories):
+        if any(len(scrub.running()) >= CONCURRENT_PASSES_MAX for scrub in self.directories):
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
-                f"{PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
+                f"{CONCURRENT_PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
             )
         self._change_all_states(lambda state: state.request(topic))
 
@@ -203,7 +208,7 @@ class _PassPlan:
     """How many reads in a row have not advanced the offset, because the log changed meanwhile."""
 
 
-class DirectoryScrub:
+class DirectoryScrubber:
     """The passes over one log directory."""
 
     def __init__(self, owner: Scrubber, directory: LogDirectory) -> None:
@@ -306,7 +311,7 @@ class DirectoryScrub:
         """
         now_ms = self._clock.now_ms()
         age_ms = max(self._saved_ms - self._started_ms, SAVE_INTERVAL_MS_MIN)
-        pause_ms = min(age_ms, SAVE_INTERVAL_MS_MAX) if self.running() else IDLE_SAVE_MS
+        pause_ms = min(age_ms, SAVE_INTERVAL_MS_MAX) if self.running() else IDLE_SAVE_INTERVAL_MS
         if self.changed.is_set() or now_ms - self._saved_ms >= pause_ms:
             self.changed.clear()
             self._saved_ms, self.is_saving = now_ms, True
@@ -451,7 +456,9 @@ class DirectoryScrub:
             return False  # deleted, copied to another directory, or to be replaced as a whole
         if scrub_pass.log_key != _sortable_key(key):
             is_ours = partial(self._may_write_log, log)
-            self._note_repaired(await scrub_folder(log, is_ours, self._in_thread))
+            self._report_repaired_files(
+                await repair_log_folder_files(log, is_ours, self._in_thread)
+            )
             scrub_pass.log_key, scrub_pass.end_offset = _sortable_key(key), log.written_end_offset
             scrub_pass.offset = log.segments[0].base_offset
         if scrub_pass.offset >= min(scrub_pass.end_offset, log.written_end_offset):
@@ -473,7 +480,9 @@ class DirectoryScrub:
             any(scrub_pass.is_requested for scrub_pass in self._state.passes)
             or self._is_late(scrub_pass)
         ):
-            rate = scheduled_rate(plan.total_bytes, self._scrubber.interval_ms or 1, rate)
+            rate = scheduled_bytes_per_second(
+                plan.total_bytes, self._scrubber.interval_ms or 1, rate
+            )
         plan.piece_bytes = next_piece_bytes(plan.piece_bytes, size, self._cpu_ms, rate)
         self._next_read_ms = began_ms + (1000 * read_bytes / rate if size else EMPTY_PIECE_PAUSE_MS)
         return True
@@ -488,11 +497,13 @@ class DirectoryScrub:
     async def _check_directory_files(self) -> None:
         if await self._in_thread(self._is_directory_replaced):
             raise OSError(f"{names.META_PROPERTIES} is missing, or belongs to another directory")
-        self._note_repaired(await self._in_thread(partial(self._logs.scrub_files, self.directory)))
+        self._report_repaired_files(
+            await self._in_thread(partial(self._logs.repair_directory_metadata, self.directory))
+        )
         if self._scrubber.other_files is not None:
-            self._note_repaired(await self._scrubber.other_files(self.directory))
+            self._report_repaired_files(await self._scrubber.other_files(self.directory))
 
-    def _note_repaired(self, paths: Sequence[str]) -> None:
+    def _report_repaired_files(self, paths: Sequence[str]) -> None:
         for path in paths:
             self.directory.damage_count += 1
             logger.error("%s was damaged, and is written anew from memory", path)

@@ -24,7 +24,7 @@ from storage.vfs import Vfs, read_file
 STATE_FILE_NAME: Final = "scrub.state"
 DAY_MS: Final = 86_400_000
 DAMAGE_WINDOW_DAYS: Final = 30
-DAMAGE_COUNT_ALERT: Final = 3
+FAILING_DISK_DAMAGE_COUNT: Final = 3
 """This many damaged places within DAMAGE_WINDOW_DAYS indicate a failing disk."""
 
 
@@ -147,7 +147,7 @@ class ScrubState:
 
     def disk_problems(self, folder: str, reset_step: Step) -> list[Problem]:
         """Return a problem if so much damage was found that the disk seems to be failing."""
-        if self.damage_count < DAMAGE_COUNT_ALERT:
+        if self.damage_count < FAILING_DISK_DAMAGE_COUNT:
             return []
         cause = (
             f"the disk of {folder} keeps damaging data: {self.damage_count} places within "

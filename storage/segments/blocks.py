@@ -75,7 +75,7 @@ class BlockChecksums:
     def add(self, boundary: BlockBoundary) -> None:
         self._cells.extend(boundary)
 
-    def add_from(self, other: BlockChecksums, end: int) -> None:
+    def extend_boundaries_from(self, other: BlockChecksums, end: int) -> None:
         """Add the later boundaries of `other`, up to the byte `end`. `other` must describe the same
         bytes.
         """
@@ -87,14 +87,14 @@ class BlockChecksums:
     def up_to(self, position: int) -> BlockChecksums:
         """Return a copy without the boundaries after `position`."""
         copy = BlockChecksums(self._cells[_OFFSET_COLUMN])
-        copy.add_from(self, position)
+        copy.extend_boundaries_from(self, position)
         return copy
 
     def floor(self, position: int) -> BlockBoundary:
         """The last boundary at or before `position`."""
         return self._boundary(self._floor(position))
 
-    def floor_offset(self, offset: int) -> BlockBoundary:
+    def floor_by_offset(self, offset: int) -> BlockBoundary:
         """The start of the block with `offset`, or the nearest boundary."""
         return self._boundary(max(self._floor(offset, _OFFSET_COLUMN), 0))
 
@@ -148,7 +148,7 @@ class BlockChecksums:
                 end.offset,
                 end.crc,
             ):
-                blocks.add_from(stored, end.position)
+                blocks.extend_boundaries_from(stored, end.position)
         if blocks.last.position < end.position:
             blocks.add(end)
         return blocks

@@ -40,11 +40,11 @@ from ottla.record.batch import (
     MAGIC_POSITION,
     BatchHeader,
 )
-from storage.names import final_path
+from storage.names import path_without_cleaned_suffix
 from storage.process.slicing import NEVER_PAUSING_PACE, Pace
 from storage.process.threads import read_bytes
 from storage.segments.indexes import RELATIVE_OFFSET_MAX, OffsetEntry
-from storage.segments.scan import LARGE_READ_BYTES, read_pages
+from storage.segments.scan import LARGE_READ_BYTES, read_filling_bad_pages
 from storage.vfs import VfsFile
 
 TRANSACTION_MARKER_BYTES: Final = 78
@@ -56,9 +56,9 @@ _PLAUSIBLE_BATCH_BYTES: Final = 16 << 20
 _EPOCH_LOOK_AHEAD_BATCHES: Final = 8
 _OFFSET_MAX: Final = 2**63
 # The magic, and the zeros with which the base offset and the attributes begin.
-_MAGIC: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
+_MAGIC_BYTE_PATTERN: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
 
-Epochs: TypeAlias = Sequence[tuple[int, int]]
+EpochStartOffsets: TypeAlias = Sequence[tuple[int, int]]
 """Pairs of leader epoch and start offset, oldest first."""
 _get_epoch_start_offset: Final = itemgetter(1)
 
@@ -83,7 +83,7 @@ class Damage:
         return self.end_offset
 
 
-BatchWalk: TypeAlias = Iterator[tuple[int, BatchHeader | Damage]]
+BatchIterator: TypeAlias = Iterator[tuple[int, BatchHeader | Damage]]
 """Yields the byte position of each batch with its header, or of each damaged range."""
 
 
@@ -120,7 +120,7 @@ class EpochSpan(NamedTuple):
     end_offset: int
 
 
-def epoch_span(epochs: Epochs, offset: int) -> EpochSpan:
+def epoch_span(epochs: EpochStartOffsets, offset: int) -> EpochSpan:
     """Return the leader epoch of `offset`, and where that epoch ends."""
     begun_count = bisect_right(epochs, offset, key=_get_epoch_start_offset)
     leader_epoch, _ = epochs[begun_count - 1] if begun_count else (None, 0)
@@ -128,7 +128,7 @@ def epoch_span(epochs: Epochs, offset: int) -> EpochSpan:
     return EpochSpan(leader_epoch, end_offset)
 
 
-def fits_epochs(epochs: Epochs, leader_epoch: int, base_offset: int) -> bool:
+def matches_leader_epochs(epochs: EpochStartOffsets, leader_epoch: int, base_offset: int) -> bool:
     """Whether a batch's leader epoch agrees with `epochs`. An unknown epoch agrees with any."""
     return leader_epoch == -1 or epoch_span(epochs, base_offset).leader_epoch in (
         None,
@@ -162,7 +162,7 @@ class BatchWalker:
         base_offset: int,
         end_offset: int | None,
         *,
-        epochs: Epochs = (),
+        epochs: EpochStartOffsets = (),
         compacts: bool = True,
         known: Sequence[Damage] = (),
         batch_bytes_max: int = BATCH_BYTES_DEFAULT,
@@ -176,7 +176,7 @@ class BatchWalker:
         # A caller on the event loop sets a pace that lets long reads pause.
         self.pace: Pace = NEVER_PAUSING_PACE
         self.indexed: Callable[[int], OffsetEntry | None] = lambda _: None
-        """Returns the offset index's last entry at or before a position (`floor_position`)."""
+        """Returns the offset index's last entry at or before a position (`floor_by_position`)."""
         self.following: BatchHeader | None = None
         """The first header of the next segment, for the check of leader epochs by neighbours."""
         self.recovery_point: int | None = None
@@ -205,7 +205,7 @@ class BatchWalker:
         resolves: bool = False,
         is_quick: bool = False,
         leader_epoch: int | None = None,
-    ) -> BatchWalk:
+    ) -> BatchIterator:
         """Yield (position, header or damage) from the batch boundary `position` on, where `offset`
         is next.
 
@@ -259,12 +259,10 @@ class BatchWalker:
                     leader_epoch = None if leader_epoch is None else expected_epoch
                     item: BatchHeader | Damage = outcome
                 else:
-                    reason = (
-                        f"the batch at byte {position} of {final_path(self.file.path)} {outcome}"
-                    )
+                    reason = f"the batch at byte {position} of {path_without_cleaned_suffix(self.file.path)} {outcome}"
                     if not resolves:
                         raise SuspectedDamage(reason, offset)
-                    item = self._measure_damage(position, offset, leader_epoch, reason)
+                    item = self._find_damaged_range(position, offset, leader_epoch, reason)
                 yield position, item
                 position, offset = position + item.size, item.next_offset
             if known_damage:
@@ -282,7 +280,9 @@ class BatchWalker:
         if start < 0 or start + size > len(self._window):
             read_size = min(max(size, self._window_bytes), self.size - position)
             data = read_bytes(
-                partial(read_pages, self.file, read_size, position), read_size, self.pace
+                partial(read_filling_bad_pages, self.file, read_size, position),
+                read_size,
+                self.pace,
             )
             self._window, self._window_start, start = memoryview(data), position, 0
         return self._window[start : start + size]
@@ -370,7 +370,7 @@ class BatchWalker:
             )
             if (expected_base_offset ^ header.base_offset).bit_count() == 1:
                 return "is the last one, but does not end where its segment ends"
-        if not fits_epochs(self._epochs, header.leader_epoch, header.base_offset) or (
+        if not matches_leader_epochs(self._epochs, header.leader_epoch, header.base_offset) or (
             leader_epoch is not None and not self._is_plausible_epoch(end, header, leader_epoch)
         ):
             return f"claims leader epoch {header.leader_epoch}"
@@ -447,7 +447,7 @@ class BatchWalker:
     def _epochs_from(self, position: int) -> Iterator[int]:
         """Yield the leader epochs that the batches from `position` on claim."""
         while position < self._position_limit and (header := self.unchecked_header_at(position)):
-            size = self.size_at(position)
+            size = self.confirmed_batch_size_at(position)
             if size is None and self._header_at(position) is None:
                 return
             yield header.leader_epoch
@@ -457,7 +457,7 @@ class BatchWalker:
 
     # Finding the end of damage
 
-    def size_at(self, position: int) -> int | None:
+    def confirmed_batch_size_at(self, position: int) -> int | None:
         """Return the size of a batch that may be damaged, or None if nothing confirms one."""
         header = self.unchecked_header_at(position)
         if header is None:
@@ -468,21 +468,21 @@ class BatchWalker:
         for size in ((length ^ 1 << bit) + LENGTH_OVERHEAD for bit in range(32)):
             if (
                 size <= self._batch_bytes_max
-                and self._is_boundary(position + size)
+                and self._is_batch_boundary(position + size)
                 and self._crc_matches(position, size, header.crc)
             ):
                 return size
-        is_framed = header.size >= HEADER_SIZE and self._is_boundary(position + header.size)
+        is_framed = header.size >= HEADER_SIZE and self._is_batch_boundary(position + header.size)
         return header.size if is_framed else None
 
-    def _is_boundary(self, position: int) -> bool:
+    def _is_batch_boundary(self, position: int) -> bool:
         """Whether a batch seems to begin at `position`, or the readable part of the file ends
         there.
         """
         is_torn = self.end_offset is None and 0 < self.size - position < HEADER_SIZE
         return is_torn or self._offset_at(position) is not None
 
-    def _measure_damage(
+    def _find_damaged_range(
         self, start: int, offset: int, leader_epoch: int | None, reason: str
     ) -> Damage:
         """Return the damaged range that begins at the byte `start` and at `offset`."""
@@ -490,7 +490,10 @@ class BatchWalker:
         next_header: BatchHeader | None = None
         counted_offset = offset
         while next_header is None and position < self._position_limit:
-            header, size = self.unchecked_header_at(position), self.size_at(position)
+            header, size = (
+                self.unchecked_header_at(position),
+                self.confirmed_batch_size_at(position),
+            )
             if header is None or size is None:
                 position, next_header = self._find_intact_batch(position, offset + 1, leader_epoch)
                 may_hold_marker = True
@@ -533,7 +536,7 @@ class BatchWalker:
             position < self._position_limit
             and len(data := self.read(position, 4096)) >= HEADER_SIZE
         ):
-            match = _MAGIC.search(data)
+            match = _MAGIC_BYTE_PATTERN.search(data)
             if match is None:
                 position += len(data) - HEADER_SIZE + 1
                 continue
@@ -560,7 +563,7 @@ class BatchWalker:
             with contextlib.suppress(DecodeError):
                 if self.indexed(position) == (header.last_offset, position):
                     return None
-            size = self.size_at(position)
+            size = self.confirmed_batch_size_at(position)
             if size is None:
                 return position
             end = position + size

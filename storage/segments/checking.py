@@ -1,7 +1,7 @@
 """Checks a slice of a log piece by piece, without keeping its bytes or waiting for the disk.
 
 A fetch checks its slices before it responds, and then sends them from the page cache. So a response
-that waits for its client uses no memory. Batches may be sent for `UNCHECKED_AFTER_APPEND_MS` after
+that waits for its client uses no memory. Batches may be sent for `SKIP_CRC_AFTER_APPEND_MS` after
 their check or their append. If sending takes longer, the sender checks the unsent rest again
 (broker/api/network/transfer.py).
 
@@ -21,18 +21,18 @@ from typing import Final
 from ottla.core.system.operating_system import read_ahead
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
-from storage.names import final_path
+from storage.names import path_without_cleaned_suffix
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, WorkTooLong, current_work, pause, wait
 from storage.process.threads import reader_pool
-from storage.segments.scan import read_pages
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
+from storage.segments.scan import read_filling_bad_pages
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS, LogSlice
 from storage.vfs import Buffer, NotCached, read_cached_into, run_from_page_cache
 
 PIECE_BYTES: Final = 128 * 1024
 """The largest size of a piece, unless one batch is larger. Checking a piece of the smallest batches
 takes about 2 ms.
 """
-INLINE_PIECE_BYTES_MAX: Final = 2 * 1024 * 1024
+ON_LOOP_CHECK_BYTES_MAX: Final = 2 * 1024 * 1024
 """A larger piece is checked by a thread."""
 ASSUME_CACHED_FOR_MS: Final = 100
 """How long after a check the page cache is assumed to have the bytes."""
@@ -59,19 +59,19 @@ class CheckedSlice(LogSlice):
     @property
     def is_fresh(self) -> bool:
         """Whether the check is so recent that the batches may be sent without another."""
-        return _now_ms(self) - self._checked_ms <= UNCHECKED_AFTER_APPEND_MS
+        return _now_ms(self) - self._checked_ms <= SKIP_CRC_AFTER_APPEND_MS
 
     @property
     def is_cached(self) -> bool:
         return _now_ms(self) - self._checked_ms <= ASSUME_CACHED_FOR_MS
 
 
-def needs_check(records: object) -> bool:
+def needs_crc_check(records: object) -> bool:
     """Whether `records` are in a log's file, and were neither appended nor checked just now."""
     return isinstance(records, LogSlice) and records.origin is not None and not records.is_fresh
 
 
-class SliceCheck:
+class SliceCrcChecker:
     """The check of one slice. The methods raise DamagedBatch, and report the damage to the log."""
 
     __slots__ = ("_end", "_offset", "_slice", "began_ms", "checked_bytes", "piece_bytes")
@@ -98,7 +98,7 @@ class SliceCheck:
             if log_slice.origin is not None:
                 log_slice.origin.report(log_slice.base_offset, log_slice.end_offset)
             raise DamagedBatch(
-                f"{final_path(log_slice.file.path)} is cut short at offset {self._offset}"
+                f"{path_without_cleaned_suffix(log_slice.file.path)} is cut short at offset {self._offset}"
             )
         # Choose the size of the next piece: whole batches plus the following header, which gives
         # the next batch size. If all batches have the same size, only that header is read twice.
@@ -124,7 +124,7 @@ class SliceCheck:
 
         Returns None if the piece needs a thread. The next call overwrites the result.
         """
-        if self.piece_bytes > INLINE_PIECE_BYTES_MAX:
+        if self.piece_bytes > ON_LOOP_CHECK_BYTES_MAX:
             return None
         file, piece = self._slice.file, _scratch_buffer()[: self.piece_bytes]
         try:
@@ -146,7 +146,7 @@ class SliceCheck:
         """
         file, position = self._slice.file, self._slice.position + self.checked_bytes
         self._check_file()
-        return self.add(read_pages(file, self.piece_bytes, position))
+        return self.add(read_filling_bad_pages(file, self.piece_bytes, position))
 
     def _check_file(self) -> None:
         """Before the first piece, let the slice check its file."""
@@ -169,7 +169,7 @@ def check_slice(log_slice: LogSlice) -> CheckedSlice:
     `Work` (synchronous code that can be paused) can wait for that thread. For any other caller,
     this raises WorkTooLong.
     """
-    check = SliceCheck(log_slice)
+    check = SliceCrcChecker(log_slice)
     while not check.is_done:
         pause(STEPS_BEFORE_FIRST_PAUSE)
         if check.check_cached_piece() is None:
@@ -188,4 +188,4 @@ def _scratch_buffer() -> memoryview:
     """Return the shared buffer for checks on the event loop. Only the pages that are written use
     memory.
     """
-    return memoryview(mmap.mmap(-1, INLINE_PIECE_BYTES_MAX, mmap.MAP_PRIVATE))
+    return memoryview(mmap.mmap(-1, ON_LOOP_CHECK_BYTES_MAX, mmap.MAP_PRIVATE))

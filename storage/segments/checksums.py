@@ -5,11 +5,11 @@ segment that is larger than one block. It is written in place with the indexes. 
 or outdated, readers walk over the batches, and the next scrub writes it again.
 
 The *digest* is the checksum of the whole segment, which the log's manifest file stores as part of
-the segment's *content* (`SegmentContent`). An older segment has only a *digest of headers*, and no
-blocks (entries.py). A *block* is about 32 KiB of a segment's batches, with one checksum. A *walk*
-reads and checks a segment's batches one by one. A *scrub* is the periodic read of all logs that
-looks for damage. A *run* is a sequence of batches of one leader epoch, which a checksum has already
-verified and which are appended together.
+the segment's *content* (`SegmentFingerprint`). An older segment has only a *digest of headers*, and
+no blocks (entries.py). A *block* is about 32 KiB of a segment's batches, with one checksum. A
+*walk* reads and checks a segment's batches one by one. A *scrub* is the periodic read of all logs
+that looks for damage. A *run* is a sequence of batches of one leader epoch, which a checksum has
+already verified and which are appended together.
 """
 
 from __future__ import annotations
@@ -22,11 +22,16 @@ from crc32c import crc32c
 
 from ottla.record.batch import BatchHeader, iter_headers, read_header
 from storage import names
-from storage.errors import DISK_FULL
+from storage.errors import DISK_FULL_ERRNOS
 from storage.segments.blocks import CRC32C_KEEP_GIL_MODE, BlockBoundary, BlockChecksums, checksum
-from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
+from storage.segments.entries import (
+    DIGEST_MASK,
+    EMPTY_SEGMENT_FINGERPRINT,
+    SegmentFingerprint,
+    header_digest,
+)
 from storage.segments.runs import BatchRun
-from storage.segments.scan import last_header, read_pages
+from storage.segments.scan import last_header, read_filling_bad_pages
 from storage.segments.segment_files import SegmentFiles
 from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, write_all
 
@@ -55,7 +60,7 @@ class RunningChecksums:
         "size",
     )
 
-    def __init__(self, content: SegmentContent, blocks: BlockChecksums | None) -> None:
+    def __init__(self, content: SegmentFingerprint, blocks: BlockChecksums | None) -> None:
         """The last boundary of `blocks` must be the end of `content`."""
         self.size, self.digest, self._first_crc, self._last_crc, self._last_size, _ = content
         self.blocks = blocks
@@ -66,14 +71,14 @@ class RunningChecksums:
 
     @classmethod
     def empty(cls, base_offset: int, *, has_blocks: bool) -> RunningChecksums:
-        return cls(NO_BATCHES, BlockChecksums(base_offset) if has_blocks else None)
+        return cls(EMPTY_SEGMENT_FINGERPRINT, BlockChecksums(base_offset) if has_blocks else None)
 
     @property
-    def content(self) -> SegmentContent:
+    def content(self) -> SegmentFingerprint:
         if not self.size:
-            return NO_BATCHES
+            return EMPTY_SEGMENT_FINGERPRINT
         ends = self._first_crc, self._last_crc, self._last_size
-        return SegmentContent(self.size, self.digest, *ends, has_blocks=self.blocks is not None)
+        return SegmentFingerprint(self.size, self.digest, *ends, has_blocks=self.blocks is not None)
 
     def copy(self) -> RunningChecksums:
         copy = RunningChecksums(
@@ -125,7 +130,7 @@ class RunningChecksums:
         if self.blocks is None or checksum(data, self.digest) != end.crc:
             return False
         last = last_header(data[max(known.floor(end.position - 1).position - self.size, 0) :])
-        self.blocks.add_from(known, end.position)
+        self.blocks.extend_boundaries_from(known, end.position)
         self.digest, self._block_end = end.crc, end.position + BLOCK_BYTES
         self._advance(len(data), last if self.size else read_header(data), last, end.max_timestamp)
         return True
@@ -156,7 +161,7 @@ class RunningChecksums:
 class _StoredContent(NamedTuple):
     """A segment's content and end offset, from which its sums can be loaded."""
 
-    content: SegmentContent
+    content: SegmentFingerprint
     end_offset: int
 
 
@@ -181,7 +186,7 @@ class SegmentChecksums:
         self._saved: _SavedBlocks | None = None
 
     @property
-    def content(self) -> SegmentContent | None:
+    def content(self) -> SegmentFingerprint | None:
         """What the segment's file should hold, or None if that is unknown."""
         if (sums := self._sums) is not None:
             return sums.content
@@ -198,7 +203,9 @@ class SegmentChecksums:
             if content.has_blocks:
                 path = self._files.path_of(names.CHECKSUMS_SUFFIX)
                 offsets = self._base_offset, end_offset
-                blocks = load_blocks(self._files.vfs, path, *offsets, content.size, content.digest)
+                blocks = load_block_checksums(
+                    self._files.vfs, path, *offsets, content.size, content.digest
+                )
                 self._saved = _SavedBlocks(blocks, len(blocks))
             self._sums = RunningChecksums(content, blocks)
         return self._sums
@@ -208,11 +215,11 @@ class SegmentChecksums:
         return None if (sums := self.sums) is None else sums.blocks
 
     @property
-    def loaded_blocks(self) -> BlockChecksums | None:
+    def blocks_if_in_memory(self) -> BlockChecksums | None:
         """The blocks if they are in memory, or else None. This never reads the file."""
         return None if (sums := self._sums) is None else sums.blocks
 
-    def expect(self, content: SegmentContent | None, end_offset: int) -> None:
+    def expect(self, content: SegmentFingerprint | None, end_offset: int) -> None:
         """Use the content that a manifest records, even if the sums of the batches differ."""
         if content != self.content:
             self._stored = None if content is None else _StoredContent(content, end_offset)
@@ -241,7 +248,9 @@ class SegmentChecksums:
                 file.fsync()
             self._saved = saved
         except OSError as error:
-            if error.errno not in DISK_FULL:  # a full disk must not fail a flush or a compaction
+            if (
+                error.errno not in DISK_FULL_ERRNOS
+            ):  # a full disk must not fail a flush or a compaction
                 raise
 
     def is_file_intact(self, blocks: BlockChecksums, reopen: Callable[[VfsFile], VfsFile]) -> bool:
@@ -253,7 +262,7 @@ class SegmentChecksums:
         is_one_block = blocks.last.position <= BLOCK_BYTES
         return is_one_block or _read_file(self._files.vfs, path, reopen) == blocks.encode()
 
-    def save_again(self) -> None:
+    def mark_for_rewrite(self) -> None:
         """Make the next `save` write the file, even if it was already saved."""
         self._saved = None
 
@@ -272,7 +281,7 @@ class SegmentChecksums:
         return is_one_block or self._saved == (sums.blocks, len(sums.blocks or ()))
 
 
-def load_blocks(
+def load_block_checksums(
     vfs: Vfs, path: str, base_offset: int, end_offset: int, size: int, crc: int
 ) -> BlockChecksums:
     """Read the blocks of a segment from its checksum file (see `BlockChecksums.decode`).
@@ -283,7 +292,7 @@ def load_blocks(
     return BlockChecksums.decode(data, base_offset, end_offset, size, crc)
 
 
-def has_lost_blocks(blocks: BlockChecksums) -> bool:
+def has_lost_block_boundaries(blocks: BlockChecksums) -> bool:
     """Whether more than one block's worth of the segment's bytes has lost its boundaries."""
     return blocks.bytes_without_boundaries > BLOCK_BYTES
 
@@ -295,4 +304,4 @@ def _read_file(
         file = vfs.open(path, OpenMode.READ)
     except FileNotFoundError:
         return b""
-    return read_pages(reopen(file), min(file.size(), _FILE_BYTES_MAX), 0)
+    return read_filling_bad_pages(reopen(file), min(file.size(), _FILE_BYTES_MAX), 0)

@@ -8,7 +8,7 @@
 An operator *gives up* a damaged range by accepting the loss of its records.
 
 The files are in the log's folder, and all files of one recovery share a timestamp. Of the .torn and
-of the .cut files, those with the newest CUT_EVENTS_KEPT timestamps are kept. The .given-up and
+of the .cut files, those with the newest SAVED_TAIL_SETS_KEPT timestamps are kept. The .given-up and
 .replaced files are never removed automatically.
 """
 
@@ -24,17 +24,19 @@ from typing import Final
 
 from storage import names
 from storage.segments.checked_batches import CHUNK_BYTES
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile, write_all
 
 logger = logging.getLogger(__name__)
 
-CUT_EVENTS_KEPT: Final = 8
-_CUT_FILE_NAME: Final = re.compile(rf"(\d+)-\d+(\{names.CUT_SUFFIX}|\{names.TORN_SUFFIX})")
+SAVED_TAIL_SETS_KEPT: Final = 8
+_SAVED_TAIL_NAME_PATTERN: Final = re.compile(
+    rf"(\d+)-\d+(\{names.CUT_SUFFIX}|\{names.TORN_SUFFIX})"
+)
 
 
 @dataclass(frozen=True, slots=True)
-class CutFile:
+class SavedTailFile:
     """A .cut or .torn file with bytes that recovery has removed from a log."""
 
     path: str
@@ -43,14 +45,14 @@ class CutFile:
     is_torn: bool
 
 
-def find_cut_files(vfs: Vfs, folder: str, file_names: Iterable[str]) -> list[CutFile]:
+def find_saved_tail_files(vfs: Vfs, folder: str, file_names: Iterable[str]) -> list[SavedTailFile]:
     """Return the .cut and .torn files among `file_names`. Blocks."""
     files = []
-    for match in filter(None, map(_CUT_FILE_NAME.fullmatch, file_names)):
+    for match in filter(None, map(_SAVED_TAIL_NAME_PATTERN.fullmatch, file_names)):
         path = os.path.join(folder, match.group())
         size = vfs.open(path, OpenMode.READ).size()
         timestamp_ms, suffix = match.groups()
-        files.append(CutFile(path, size, int(timestamp_ms), suffix == names.TORN_SUFFIX))
+        files.append(SavedTailFile(path, size, int(timestamp_ms), suffix == names.TORN_SUFFIX))
     return files
 
 
@@ -60,16 +62,16 @@ def copy_bytes(source: VfsFile, start: int, end: int, target: VfsFile) -> None:
     """
     for position in range(start, end, CHUNK_BYTES):
         size = min(CHUNK_BYTES, end - position)
-        write_all(target, read_pages(source, size, position).ljust(size, b"\0"))
+        write_all(target, read_filling_bad_pages(source, size, position).ljust(size, b"\0"))
 
 
-class CutFileWriter:
+class RemovedBytesSaver:
     """Saves the bytes that one recovery or repair removes. All methods block, and raise OSError."""
 
     def __init__(self, vfs: Vfs, folder: str, timestamp_ms: int, file_names: Iterable[str]) -> None:
         self._vfs = vfs
         self._folder = folder
-        self.files = find_cut_files(vfs, folder, file_names)
+        self.files = find_saved_tail_files(vfs, folder, file_names)
         self._timestamp_ms = max([timestamp_ms, *(file.timestamp_ms + 1 for file in self.files)])
 
     def copy(self, source: VfsFile, start: int, end: int, offset: int, suffix: str) -> None:
@@ -95,11 +97,13 @@ class CutFileWriter:
         if suffix in (names.GIVEN_UP_SUFFIX, names.REPLACED_SUFFIX):
             return
         is_torn = suffix == names.TORN_SUFFIX
-        self.files.append(CutFile(path, size, self._timestamp_ms, is_torn))
+        self.files.append(SavedTailFile(path, size, self._timestamp_ms, is_torn))
         same_kind = [file for file in self.files if file.is_torn == is_torn]
-        kept_timestamps = sorted({file.timestamp_ms for file in same_kind})[-CUT_EVENTS_KEPT:]
+        kept_timestamps = sorted({file.timestamp_ms for file in same_kind})[-SAVED_TAIL_SETS_KEPT:]
         for old in (file for file in same_kind if file.timestamp_ms not in kept_timestamps):
-            logger.warning("removing %s: a log keeps %d such copies", old.path, CUT_EVENTS_KEPT)
+            logger.warning(
+                "removing %s: a log keeps %d such copies", old.path, SAVED_TAIL_SETS_KEPT
+            )
             self._vfs.unlink(old.path)
             self.files.remove(old)
 

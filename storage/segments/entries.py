@@ -18,18 +18,18 @@ from crc32c import crc32c
 
 from ottla.record.batch import BatchHeader
 
-DIGEST_FIELDS: Final = Struct(">qIiI")
+DIGEST_FIELDS_STRUCT: Final = Struct(">qIiI")
 DIGEST_MASK: Final = 0xFFFFFFFF
 
 
 def header_digest(header: BatchHeader) -> int:
     """Return the CRC of a batch's header fields, which is added to a digest of headers."""
     return crc32c(
-        DIGEST_FIELDS.pack(header.base_offset, header.size, header.leader_epoch, header.crc)
+        DIGEST_FIELDS_STRUCT.pack(header.base_offset, header.size, header.leader_epoch, header.crc)
     )
 
 
-class SegmentContent(NamedTuple):
+class SegmentFingerprint(NamedTuple):
     """Identifies the batches in the first `size` bytes of a segment.
 
     Recovery compares the first and the last batch. A read of all batches compares the digest.
@@ -44,7 +44,7 @@ class SegmentContent(NamedTuple):
     """Whether the segment has block checksums. If not, `digest` is a digest of headers."""
 
 
-NO_BATCHES: Final = SegmentContent()
+EMPTY_SEGMENT_FINGERPRINT: Final = SegmentFingerprint()
 
 
 class TransactionIndexChecksum(NamedTuple):
@@ -54,17 +54,17 @@ class TransactionIndexChecksum(NamedTuple):
     crc: int = 0
 
 
-NO_ABORTS: Final = TransactionIndexChecksum()
+EMPTY_TXN_INDEX_CHECKSUM: Final = TransactionIndexChecksum()
 DAMAGED_INDEX_CHECKSUM: Final = TransactionIndexChecksum(-1)
 """The checksum of an index that has to be rebuilt, whatever its file contains."""
 
 
-class SegmentEntry(NamedTuple):
+class ManifestSegmentEntry(NamedTuple):
     """The synced part of a segment: the offsets [`base_offset`, `end_offset`)."""
 
     base_offset: int
     end_offset: int
-    content: SegmentContent | None = None
+    content: SegmentFingerprint | None = None
     """The segment's expected size and checksums.
 
     It is None after a repair, or after the log has received its first manifest, until all batches

@@ -87,7 +87,7 @@ class LeaderEpochCache:
             if later_epoch > leader_epoch:
                 self.assign(later_epoch, max(start_offset, end_offset))
 
-    def lower_to(self, leader_epoch_max: int) -> None:
+    def replace_epochs_above(self, leader_epoch_max: int) -> None:
         """Replace the epochs above `leader_epoch_max`, which were read from damaged batches.
 
         The likely cause is one flipped bit. So each such epoch becomes the lowest value that

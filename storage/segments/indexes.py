@@ -24,18 +24,18 @@ from struct import Struct
 from typing import NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
 
 OFFSET_ENTRY_SIZE = 8
 TIME_ENTRY_SIZE = 12
 RELATIVE_OFFSET_MAX = 2**31 - 1
 
-_OFFSET_ENTRY = Struct(">ii")
-_TIME_ENTRY = Struct(">qi")
+_OFFSET_ENTRY_STRUCT = Struct(">ii")
+_TIME_ENTRY_STRUCT = Struct(">qi")
 _RawEntry: TypeAlias = tuple[int, int]
 """The two fields of an entry as the file has them. The offset is relative."""
-_LITTLE_ENDIAN = sys.byteorder == "little"
+_IS_LITTLE_ENDIAN = sys.byteorder == "little"
 
 
 class OffsetEntry(NamedTuple):
@@ -68,7 +68,7 @@ class OffsetIndex:
         if len(data) % OFFSET_ENTRY_SIZE:
             raise DecodeError(f"an offset index of {len(data)} bytes")
         cells = array("I", data)
-        if _LITTLE_ENDIAN:
+        if _IS_LITTLE_ENDIAN:
             cells.byteswap()
         index = cls(base_offset)
         index._offsets, index._positions = cells[0::2], cells[1::2]
@@ -90,7 +90,7 @@ class OffsetIndex:
         cells = array("I", bytes(4 * 2 * max(0, count - first)))
         cells[0::2] = self._offsets[first:count]
         cells[1::2] = self._positions[first:count]
-        if _LITTLE_ENDIAN:
+        if _IS_LITTLE_ENDIAN:
             cells.byteswap()
         return cells.tobytes()
 
@@ -106,7 +106,7 @@ class OffsetIndex:
         """Return the last entry at or below `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self.base_offset) - 1)
 
-    def floor_position(self, position: int) -> OffsetEntry | None:
+    def floor_by_position(self, position: int) -> OffsetEntry | None:
         """Return the last entry at or before a file position."""
         return self._entry(bisect_right(self._positions, position) - 1)
 
@@ -151,7 +151,7 @@ class TimeIndex:
         index._offsets = cells[2::3]
         del cells[2::3]
         index._timestamps = array("q", cells.tobytes())
-        if _LITTLE_ENDIAN:
+        if _IS_LITTLE_ENDIAN:
             index._offsets.byteswap()
             index._timestamps.byteswap()
         if data and (index._timestamps[0] < 0 or index._offsets[-1] > RELATIVE_OFFSET_MAX):
@@ -171,7 +171,7 @@ class TimeIndex:
     def encode(self, first: int = 0) -> bytes:
         count = len(self._offsets)
         pairs = zip(self._timestamps[first:count], self._offsets[first:count], strict=True)
-        return b"".join(_TIME_ENTRY.pack(timestamp, offset) for timestamp, offset in pairs)
+        return b"".join(_TIME_ENTRY_STRUCT.pack(timestamp, offset) for timestamp, offset in pairs)
 
     @property
     def count(self) -> int:
@@ -189,7 +189,7 @@ class TimeIndex:
         """Return the last entry at or before `timestamp`."""
         return self._entry(bisect_right(self._timestamps, timestamp) - 1)
 
-    def floor_offset(self, offset: int) -> TimeEntry | None:
+    def floor_by_offset(self, offset: int) -> TimeEntry | None:
         """Return the last entry at or below `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self.base_offset) - 1)
 
@@ -216,7 +216,7 @@ class TimeIndex:
         return TimeEntry(self._timestamps[number], self.base_offset + self._offsets[number])
 
 
-class StoredOffsetIndex:
+class OnDiskOffsetIndex:
     """An offset index that is searched in its file."""
 
     __slots__ = ("_file", "base_offset", "count")
@@ -230,7 +230,7 @@ class StoredOffsetIndex:
         relative = offset - self.base_offset
         return self._entry(bisect_right(range(self.count), relative, key=self._offset) - 1)
 
-    def floor_position(self, position: int) -> OffsetEntry | None:
+    def floor_by_position(self, position: int) -> OffsetEntry | None:
         return self._entry(bisect_right(range(self.count), position, key=self._position) - 1)
 
     def last(self) -> OffsetEntry | None:
@@ -240,12 +240,16 @@ class StoredOffsetIndex:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
         end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
-        data = read_pages(self._file, (end - first) * OFFSET_ENTRY_SIZE, first * OFFSET_ENTRY_SIZE)
+        data = read_filling_bad_pages(
+            self._file, (end - first) * OFFSET_ENTRY_SIZE, first * OFFSET_ENTRY_SIZE
+        )
         return OffsetIndex.decode(data, self.base_offset).between(offset, end_offset)
 
     def load(self) -> OffsetIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
-        return OffsetIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
+        return OffsetIndex.decode(
+            read_filling_bad_pages(self._file, self._file.size(), 0), self.base_offset
+        )
 
     def _entry(self, number: int) -> OffsetEntry | None:
         if number < 0:
@@ -262,10 +266,10 @@ class StoredOffsetIndex:
         return position
 
     def _read(self, number: int) -> _RawEntry:
-        return _read_entry(self._file, _OFFSET_ENTRY, number)
+        return _read_entry(self._file, _OFFSET_ENTRY_STRUCT, number)
 
 
-class StoredTimeIndex:
+class OnDiskTimeIndex:
     """A time index that is searched in its file."""
 
     __slots__ = ("_file", "base_offset", "count")
@@ -278,7 +282,7 @@ class StoredTimeIndex:
     def floor(self, timestamp: int) -> TimeEntry | None:
         return self._entry(bisect_right(range(self.count), timestamp, key=self._timestamp) - 1)
 
-    def floor_offset(self, offset: int) -> TimeEntry | None:
+    def floor_by_offset(self, offset: int) -> TimeEntry | None:
         relative = offset - self.base_offset
         return self._entry(bisect_right(range(self.count), relative, key=self._offset) - 1)
 
@@ -289,12 +293,16 @@ class StoredTimeIndex:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
         end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
-        data = read_pages(self._file, (end - first) * TIME_ENTRY_SIZE, first * TIME_ENTRY_SIZE)
+        data = read_filling_bad_pages(
+            self._file, (end - first) * TIME_ENTRY_SIZE, first * TIME_ENTRY_SIZE
+        )
         return TimeIndex.decode(data, self.base_offset).between(offset, end_offset)
 
     def load(self) -> TimeIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
-        return TimeIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
+        return TimeIndex.decode(
+            read_filling_bad_pages(self._file, self._file.size(), 0), self.base_offset
+        )
 
     def _entry(self, number: int) -> TimeEntry | None:
         if number < 0:
@@ -311,7 +319,7 @@ class StoredTimeIndex:
         return relative
 
     def _read(self, number: int) -> _RawEntry:
-        return _read_entry(self._file, _TIME_ENTRY, number)
+        return _read_entry(self._file, _TIME_ENTRY_STRUCT, number)
 
 
 def save_entries(
@@ -336,7 +344,7 @@ def save_entries(
 
 
 def _read_entry(file: VfsFile, entry: Struct, number: int) -> _RawEntry:
-    data = read_pages(file, entry.size, number * entry.size)
+    data = read_filling_bad_pages(file, entry.size, number * entry.size)
     if len(data) < entry.size:
         raise DecodeError(f"{file.path} ends before its entry number {number}")
     first, second = entry.unpack(data)

@@ -3,8 +3,8 @@
 | segment | function |
 |---|---|
 | sealed, with saved indexes | `use_or_rebuild_indexes` |
-| active, after a clean stop | `open_indexes` |
-| active, after a crash | `resume_indexes`, and then a scan of the rest |
+| active, after a clean stop | `load_indexes_for_append` |
+| active, after a crash | `restore_up_to_index_point`, and then a scan of the rest |
 | with damaged or outdated indexes | `rebuild_indexes` |
 
 A *sealed* segment receives no more appends. A *walk* reads and checks a segment's batches one by
@@ -22,9 +22,9 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from storage import names
 from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
-from storage.segments.entries import NO_BATCHES
+from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT
 from storage.segments.indexes import OffsetEntry, TimeEntry
-from storage.segments.locating import boundary_of_entry, walk_from, wrong_index_error
+from storage.segments.locating import boundary_of_index_entry, walk_from, wrong_index_error
 from storage.segments.scan import SMALL_READ_BYTES, LocatedHeader
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile, allow_disk_reads
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class WalkedTail:
+class BatchesAfterLastIndexEntry:
     """The intact batches from the last entry of an offset index on. Later checks of recovery use
     them instead of reading them again."""
 
@@ -52,17 +52,20 @@ class WalkedTail:
 def rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
     """Rebuild both indexes from the batches, and add the damage among them. Blocks."""
     install_indexes(
-        segment, build_indexes(segment, segment.batches(CHUNK_BYTES), index_interval_bytes)
+        segment,
+        copy_with_rebuilt_indexes(segment, segment.batches(CHUNK_BYTES), index_interval_bytes),
     )
 
 
-def build_indexes(segment: Segment, batches: BatchWalker, index_interval_bytes: int) -> Segment:
+def copy_with_rebuilt_indexes(
+    segment: Segment, batches: BatchWalker, index_interval_bytes: int
+) -> Segment:
     """Return a copy of `segment` with new indexes.
 
     This leaves `segment` unchanged, and may run in any thread.
     """
     built = segment.empty_copy()
-    built.checksums.expect(NO_BATCHES, built.base_offset)
+    built.checksums.expect(EMPTY_SEGMENT_FINGERPRINT, built.base_offset)
     for position, item in batches.walk(resolves=True):
         if segment.removed:
             break
@@ -74,7 +77,9 @@ def build_indexes(segment: Segment, batches: BatchWalker, index_interval_bytes: 
 
 
 def install_indexes(segment: Segment, built: Segment) -> None:
-    """Replace the indexes and the damage of `segment` with the result of `build_indexes`."""
+    """Replace the indexes and the damage of `segment` with the result of
+    `copy_with_rebuilt_indexes`.
+    """
     if segment.sealed:
         built.seal()
     segment.indexes = built.indexes
@@ -84,7 +89,7 @@ def install_indexes(segment: Segment, built: Segment) -> None:
     if segment.content in (None, built.content):
         segment.checksums.replace(built.checksums.sums)
     segment.damage, segment.has_unindexed_damage = built.damage, built.has_unindexed_damage
-    segment.report_repair()
+    segment.notify_repaired()
     segment.changes += 1
     segment.dirty = True
 
@@ -95,7 +100,7 @@ def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) ->
     Runs in any thread.
     """
     is_final = segment.sealed and not segment.dirty
-    segment.indexes.check_saved(reopen)
+    segment.indexes.check_files_match_memory(reopen)
     if is_final:
         last_time = segment.indexes.times.last()
         _check_last_entries(segment, segment.indexes.offsets.last(), last_time)
@@ -103,15 +108,15 @@ def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) ->
             raise wrong_index_error(segment, segment.next_offset)
 
 
-def open_indexes(segment: Segment) -> WalkedTail:
+def load_indexes_for_append(segment: Segment) -> BatchesAfterLastIndexEntry:
     """Load the saved indexes into memory for further appends, and find `next_offset`.
 
     Raises DecodeError if they are damaged, or do not match the file of `size` bytes.
     """
     offset_index, time_index = segment.indexes.load()
     last = offset_index.last()
-    walked, unindexed_bytes = WalkedTail(), 0
-    for _, header in _walk_from_entry(segment, last, segment.size):
+    walked, unindexed_bytes = BatchesAfterLastIndexEntry(), 0
+    for _, header in _walk_from_index_entry(segment, last, segment.size):
         walked.add(header)
         unindexed_bytes += header.size
     segment.next_offset = walked.last.next_offset if walked.last else segment.base_offset
@@ -122,19 +127,21 @@ def open_indexes(segment: Segment) -> WalkedTail:
     return walked
 
 
-def resume_indexes(segment: Segment, size: int, index_point: int) -> WalkedTail:
+def restore_up_to_index_point(
+    segment: Segment, size: int, index_point: int
+) -> BatchesAfterLastIndexEntry:
     """Restore the segment's size, offsets and indexes up to `index_point` from the saved indexes.
     Only the batches from the last index entry below that point on are read.
 
     `size` is the size of the file. If the indexes contradict the file, the segment is left empty,
     so that the caller scans all of it.
     """
-    walked = WalkedTail()
+    walked = BatchesAfterLastIndexEntry()
     try:
         offset_index, time_index = segment.indexes.load()
         last = offset_index.floor(index_point - 1)
         start = 0 if last is None else last.position
-        for position, header in _walk_from_entry(segment, last, size):
+        for position, header in _walk_from_index_entry(segment, last, size):
             walked.add(header)
             segment.size, segment.next_offset = position + header.size, header.next_offset
             if segment.next_offset >= index_point:
@@ -148,9 +155,9 @@ def resume_indexes(segment: Segment, size: int, index_point: int) -> WalkedTail:
         _load_max_timestamp(segment, time_index.last(), walked.newest)
     except DecodeError as error:
         logger.warning("rebuilding indexes: %s", error)
-        segment.begin_indexes()
+        segment.reset_indexes()
         segment.size, segment.next_offset = 0, segment.base_offset
-        return WalkedTail()
+        return BatchesAfterLastIndexEntry()
     return walked
 
 
@@ -167,7 +174,7 @@ def use_saved_indexes(segment: Segment, index_interval_bytes: int) -> None:
     """Use the saved indexes of a sealed segment. Raises DecodeError if they are damaged."""
     segment.indexes.check_files()
     last = segment.indexes.offsets.last()
-    if boundary_of_entry(segment, segment.batches(HEADER_SIZE), last) is None:
+    if boundary_of_index_entry(segment, segment.batches(HEADER_SIZE), last) is None:
         raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
     if last is None:
         for position, item in walk_from(segment, segment.base_offset, is_quick=True):
@@ -177,14 +184,14 @@ def use_saved_indexes(segment: Segment, index_interval_bytes: int) -> None:
     _load_max_timestamp(segment, segment.indexes.times.last(), walked_newest=None)
 
 
-def _walk_from_entry(
+def _walk_from_index_entry(
     segment: Segment, entry: OffsetEntry | None, size: int
 ) -> Iterator[LocatedHeader]:
     """Walk over the batches from an offset index entry on. Raises SuspectedDamage at damage."""
     batches = BatchWalker(
         segment.file, size, segment.base_offset, None, window_bytes=SMALL_READ_BYTES
     )
-    start = boundary_of_entry(segment, batches, entry)
+    start = boundary_of_index_entry(segment, batches, entry)
     if start is None:
         raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
     return cast("Iterator[LocatedHeader]", batches.walk(*start, is_quick=True))

@@ -1,9 +1,9 @@
 """Finds the batch of an offset, a byte or a time in one segment, through its sparse indexes.
 
-An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
-`boundary_before` and `find_time_search_start` read only a few batches, and raise SuspectedDamage if
-an entry is wrong. `walk_from` and `find_walk_start` instead try earlier entries until one is
-correct, even if many batches must then be read.
+An index has no checksum, so each entry is compared with the batch to which it points.
+`locate_batch`, `batch_boundary_before_byte` and `find_time_search_start` read only a few batches,
+and raise SuspectedDamage if an entry is wrong. `walk_from` and `find_walk_start` instead try
+earlier entries until one is correct, even if many batches must then be read.
 
 A *walk* reads and checks a segment's batches one by one. A *boundary* is the byte position between
 two batches. A *damaged range* is a span of offsets whose bytes are corrupt or missing.
@@ -19,7 +19,7 @@ from typing import NamedTuple
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader
 from storage.segments.checked_batches import (
-    BatchWalk,
+    BatchIterator,
     BatchWalker,
     Damage,
     KnownDamage,
@@ -29,7 +29,7 @@ from storage.segments.indexes import OffsetEntry
 from storage.segments.scan import LARGE_READ_BYTES, SMALL_READ_BYTES, LocatedHeader
 from storage.segments.segment import Segment
 
-_STEPS_BACK_MAX = 256
+_INDEX_ENTRIES_BACK_MAX = 256
 """How many index entries `find_walk_start` tries before it starts at the segment's first byte."""
 _LOOK_UP_BATCHES_MAX = 2_000
 """A look-up that reads this many batches beyond one index interval treats the index as wrong."""
@@ -51,7 +51,7 @@ class TimeSearchStart(NamedTuple):
     """No result lies before the batch of this offset, if its index entry is right."""
 
 
-def locate(segment: Segment, offset: int) -> LocatedHeader:
+def locate_batch(segment: Segment, offset: int) -> LocatedHeader:
     """Return (position, header) of the first batch that ends above `offset`.
 
     The batch contains `offset`, unless compaction removed that record. Its offsets, size and leader
@@ -65,20 +65,20 @@ def locate(segment: Segment, offset: int) -> LocatedHeader:
     raise DecodeError(f"offset {offset} is not in {segment.path}.log")
 
 
-def boundary_before(segment: Segment, limit: int) -> BatchBoundary:
+def batch_boundary_before_byte(segment: Segment, limit: int) -> BatchBoundary:
     """Return the start of the batch that contains the byte `limit`, or the segment's end.
 
     Raises SuspectedDamage.
     """
     for position, header in _walk_from_index(
-        segment, segment.indexes.offsets.floor_position, limit
+        segment, segment.indexes.offsets.floor_by_position, limit
     ):
         if position + header.size > limit:
             return BatchBoundary(position, header.base_offset)
     return BatchBoundary(segment.size, segment.next_offset)
 
 
-def boundary_at(segment: Segment, offset: int) -> BatchBoundary:
+def batch_boundary_at_offset(segment: Segment, offset: int) -> BatchBoundary:
     """Return the boundary after the batches and damaged ranges wholly below `offset`."""
     end, end_offset = 0, segment.base_offset
     for position, item in walk_from(segment, offset - 1, is_quick=True):
@@ -103,7 +103,9 @@ def find_time_search_start(
     """
     index = segment.indexes.times
     try:
-        entry = index.floor_offset(end_offset - 1) if timestamp is None else index.floor(timestamp)
+        entry = (
+            index.floor_by_offset(end_offset - 1) if timestamp is None else index.floor(timestamp)
+        )
         before = index.floor(entry.timestamp - 1) if entry else None
     except DecodeError:
         raise wrong_index_error(segment, 0) from None
@@ -113,7 +115,7 @@ def find_time_search_start(
     with contextlib.suppress(KnownDamage):
         if not segment.base_offset <= entry_offset < segment.next_offset:
             raise wrong_index_error(segment, entry_offset)
-        _, header = locate(segment, entry_offset)
+        _, header = locate_batch(segment, entry_offset)
         if header.max_timestamp != entry_timestamp:
             raise wrong_index_error(segment, entry_offset)
     previous_offset = before.last_offset if before else 0
@@ -122,7 +124,7 @@ def find_time_search_start(
     )
 
 
-def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> BatchWalk:
+def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> BatchIterator:
     """Walk from a boundary at or below `offset`, and record any damage found in the segment.
 
     Blocks.
@@ -150,15 +152,15 @@ def load_first_timestamp(segment: Segment) -> int | None:
 def find_walk_start(segment: Segment, batches: BatchWalker, offset: int) -> BatchBoundary:
     """Return a boundary at or below `offset`, even if index entries or batches are damaged."""
     with contextlib.suppress(DecodeError):
-        for _ in range(_STEPS_BACK_MAX if offset > segment.base_offset else 0):
+        for _ in range(_INDEX_ENTRIES_BACK_MAX if offset > segment.base_offset else 0):
             entry = segment.indexes.offsets.floor(offset)
-            if (start := boundary_of_entry(segment, batches, entry)) is not None:
+            if (start := boundary_of_index_entry(segment, batches, entry)) is not None:
                 return start
             offset = entry.last_offset - 1 if entry else -1
     return BatchBoundary(0, segment.base_offset)
 
 
-def boundary_of_entry(
+def boundary_of_index_entry(
     segment: Segment, batches: BatchWalker, entry: OffsetEntry | None
 ) -> BatchBoundary | None:
     """Return the start of an index entry's batch, or None if the batch contradicts the entry."""
@@ -178,12 +180,12 @@ def boundary_of_entry(
 
 def _walk_from_index(
     segment: Segment, floor: Callable[[int], OffsetEntry | None], key: int
-) -> BatchWalk:
+) -> BatchIterator:
     """Walk briefly from the index entry `floor(key)` on. Raises SuspectedDamage."""
     batches, entry, start = segment.batches(SMALL_READ_BYTES), None, None
     with contextlib.suppress(DecodeError):
         entry = floor(key)
-        start = boundary_of_entry(segment, batches, entry)
+        start = boundary_of_index_entry(segment, batches, entry)
     if start is not None:
         walk = batches.walk(*start, is_quick=True)
         interval = segment.expected.config.index_interval_bytes

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
 OPEN_SEGMENTS_MAX: Final = 1024
-_ATTEMPTS_MAX: Final = 64  # in one call of `trim`
+_CLOSE_ATTEMPTS_MAX: Final = 64  # in one call of `trim`
 
 
 class Releasable(Protocol):
@@ -38,7 +38,7 @@ class OpenSegments:
         self.count_max = min(max(files_max // 32, 2), OPEN_SEGMENTS_MAX)
 
     @property
-    def is_exceeded(self) -> bool:
+    def is_over_limit(self) -> bool:
         return len(self._closers) > self.count_max
 
     def add(self, path: str, close: Callable[[], bool]) -> None:
@@ -64,8 +64,8 @@ class OpenSegments:
         """Close the segments that were opened first, down to the limit. Only the thread that owns
         the logs may call this.
         """
-        for _ in range(min(len(self._closers), _ATTEMPTS_MAX)):
-            if not self.is_exceeded:
+        for _ in range(min(len(self._closers), _CLOSE_ATTEMPTS_MAX)):
+            if not self.is_over_limit:
                 return
             with self._lock:
                 path, close = self._closers.popitem(last=False)

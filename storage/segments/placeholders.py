@@ -14,11 +14,13 @@ from ottla.record.build import empty_batch
 
 PLACEHOLDER_CRC_MASK: Final = 0xFF << 24
 """The bits that are inverted in a placeholder's CRC."""
-_GIVEN_UP_SEQUENCE: Final = -2
+_ACCEPTED_LOSS_SEQUENCE: Final = -2
 """The base sequence by which a given-up batch is recognized."""
 
 
-def build_placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:
+def build_damage_placeholder(
+    base_offset: int, end_offset: int, leader_epoch: int, size: int = 0
+) -> bytes:
     """Return the header of a batch with a wrong CRC, which every reader treats as damage.
 
     Its length includes `size` bytes that follow it.
@@ -33,9 +35,9 @@ def given_up(base_offset: int, end_offset: int, leader_epoch: int) -> bytes:
     """Return an intact, empty batch for offsets that are given up. Readers skip it."""
     last_offset = end_offset - 1
     return bytes(
-        empty_batch(base_offset, last_offset, leader_epoch, base_sequence=_GIVEN_UP_SEQUENCE)
+        empty_batch(base_offset, last_offset, leader_epoch, base_sequence=_ACCEPTED_LOSS_SEQUENCE)
     )
 
 
 def is_given_up(header: BatchHeader) -> bool:
-    return not header.record_count and header.base_sequence == _GIVEN_UP_SEQUENCE
+    return not header.record_count and header.base_sequence == _ACCEPTED_LOSS_SEQUENCE

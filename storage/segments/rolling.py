@@ -1,7 +1,7 @@
 """Decides when a log starts a segment (`segment.bytes`, `segment.ms`, `segment.index.bytes`).
 
-`must_roll` is the rule. `append_limits` derives from it which batches surely need no new segment,
-so that the usual append only compares three numbers.
+`must_roll` is the rule. `limits_before_roll` derives from it which batches surely need no new
+segment, so that the usual append only compares three numbers.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from storage.checkpoints.cache import LogKey
 from storage.config import LogConfig
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.locating import load_first_timestamp
-from storage.segments.segment import AppendLimits, Segment
+from storage.segments.segment import LimitsBeforeRoll, Segment
 from storage.segments.write_queue import QueuedFile
 
 
-def append_limits(active: Segment, config: LogConfig, key: LogKey) -> AppendLimits | None:
+def limits_before_roll(active: Segment, config: LogConfig, key: LogKey) -> LimitsBeforeRoll | None:
     """Return the limits within which batches need no new segment, or None if `must_roll` has to
     decide.
     """
@@ -26,7 +26,7 @@ def append_limits(active: Segment, config: LogConfig, key: LogKey) -> AppendLimi
         return None
     if active.sealed or active.indexes.is_full(config.segment_index_bytes):
         return None
-    return AppendLimits(
+    return LimitsBeforeRoll(
         file,
         size=min(config.segment_bytes, config.roll_bytes),
         end_offset=active.base_offset + RELATIVE_OFFSET_MAX + 1,
@@ -48,7 +48,7 @@ def must_roll(
         and (
             active.size + header.size > config.segment_bytes
             or active.size >= config.roll_bytes
-            or _is_old(active, header, config, key, timestamp_ms)
+            or _is_too_old_for_batch(active, header, config, key, timestamp_ms)
             or active.is_full(header, config.segment_index_bytes)
         )
     )
@@ -66,7 +66,7 @@ def segment_age_ms_max(active: Segment, config: LogConfig, key: LogKey) -> int:
     return limit_ms
 
 
-def _is_old(
+def _is_too_old_for_batch(
     active: Segment, header: BatchHeader, config: LogConfig, key: LogKey, timestamp_ms: int
 ) -> bool:
     """Whether the first batch of the segment is too old to share the segment with this batch.

@@ -28,9 +28,9 @@ from ottla.record.batch import (
 )
 
 # Length, leader epoch, the low byte of the attributes, largest timestamp, producer id.
-_BATCH_HEADER_FIELDS: Final = Struct(">8xIi6xB12xqq")
+_BATCH_HEADER_STRUCT: Final = Struct(">8xIi6xB12xqq")
 # Base offset, last offset delta.
-_OFFSETS: Final = Struct(">q15xi")
+_OFFSET_FIELDS_STRUCT: Final = Struct(">q15xi")
 _TRANSACTION_BITS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
 _RECENT_TRANSACTIONAL_MAX: Final = 100
 """This many of the last transactional batches are reported too.
@@ -53,7 +53,7 @@ class BatchRun:
     """The batches that may get an index entry or end a block. The last mark is the run's last
     batch.
     """
-    producer_positions: list[int]
+    producer_batch_positions: list[int]
     """The positions of the batches that determine the producers' state, ascending."""
 
     @property
@@ -62,7 +62,7 @@ class BatchRun:
         return read_header(self.batches, position)
 
 
-def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> BatchRun:
+def read_batch_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> BatchRun:
     """Return the run at the start of `data`: its first batch, and more up to `size_max` bytes.
 
     A batch is marked if it begins more than `gap` bytes after the last marked one. The last
@@ -74,15 +74,15 @@ def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> Ba
         raise DecodeError("a batch is incomplete")
     size_max = min(max(size_max, first.size), len(data))
     try:
-        return _read_run(data, size_max, first.leader_epoch, gap, batches_kept)
+        return _read_batch_run(data, size_max, first.leader_epoch, gap, batches_kept)
     except struct_error:
         raise DecodeError("a batch has an incomplete header") from None
 
 
-def _read_run(
+def _read_batch_run(
     data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int
 ) -> BatchRun:
-    unpack = _BATCH_HEADER_FIELDS.unpack_from
+    unpack = _BATCH_HEADER_STRUCT.unpack_from
     by_producer: defaultdict[int, list[int]] = defaultdict(list)
     transactions = _TransactionPositions()
     marks: list[IndexCandidate] = []
@@ -101,14 +101,16 @@ def _read_run(
             by_producer[producer_id].append(position)
         if position > mark_after:
             marks.append(
-                _index_candidate(data, position, end, max_timestamp, max_timestamp_position)
+                _read_index_candidate(data, position, end, max_timestamp, max_timestamp_position)
             )
             mark_after = position + gap
         last_position, position = position, end
     # The last batch is always marked.
     if mark_after != last_position + gap or not marks:
         marks.append(
-            _index_candidate(data, last_position, position, max_timestamp, max_timestamp_position)
+            _read_index_candidate(
+                data, last_position, position, max_timestamp, max_timestamp_position
+            )
         )
     count = transactions.marker_count + sum(map(len, by_producer.values()))
     latest_positions = (
@@ -121,11 +123,11 @@ def _read_run(
     return BatchRun(data[:position], count, marks, sorted(positions))
 
 
-def _index_candidate(
+def _read_index_candidate(
     data: memoryview, position: int, end: int, newest: int, newest_position: int
 ) -> IndexCandidate:
-    base_offset, delta = _OFFSETS.unpack_from(data, position)
-    newest_base_offset, newest_delta = _OFFSETS.unpack_from(data, newest_position)
+    base_offset, delta = _OFFSET_FIELDS_STRUCT.unpack_from(data, position)
+    newest_base_offset, newest_delta = _OFFSET_FIELDS_STRUCT.unpack_from(data, newest_position)
     return position, end, base_offset + delta, newest, newest_base_offset + newest_delta
 
 

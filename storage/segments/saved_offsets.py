@@ -27,17 +27,17 @@ from ottla.record.batch import BatchHeader
 from storage.segments.checked_batches import BatchWalker
 from storage.vfs import OpenMode, Vfs, VfsFile, write_all
 
-_ENTRY_FIELDS: Final = Struct(">II")
-_ENTRY: Final = Struct(">III")
-_TRAILER: Final = Struct(">Iq")
-_CHUNK_BYTES: Final = 4096 * _ENTRY.size
+_ENTRY_WITHOUT_CHECK_STRUCT: Final = Struct(">II")
+_ENTRY_STRUCT: Final = Struct(">III")
+_TRAILER_STRUCT: Final = Struct(">Iq")
+_CHUNK_BYTES: Final = 4096 * _ENTRY_STRUCT.size
 
 
-SavedEntry: TypeAlias = tuple[int, int, int]
+OffsetsFileEntry: TypeAlias = tuple[int, int, int]
 """The position of a batch, its relative base offset, and the check."""
 
 
-class OffsetsWriter:
+class OffsetsFileWriter:
     """Writes the file of a new segment, unless that has no gap. Methods raise OSError."""
 
     def __init__(self, vfs: Vfs, path: str, base_offset: int) -> None:
@@ -52,7 +52,9 @@ class OffsetsWriter:
 
     def add(self, header: BatchHeader) -> None:
         """Note a batch. Call this for every batch, in order."""
-        fields = _ENTRY_FIELDS.pack(self._size, header.base_offset - self._base_offset)
+        fields = _ENTRY_WITHOUT_CHECK_STRUCT.pack(
+            self._size, header.base_offset - self._base_offset
+        )
         entry = fields + crc32c(fields, header.crc).to_bytes(4)
         if header.base_offset > self._next_offset:
             self._pending += self._previous + entry
@@ -64,7 +66,7 @@ class OffsetsWriter:
 
     def finish(self) -> None:
         if self._pending or self._file is not None:
-            self._pending += _TRAILER.pack(self._size, self._next_offset)
+            self._pending += _TRAILER_STRUCT.pack(self._size, self._next_offset)
             self._write()
 
     def _write(self) -> None:
@@ -74,7 +76,7 @@ class OffsetsWriter:
         self._pending.clear()
 
 
-class SavedOffsets:
+class OffsetsFileReader:
     """Compares the batches of one pass over a segment with the saved offsets.
 
     Blocks. An unreadable file is ignored.
@@ -84,8 +86,8 @@ class SavedOffsets:
         self._vfs = vfs
         self._path = path
         self._batches = batches
-        self._entries: Iterator[SavedEntry] | None = None
-        self._entry: SavedEntry | None = None
+        self._entries: Iterator[OffsetsFileEntry] | None = None
+        self._entry: OffsetsFileEntry | None = None
         self._next_offset = batches.base_offset
 
     def offset_of(self, position: int, header: BatchHeader) -> int:
@@ -101,7 +103,8 @@ class SavedOffsets:
             saved = self._batches.base_offset + relative
             if (
                 saved != offset
-                and crc32c(_ENTRY_FIELDS.pack(position, relative), header.crc) == check
+                and crc32c(_ENTRY_WITHOUT_CHECK_STRUCT.pack(position, relative), header.crc)
+                == check
             ):
                 next_header = self._batches.unchecked_header_at(position + header.size)
                 end = saved + count
@@ -115,7 +118,9 @@ class SavedOffsets:
         self._next_offset = offset + count
         return offset
 
-    def _entry_at(self, position: int, entries: Iterator[SavedEntry]) -> SavedEntry | None:
+    def _entry_at(
+        self, position: int, entries: Iterator[OffsetsFileEntry]
+    ) -> OffsetsFileEntry | None:
         """Skip the entries before `position`, and return the entry at it, if there is one."""
         while self._entry is not None:
             entry_position, _, _ = self._entry
@@ -125,19 +130,21 @@ class SavedOffsets:
         return None
 
 
-def read_entries(vfs: Vfs, path: str, batches: BatchWalker, position: int) -> Iterator[SavedEntry]:
+def read_entries(
+    vfs: Vfs, path: str, batches: BatchWalker, position: int
+) -> Iterator[OffsetsFileEntry]:
     """Yield the file's entries from the segment's byte `position` on.
 
     This is not a method, because the reference cycle would keep the files open after the walk.
     """
     with contextlib.suppress(OSError):
         file = vfs.open(path, OpenMode.READ)
-        end = file.size() - _TRAILER.size
-        trailer = _TRAILER.pack(batches.size, batches.end_offset or 0)
-        if end < 0 or end % _ENTRY.size or file.pread(_TRAILER.size, end) != trailer:
+        end = file.size() - _TRAILER_STRUCT.size
+        trailer = _TRAILER_STRUCT.pack(batches.size, batches.end_offset or 0)
+        if end < 0 or end % _ENTRY_STRUCT.size or file.pread(_TRAILER_STRUCT.size, end) != trailer:
             return
-        starts = range(0, end, _ENTRY.size)
+        starts = range(0, end, _ENTRY_STRUCT.size)
         first = bisect_left(starts, position, key=lambda at: int.from_bytes(file.pread(4, at)))
-        for start in range(first * _ENTRY.size, end, _CHUNK_BYTES):
+        for start in range(first * _ENTRY_STRUCT.size, end, _CHUNK_BYTES):
             data = file.pread(min(_CHUNK_BYTES, end - start), start)
-            yield from _ENTRY.iter_unpack(data[: len(data) - len(data) % _ENTRY.size])
+            yield from _ENTRY_STRUCT.iter_unpack(data[: len(data) - len(data) % _ENTRY_STRUCT.size])

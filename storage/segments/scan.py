@@ -17,7 +17,7 @@ LARGE_READ_BYTES = 64 << 10
 UNREADABLE_PAGES_MAX = 16
 """The most unreadable pages in one read. With more, the disk counts as failed."""
 _PAGE_BYTES = 4096
-_BATCH_LENGTH_FIELD = Struct(">8xI")
+_BATCH_LENGTH_STRUCT = Struct(">8xI")
 _UNREADABLE_FILLER = b"\xa5"  # not zero, which may be the right content
 
 
@@ -25,7 +25,7 @@ LocatedHeader: TypeAlias = tuple[int, BatchHeader]
 """The byte position of a batch in its file, and its header."""
 
 
-def read_pages(file: VfsFile, size: int, position: int) -> bytes:
+def read_filling_bad_pages(file: VfsFile, size: int, position: int) -> bytes:
     """Read like `file.pread`, but replace a few unreadable pages with filler bytes instead of
     raising.
 
@@ -78,6 +78,6 @@ def last_header(batches: memoryview) -> BatchHeader:
     position = last = 0
     while position < len(batches):
         last = position
-        (length,) = _BATCH_LENGTH_FIELD.unpack_from(batches, position)
+        (length,) = _BATCH_LENGTH_STRUCT.unpack_from(batches, position)
         position += length + LENGTH_OVERHEAD
     return read_header(batches, last)

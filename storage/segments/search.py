@@ -30,18 +30,18 @@ from ottla.record.spans import iter_spans
 from storage.lookups import compute_for_lookup
 from storage.process.slicing import PAUSING_PACE, Pace
 from storage.process.threads import decompressed_records
-from storage.segments.checked_batches import BatchWalk, BatchWalker, Damage, KnownDamage
+from storage.segments.checked_batches import BatchIterator, BatchWalker, Damage, KnownDamage
 from storage.segments.indexes import TimeEntry
 from storage.segments.locating import (
     BatchBoundary,
-    boundary_before,
+    batch_boundary_before_byte,
     find_time_search_start,
     find_walk_start,
     load_first_timestamp,
-    locate,
+    locate_batch,
 )
 from storage.segments.scan import SMALL_READ_BYTES
-from storage.segments.segment import Segment, SliceEnd
+from storage.segments.segment import LastReadEnd, Segment
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
@@ -74,7 +74,7 @@ def find_slice(
     """
     base_offset, start, changes = segment.last_slice_end
     if base_offset != offset or changes != segment.changes or segment.damage:
-        start, header = locate(segment, offset)
+        start, header = locate_batch(segment, offset)
         base_offset = header.base_offset
     limit = start + max_bytes
     end, slice_end_offset = segment.size, segment.next_offset
@@ -82,15 +82,15 @@ def find_slice(
         if damage.base_offset > offset:
             end, slice_end_offset = damage.position, damage.base_offset
     if end > limit:
-        end, slice_end_offset = _block_end(segment, limit, max_bytes) or boundary_before(
+        end, slice_end_offset = _block_end(segment, limit, max_bytes) or batch_boundary_before_byte(
             segment, limit
         )
-        segment.last_slice_end = SliceEnd(slice_end_offset, end, segment.changes)
+        segment.last_slice_end = LastReadEnd(slice_end_offset, end, segment.changes)
     if end_offset < slice_end_offset:
-        end, _ = locate(segment, end_offset)
+        end, _ = locate_batch(segment, end_offset)
         slice_end_offset = end_offset
     if end <= start:
-        start, header = locate(segment, offset)
+        start, header = locate_batch(segment, offset)
         if not at_least_one or header.next_offset > end_offset:
             return None
         end, slice_end_offset = start + header.size, header.next_offset
@@ -105,7 +105,7 @@ def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | 
     Ending a slice there saves an index look-up. It also lets this slice and the next one be
     verified by block checksums, instead of batch by batch.
     """
-    if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
+    if (blocks := segment.checksums.blocks_if_in_memory) is None or segment.damage:
         return None
     position, offset, _, _ = blocks.floor(limit)
     is_near = limit - position < max_bytes // _BLOCK_ALIGNMENT_SLACK_DIVISOR
@@ -185,13 +185,13 @@ def find_max_timestamp(
     if best is None:
         return None
     (timestamp, last_offset), segment = best
-    _, header = locate(segment, last_offset)
+    _, header = locate_batch(segment, last_offset)
     found_record = find_timestamp([segment], timestamp, 0, header.next_offset, is_exact=is_exact)
     # Compaction may have removed the record, but the batch header still has its timestamp.
     return found_record or TimestampAndOffset(timestamp, header.last_offset, header.leader_epoch)
 
 
-def find_timestamp_in(
+def find_timestamp_in_slice(
     batches: LogSlice, timestamp: int, first_offset: int
 ) -> TimestampAndOffset | None:
     """Return the first record of a slice at or after `timestamp`, from `first_offset` on."""
@@ -201,7 +201,7 @@ def find_timestamp_in(
     )
 
 
-def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> TimestampAndOffset | None:
+def find_max_timestamp_in_slice(batches: LogSlice, first_offset: int) -> TimestampAndOffset | None:
     """Return the first record of a slice with the largest timestamp. Records below `first_offset`
     do not count.
     """
@@ -209,7 +209,7 @@ def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> TimestampAndO
     timestamp, last_offset = compute_for_lookup(span.key, span.max_timestamp)
     if timestamp < 0:
         return None
-    return find_timestamp_in(batches, timestamp, first_offset) or TimestampAndOffset(
+    return find_timestamp_in_slice(batches, timestamp, first_offset) or TimestampAndOffset(
         timestamp, last_offset, -1
     )
 
@@ -269,7 +269,7 @@ class _SearchRange:
         cls, segment: Segment, offset: int, lowest: int, end_offset: int, is_exact: bool
     ) -> _SearchRange:
         try:
-            position, header = locate(segment, offset)
+            position, header = locate_batch(segment, offset)
             start = BatchBoundary(position, header.base_offset)
         except KnownDamage as known:
             start = BatchBoundary(known.damage.position, known.damage.base_offset)
@@ -307,7 +307,7 @@ class _SearchRange:
                 damage = damage or header
                 continue
             if header.max_timestamp >= timestamp and header.next_offset > first_offset:
-                record = _find_in_batch(
+                record = _find_timestamp_in_batch(
                     self.batches, position, header, timestamp, first_offset, pace
                 )
                 if record is not None:
@@ -327,7 +327,7 @@ class _SearchRange:
                 timestamp, last_offset = header.max_timestamp, header.last_offset
         return TimeEntry(timestamp, last_offset)
 
-    def _walk(self, pace: Pace) -> BatchWalk:
+    def _walk(self, pace: Pace) -> BatchIterator:
         self.batches.pace = pace
         for position, item in self.batches.walk(*self.start):
             if item.base_offset >= self.end_offset:
@@ -343,7 +343,7 @@ class _SearchRange:
             pace.step(_PACE_STEPS_PER_HEADER + item.size // SMALL_READ_BYTES)
 
 
-def _find_in_batch(
+def _find_timestamp_in_batch(
     batches: BatchWalker,
     position: int,
     header: BatchHeader,
@@ -369,7 +369,7 @@ def _find_in_batch(
         return _cached_results[key]
     records = batches.read(position + HEADER_SIZE, header.size - HEADER_SIZE)
     try:
-        record = _find_in_records(records, header, timestamp, first_offset, pace)
+        record = _find_timestamp_in_records(records, header, timestamp, first_offset, pace)
     except DecodeError:
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
@@ -381,7 +381,7 @@ def _find_in_batch(
     return record
 
 
-def _find_in_records(
+def _find_timestamp_in_records(
     records: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
 ) -> TimestampAndOffset | None:
     with decompressed_records(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:

@@ -11,8 +11,8 @@ the next segment begins.
 A segment consists of its `files`, its `indexes`, its `transactions` and its `checksums`.
 locating.py finds its batches, indexing.py loads or rebuilds its indexes, and truncation.py cuts it.
 
-A segment's *content* is its expected size and checksums (`SegmentContent`), as the manifest records
-them. The manifest is the log's file that lists its segments. A *block* is about 32 KiB of a
+A segment's *content* is its expected size and checksums (`SegmentFingerprint`), as the manifest
+records them. The manifest is the log's file that lists its segments. A *block* is about 32 KiB of a
 segment's batches, with one checksum. A *damaged range* is a span of offsets whose bytes are corrupt
 or missing. A *scrub* is the periodic read of all logs that looks for damage.
 """
@@ -29,15 +29,19 @@ from typing import NamedTuple, cast
 from ottla.record.batch import BatchHeader, read_header
 from storage import names
 from storage.config import LogConfig
-from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
+from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.segments.checked_batches import (
     BatchWalker,
     Damage,
-    Epochs,
+    EpochStartOffsets,
     MissingFile,
 )
 from storage.segments.checksums import RunningChecksums, SegmentChecksums
-from storage.segments.entries import NO_BATCHES, SegmentContent, SegmentEntry
+from storage.segments.entries import (
+    EMPTY_SEGMENT_FINGERPRINT,
+    ManifestSegmentEntry,
+    SegmentFingerprint,
+)
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
@@ -47,7 +51,7 @@ from storage.segments.indexes import (
 from storage.segments.runs import BatchRun
 from storage.segments.scan import LARGE_READ_BYTES
 from storage.segments.segment_files import SegmentFiles
-from storage.segments.slices import FirstBatch
+from storage.segments.slices import SegmentFileIdentity
 from storage.segments.sparse_indexes import SparseIndexes
 from storage.segments.transaction_index import AbortedTransaction, TransactionIndex
 from storage.segments.write_queue import QueuedFile, WriteQueue
@@ -57,7 +61,7 @@ DAMAGED_RANGES_MAX = 256
 """The most damaged ranges in a segment. Beyond that, the nearest ranges are joined with what lies
 between them.
 """
-_BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
+_CACHED_BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
 
 
 @dataclass(slots=True)
@@ -92,11 +96,11 @@ _NO_EXPECTATIONS = BatchExpectations()
 
 
 @dataclass(frozen=True, slots=True)
-class AppendLimits:
+class LimitsBeforeRoll:
     """Batches within these limits (all inclusive) join the active segment without a further check.
 
-    `append_limits` computes them (rolling.py). Whatever changes one of its inputs, except for an
-    append within the limits, sets `Segment.limits` to None.
+    `limits_before_roll` computes them (rolling.py). Whatever changes one of its inputs, except for
+    an append within the limits, sets `Segment.limits` to None.
     """
 
     file: QueuedFile
@@ -106,7 +110,7 @@ class AppendLimits:
     index_bytes: int
 
 
-class SliceEnd(NamedTuple):
+class LastReadEnd(NamedTuple):
     """Where the last read of a segment ended. The next read usually begins there."""
 
     offset: int
@@ -115,7 +119,7 @@ class SliceEnd(NamedTuple):
     """The value of `Segment.changes` at that read."""
 
 
-_NO_SLICE_END = SliceEnd(offset=-1, position=0, changes=0)
+_NO_SLICE_END = LastReadEnd(offset=-1, position=0, changes=0)
 
 
 class Segment:
@@ -170,7 +174,7 @@ class Segment:
         self.boundaries: array[int] | None = None
         """Offset and position after each of the newest batches, alternating. With them, reads at
         the end of the log need no index. Only the active segment has them."""
-        self.limits: AppendLimits | None = None  # if None, the next append computes them
+        self.limits: LimitsBeforeRoll | None = None  # if None, the next append computes them
         self.scrubbed: ScrubProgress | None = None
         self.sealed = False
         self.dirty = False  # part of the segment is not synced
@@ -204,37 +208,37 @@ class Segment:
         return segment
 
     @classmethod
-    def create_later(
+    def create_with_deferred_file(
         cls, vfs: Vfs, folder: str, base_offset: int, created_ms: int, writes: WriteQueue
     ) -> Segment:
         """Return an empty segment. `writes` creates its file, at the latest with the first
         batch."""
         segment = cls._new(vfs, folder, base_offset, created_ms, "")
-        segment.files.log = segment.files.create_log_later(writes)
+        segment.files.log = segment.files.queue_log_file_creation(writes)
         return segment
 
     @classmethod
     def _new(cls, vfs: Vfs, folder: str, base_offset: int, created_ms: int, ending: str) -> Segment:
         segment = cls(vfs, folder, base_offset, size=0, next_offset=base_offset, ending=ending)
         segment.created_ms = created_ms
-        segment.checksums.expect(NO_BATCHES, base_offset)
-        segment.begin_indexes()
+        segment.checksums.expect(EMPTY_SEGMENT_FINGERPRINT, base_offset)
+        segment.reset_indexes()
         segment.transactions.begin(is_new=True)
         segment.dirty = True
         return segment
 
     @property
-    def content(self) -> SegmentContent | None:
+    def content(self) -> SegmentFingerprint | None:
         """What the file should hold, or None if that is unknown."""
         return self.checksums.content
 
     @property
-    def first_batch(self) -> FirstBatch | None:
+    def first_batch(self) -> SegmentFileIdentity | None:
         """The identity of the first batch, or None if it is unknown or may be damaged."""
         content = self.content
         if content is None or not content.size or self.damage:
             return None
-        return FirstBatch(self.base_offset, content.first_crc)
+        return SegmentFileIdentity(self.base_offset, content.first_crc)
 
     def file_path(self, suffix: str) -> str:
         """Return the path of the segment's file with this suffix."""
@@ -252,12 +256,12 @@ class Segment:
         return file
 
     @property
-    def entry(self) -> SegmentEntry:
+    def entry(self) -> ManifestSegmentEntry:
         """The segment's entry for the manifest. Another thread may read it only while the segment
         does not grow.
         """
         checksum = self.transactions.checksum
-        return SegmentEntry(self.base_offset, self.next_offset, self.content, checksum)
+        return ManifestSegmentEntry(self.base_offset, self.next_offset, self.content, checksum)
 
     def queued(self, writes: WriteQueue) -> QueuedFile:
         """Return the .log file, whose changes from now on go through `writes`."""
@@ -310,10 +314,10 @@ class Segment:
         self.dirty = True
         if self.boundaries is not None:
             self.boundaries.extend((self.next_offset, self.size))
-            if len(self.boundaries) > 2 * _BOUNDARIES_MAX:
-                del self.boundaries[:_BOUNDARIES_MAX]
+            if len(self.boundaries) > 2 * _CACHED_BOUNDARIES_MAX:
+                del self.boundaries[:_CACHED_BOUNDARIES_MAX]
 
-    def note_run(self, run: BatchRun, index_interval_bytes: int) -> None:
+    def note_batch_run(self, run: BatchRun, index_interval_bytes: int) -> None:
         """Update sizes, offsets, indexes and checksums for many verified batches at once (runs.py).
 
         Only the batches in `run.marks` can get index entries.
@@ -363,7 +367,7 @@ class Segment:
         self.has_unindexed_damage = self.dirty = True
         self.add_damage([damage])
 
-    def begin_indexes(self) -> None:
+    def reset_indexes(self) -> None:
         """Start with empty indexes in memory, for a new file or before a rebuild."""
         self.indexes.begin()
         self.damage = ()
@@ -417,7 +421,7 @@ class Segment:
         self.changes += 1
         return True
 
-    def note_overwritten(self, damage: Damage, end: int, rest: Damage | None) -> None:
+    def note_damage_overwritten(self, damage: Damage, end: int, rest: Damage | None) -> None:
         """Note that intact batches up to the byte `end` have replaced `damage`, except
         for `rest`."""
         replaced = (rest if known == damage else known for known in self.damage)
@@ -429,14 +433,14 @@ class Segment:
             self.size = end
             if isinstance(self.files.log, QueuedFile):
                 self.files.log.written = end
-        self.report_repair()
+        self.notify_repaired()
 
     def raise_max_timestamp(self, timestamp: int) -> None:
         """Account for repaired batches until the indexes are rebuilt."""
         self.max_timestamp = max(self.max_timestamp, timestamp)
-        self.report_repair()
+        self.notify_repaired()
 
-    def report_repair(self) -> None:
+    def notify_repaired(self) -> None:
         if self.on_repaired is not None:
             self.on_repaired()
 
@@ -450,7 +454,7 @@ class Segment:
         copy.damage, copy.transactions, copy.sealed = tuple(damage), self.transactions, True
         return copy
 
-    def replace_aborted(
+    def replace_aborted_transactions(
         self, offset: int, end_offset: int, aborted: Iterable[AbortedTransaction]
     ) -> None:
         """Replace the transaction index entries for the offsets in [`offset`, `end_offset`)."""
@@ -462,7 +466,7 @@ class Segment:
     # Reading
 
     def batches(
-        self, window_bytes: int = LARGE_READ_BYTES, epochs: Epochs | None = None
+        self, window_bytes: int = LARGE_READ_BYTES, epochs: EpochStartOffsets | None = None
     ) -> BatchWalker:
         """Return a walker over the segment's present batches, which any thread may use."""
         try:
@@ -487,7 +491,7 @@ class Segment:
         return batches
 
     def _index_entry_before(self, position: int) -> OffsetEntry | None:
-        return None if self.removed else self.indexes.offsets.floor_position(position)
+        return None if self.removed else self.indexes.offsets.floor_by_position(position)
 
     @property
     def newest(self) -> TimeEntry:
@@ -501,7 +505,7 @@ class Segment:
             files.vfs, files.folder, offset, size=0, next_offset=offset, ending=files.ending
         )
         copy.expected = self.expected
-        copy.begin_indexes()
+        copy.reset_indexes()
         return copy
 
     # Saving
@@ -530,8 +534,8 @@ class Segment:
                 raise
         return False
 
-    def index_max_timestamp(self) -> None:
-        """Add the largest timestamp so far to the time index, for `resume_indexes`."""
+    def add_max_timestamp_to_index(self) -> None:
+        """Add the largest timestamp so far to the time index, for `restore_up_to_index_point`."""
         self.indexes.finish(self.newest)
         self.checksums.end_block()
         self.limits = None
@@ -564,7 +568,7 @@ class Segment:
                 has_created_files = True
             return has_created_files
         except OSError as error:
-            if error.errno not in DISK_FULL | OUT_OF_DESCRIPTORS_ERRNOS:
+            if error.errno not in DISK_FULL_ERRNOS | OUT_OF_DESCRIPTORS_ERRNOS:
                 raise
             self.dirty = True  # the next flush tries again
             raise IndexesNotSaved(error.errno, error.strerror, self.path) from error
@@ -575,16 +579,16 @@ class Segment:
             if self.dirty and (file := self.files.log) is not None:
                 file.fsync()
             self.files.log, self.files.synced_size = None, self.size
-            self.indexes.drop_files()
+            self.indexes.close_files_until_needed()
 
     def release(self) -> None:
         """Close the files of a sealed segment if nobody has read it since the last call."""
         if self.files.is_used:
             self.files.is_used = False
         else:
-            self.drop_files()
+            self.close_files_until_needed()
 
-    def drop_files(self) -> None:
+    def close_files_until_needed(self) -> None:
         """Close the files until they are needed again, if the segment is sealed and fully synced.
 
         An unsynced file must stay open. The kernel reports a failed write only through descriptors
@@ -598,4 +602,4 @@ class Segment:
         self.files.log = None
         self.transactions.release()
         self.checksums.release()
-        self.indexes.drop_files()
+        self.indexes.close_files_until_needed()

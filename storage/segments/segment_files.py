@@ -10,7 +10,7 @@ import os
 from functools import partial
 
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import OpenMode, Vfs, VfsFile
 
@@ -53,7 +53,7 @@ class SegmentFiles:
     def open_log(self) -> VfsFile:
         return self.vfs.open(self.path_of(names.LOG_SUFFIX), OpenMode.WRITE)
 
-    def create_log_later(self, writes: WriteQueue) -> QueuedFile:
+    def queue_log_file_creation(self, writes: WriteQueue) -> QueuedFile:
         """Return a .log file that `writes` creates, at the latest with the first batch."""
         # Bind the function to a new object. A method of `self` would create a reference cycle,
         # which would keep the file open after its last use.
@@ -73,7 +73,7 @@ class SegmentFiles:
             # On a full disk, free reserved filler files (ballast) for this file. Retention can
             # delete the active segment only after the next segment exists.
             create = partial(vfs.open, path, OpenMode.CREATE_NEW)
-            return with_ballast(vfs, os.path.dirname(self.folder), create, is_routine=True)
+            return retry_freeing_ballast(vfs, os.path.dirname(self.folder), create, is_routine=True)
         temporary = path + names.TEMPORARY_SUFFIX
         if vfs.exists(temporary):
             vfs.unlink(temporary)

@@ -5,7 +5,7 @@ earlier segments are *rolled*.
 
 A file that leaves the log gets the ending `.deleted` at once, and is deleted from the disk later:
 a reader that has just found its segment can still open it. The caller sets the time of the deletion
-(`unlink_ms`, in monotonic time).
+(`earliest_unlink_ms`, in monotonic time).
 
 Only the event loop changes the segments. It changes the memory at once, and queues the changes of
 the files (write_queue.py). Two methods may run in worker threads: `all`, and `unlink_removed`.
@@ -30,13 +30,13 @@ from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
 from storage import names
-from storage.ballast import with_ballast
+from storage.ballast import retry_freeing_ballast
 from storage.segments import search
 from storage.segments.checked_batches import Damage
-from storage.segments.cut_files import CutFileWriter
+from storage.segments.cut_files import RemovedBytesSaver
 from storage.segments.open_segments import OpenSegments
 from storage.segments.segment import Segment
-from storage.segments.segment_summary import SegmentSummary
+from storage.segments.segment_summary import RolledSegmentsSummary
 from storage.segments.slices import LogSlice
 from storage.segments.truncation import truncate
 from storage.segments.write_queue import WriteQueue
@@ -48,7 +48,7 @@ QueuedStep: TypeAlias = Callable[[], object]
 class _RemovedFile(NamedTuple):
     """A `*.deleted` file, and the earliest monotonic time at which it may be unlinked."""
 
-    unlink_ms: int
+    earliest_unlink_ms: int
     path: str
 
 
@@ -84,7 +84,7 @@ class SegmentList:
         self._folder = folder
         self._expected = segments[0].expected
         self._segments = segments
-        self._summary = SegmentSummary()
+        self._summary = RolledSegmentsSummary()
         self._bases = [segment.base_offset for segment in segments]
         self._removed_files: list[_RemovedFile] = []
         self._open = open_segments or OpenSegments()
@@ -128,12 +128,13 @@ class SegmentList:
     # Growing
 
     def roll(self, timestamp_ms: int) -> bool:
-        """Start a new active segment. Its first batch or `create_active` creates its file.
+        """Start a new active segment. Its first batch or `queue_active_file_creation` creates its
+        file.
 
         Returns False if the old active segment was empty, so that the new one replaces it.
         """
         old = self.active
-        new = Segment.create_later(
+        new = Segment.create_with_deferred_file(
             self._vfs, self._folder, old.next_offset, timestamp_ms, self._writes
         )
         was_empty = old.base_offset == new.base_offset
@@ -150,7 +151,7 @@ class SegmentList:
             old.on_open = self._on_open
             self._on_open(old)
             self._open.trim()
-            if self._open.is_exceeded:  # segments roll faster than they are flushed
+            if self._open.is_over_limit:  # segments roll faster than they are flushed
                 self._writes.add(old.sync_and_close)
         return not was_empty
 
@@ -161,7 +162,7 @@ class SegmentList:
             return True
         segment = self._segments[number]
         if not self._writes.has_slow_steps:  # see `release_cold`
-            segment.drop_files()
+            segment.close_files_until_needed()
         return segment.files.log is None
 
     def release_cold(self) -> None:
@@ -178,7 +179,7 @@ class SegmentList:
             for segment in rolled:
                 segment.release()
 
-    def create_active(self) -> None:
+    def queue_active_file_creation(self) -> None:
         """Queue the creation of the active segment's file."""
         self._writes.add(self.active.queued(self._writes).created, may_repeat=True, is_slow=False)
 
@@ -211,7 +212,7 @@ class SegmentList:
             self.active.file, start, positions[last] - start, offsets[first], offsets[last]
         )
 
-    def forget_boundaries(self) -> None:
+    def forget_batch_boundaries(self) -> None:
         """Forget the batch boundaries of the active segment, since a repair may have moved them."""
         self._set_active()
 
@@ -283,7 +284,7 @@ class SegmentList:
             truncate(segment, size, next_offset, self._writes)
         self._set_active()
 
-    def begin_anew(
+    def reset_to_empty_log(
         self, offset: int, timestamp_ms: int, unlink_ms: int, record: QueuedStep
     ) -> None:
         """Remove all segments and start an empty one at `offset`. `record` runs in between."""
@@ -293,11 +294,13 @@ class SegmentList:
         self._writes.add(record, may_repeat=True)
         # Replace the list in one step: a flush in another thread must never find an empty one.
         self._segments = [
-            Segment.create_later(self._vfs, self._folder, offset, timestamp_ms, self._writes)
+            Segment.create_with_deferred_file(
+                self._vfs, self._folder, offset, timestamp_ms, self._writes
+            )
         ]
         self._bases = [offset]
         self._set_active()
-        self.create_active()
+        self.queue_active_file_creation()
 
     def _sync_folder(self) -> None:
         self._writes.add(partial(self._vfs.fsync_dir, self._folder))
@@ -343,7 +346,7 @@ class SegmentList:
         for source in sources:
             self._mark_deleted(source, unlink_ms)
         self._writes.add(finish, may_repeat=True)
-        self._splice_in(first, sources, cleaned)
+        self._insert_cleaned_segment(first, sources, cleaned)
         return True
 
     def replace_file(
@@ -359,12 +362,12 @@ class SegmentList:
         segment.removed = True
         for step in (remove_indexes, begin, finish):
             self._writes.add(step, may_repeat=True)
-        self._splice_in(bisect_left(self._bases, segment.base_offset), [segment], copy)
+        self._insert_cleaned_segment(bisect_left(self._bases, segment.base_offset), [segment], copy)
 
     def set_aside(self, segment: Segment, reason: str, timestamp_ms: int) -> None:
         """Keep the file of a rolled segment as `*.replaced`. All its offsets become damaged."""
         base_offset, path = segment.base_offset, segment.file_path(names.LOG_SUFFIX)
-        empty = Segment.create_later(
+        empty = Segment.create_with_deferred_file(
             self._vfs, self._folder, base_offset, timestamp_ms, self._writes
         )
         empty.next_offset = segment.next_offset
@@ -372,20 +375,23 @@ class SegmentList:
         empty.add_damage([Damage(base_offset, segment.next_offset, 0, 0, reason)])
         empty.has_unindexed_damage = True
         empty.transactions = segment.transactions
-        empty.transactions.save_again()  # creating the new .log file removes the old index files
+        # Creating the new .log file removes the old index files.
+        empty.transactions.mark_for_rewrite()
         empty.seal()
 
         def move() -> None:
             if self._vfs.exists(path):
-                keeper = CutFileWriter(self._vfs, self._folder, timestamp_ms, ())
+                keeper = RemovedBytesSaver(self._vfs, self._folder, timestamp_ms, ())
                 keeper.move(path, base_offset, names.REPLACED_SUFFIX)
 
         segment.removed = True
         self._writes.add(move, may_repeat=True)
         self._writes.add(empty.queued(self._writes).created, may_repeat=True)
-        self._splice_in(bisect_left(self._bases, base_offset), [segment], empty)
+        self._insert_cleaned_segment(bisect_left(self._bases, base_offset), [segment], empty)
 
-    def _splice_in(self, first: int, sources: Sequence[Segment], cleaned: Segment) -> None:
+    def _insert_cleaned_segment(
+        self, first: int, sources: Sequence[Segment], cleaned: Segment
+    ) -> None:
         """Put `cleaned` in place of `sources`, which begin at the index `first`, in memory only."""
         end = first + len(sources)
         cleaned.expected = self._expected
@@ -406,7 +412,7 @@ class SegmentList:
             segment.removed = True  # a running flush must not fail if it finds the files renamed
             segment.sealed, segment.dirty = True, False
             segment.limits = None
-            segment.drop_files()
+            segment.close_files_until_needed()
 
     def _mark_deleted(self, segment: Segment, unlink_ms: int) -> None:
         """Rename the files of a segment, so that they no longer belong to the log."""
@@ -414,7 +420,7 @@ class SegmentList:
         def rename() -> None:
             for path in segment.files.existing():
                 work = partial(self._vfs.rename, path, path + names.DELETED_SUFFIX)
-                with_ballast(self._vfs, os.path.dirname(segment.files.folder), work)
+                retry_freeing_ballast(self._vfs, os.path.dirname(segment.files.folder), work)
                 self._removed_files.append(_RemovedFile(unlink_ms, path + names.DELETED_SUFFIX))
 
         self._summary.clear()
@@ -422,12 +428,12 @@ class SegmentList:
         self._writes.add(rename, may_repeat=True)
 
     @property
-    def has_removed_files(self) -> bool:
+    def has_files_awaiting_unlink(self) -> bool:
         return bool(self._removed_files)
 
-    def count_unlinkable(self, now_ms: int) -> int:
+    def count_files_due_for_unlink(self, now_ms: int) -> int:
         """How many removed files may be unlinked."""
-        due = takewhile(lambda file: file.unlink_ms <= now_ms, self._removed_files)
+        due = takewhile(lambda file: file.earliest_unlink_ms <= now_ms, self._removed_files)
         return sum(1 for _ in due)
 
     def unlink_removed(self, count: int) -> None:

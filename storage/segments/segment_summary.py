@@ -16,7 +16,7 @@ _UNKNOWN_MAX_TIMESTAMP: Final = 2**63
 """Above every timestamp, so that no search skips a segment whose time index is incomplete."""
 
 
-class SegmentSummary:
+class RolledSegmentsSummary:
     """Facts about the rolled segments of a log, by their position in its list of segments.
 
     Each method receives that list, and adds the segments that have rolled since the last call.

@@ -1,7 +1,7 @@
 """A *slice*: a byte range of a segment's file with whole batches, which a fetch sends from that
 file.
 
-A slice is *fresh* for `UNCHECKED_AFTER_APPEND_MS` after its batches were appended, and may then be
+A slice is *fresh* for `SKIP_CRC_AFTER_APPEND_MS` after its batches were appended, and may then be
 sent unchecked. Any other slice is checked for corruption first. A *block* is about 32 KiB of a
 segment's batches, with one checksum. Whole blocks are verified by that checksum. The remaining
 bytes are checked batch by batch, which is called a *walk*.
@@ -23,16 +23,21 @@ from ottla.record.batch import (
     MAGIC,
 )
 from storage.errors import DamagedBatch
-from storage.names import final_path
+from storage.names import path_without_cleaned_suffix
 from storage.segments.blocks import BlockChecksums, checksum
-from storage.segments.checked_batches import Epochs, epoch_span, fits_epochs
-from storage.segments.scan import SMALL_READ_BYTES, LocatedHeader, read_pages, walk_headers
+from storage.segments.checked_batches import EpochStartOffsets, epoch_span, matches_leader_epochs
+from storage.segments.scan import (
+    SMALL_READ_BYTES,
+    LocatedHeader,
+    read_filling_bad_pages,
+    walk_headers,
+)
 from storage.vfs import Buffer, VfsFile, read_into
 
-UNCHECKED_AFTER_APPEND_MS: Final = 1_000
+SKIP_CRC_AFTER_APPEND_MS: Final = 1_000
 """How long after their append batches may be sent to consumers and followers unchecked."""
 # Base offset, length, leader epoch, magic, CRC, last offset delta.
-_CHECKED_FIELDS: Final = Struct(">qiibI2xi")
+_CHECKED_HEADER_STRUCT: Final = Struct(">qiibI2xi")
 
 
 CheckProgress: TypeAlias = tuple[int, int]
@@ -47,7 +52,7 @@ class SliceOrigin(Protocol):
     def report(self, base_offset: int, end_offset: int) -> None: ...
 
 
-class FirstBatch(NamedTuple):
+class SegmentFileIdentity(NamedTuple):
     """Identifies a segment's file by its base offset and the CRC of its first batch."""
 
     segment_offset: int
@@ -92,8 +97,8 @@ class LogSlice:
         `end_offset`.
         """
         self.origin: SliceOrigin | None = None
-        self.epochs: Epochs = ()
-        self.first_batch: FirstBatch | None = None
+        self.epochs: EpochStartOffsets = ()
+        self.first_batch: SegmentFileIdentity | None = None
         """What the file must begin with, if that is known."""
         self.blocks: BlockChecksums | None = None
         """The block checksums of the file, if it has any."""
@@ -106,7 +111,7 @@ class LogSlice:
         origin, since_ms = self.origin, self.appended_ms
         if origin is None or since_ms is None:
             return False
-        return origin.clock.now_ms() - since_ms <= UNCHECKED_AFTER_APPEND_MS
+        return origin.clock.now_ms() - since_ms <= SKIP_CRC_AFTER_APPEND_MS
 
     @property
     def size(self) -> int:
@@ -126,7 +131,7 @@ class LogSlice:
 
         A gap may lie between that offset and `end_offset`.
         """
-        data, offset = read_pages(self._file, self._size, self.position), 0
+        data, offset = read_filling_bad_pages(self._file, self._size, self.position), 0
         if self.end_offset:  # a slice without offsets only fills the page cache
             self.check_file()
             start, offset = self.check(data)
@@ -139,14 +144,16 @@ class LogSlice:
         batches would pass `check`. Blocks, or raises NotCached inside `run_from_page_cache`."""
         if (first := self.first_batch) is None:
             return
-        header = read_pages(self._file, _CHECKED_FIELDS.size, 0)
-        if len(header) < _CHECKED_FIELDS.size:
+        header = read_filling_bad_pages(self._file, _CHECKED_HEADER_STRUCT.size, 0)
+        if len(header) < _CHECKED_HEADER_STRUCT.size:
             return
-        _, _, _, _, crc, _ = _CHECKED_FIELDS.unpack(header)
+        _, _, _, _, crc, _ = _CHECKED_HEADER_STRUCT.unpack(header)
         if crc != first.crc:
             if self.origin is not None:
                 self.origin.report(first.segment_offset, first.segment_offset + 1)
-            raise DamagedBatch(f"{final_path(self._file.path)} begins with another batch")
+            raise DamagedBatch(
+                f"{path_without_cleaned_suffix(self._file.path)} begins with another batch"
+            )
 
     def check(self, data: Buffer, start: int = 0, offset: int | None = None) -> CheckProgress:
         """Check `data`, the bytes of the slice from the batch at `start` on. Raises DamagedBatch.
@@ -171,7 +178,7 @@ class LogSlice:
     def _walk(self, view: memoryview, start: int, offset: int) -> CheckProgress:
         """Check the bytes batch by batch. The result is the same as for `check`."""
         size, remaining_bytes = len(view), self._size - start
-        unpack, last_header = _CHECKED_FIELDS.unpack_from, size - HEADER_SIZE
+        unpack, last_header = _CHECKED_HEADER_STRUCT.unpack_from, size - HEADER_SIZE
         expected_epoch, epoch_end, position = None, 0, 0
         while position <= last_header:
             base_offset, length, leader_epoch, magic, crc, delta = unpack(view, position)
@@ -195,7 +202,7 @@ class LogSlice:
                 if base_offset < offset or next_offset > limit:
                     self._fail(f"claims offset {base_offset}", offset)
                 if leader_epoch != expected_epoch or next_offset > epoch_end:
-                    if not fits_epochs(self.epochs, leader_epoch, base_offset):
+                    if not matches_leader_epochs(self.epochs, leader_epoch, base_offset):
                         self._fail(f"claims leader epoch {leader_epoch}", offset)
                     expected_epoch = leader_epoch
                     epoch_end = min(
@@ -212,7 +219,9 @@ class LogSlice:
         """Report the slice's offsets to its log as suspect, and raise DamagedBatch."""
         if self.origin is not None:
             self.origin.report(self.base_offset, self.end_offset)
-        raise DamagedBatch(f"{final_path(self._file.path)}: the batch at offset {offset} {what}")
+        raise DamagedBatch(
+            f"{path_without_cleaned_suffix(self._file.path)}: the batch at offset {offset} {what}"
+        )
 
     @property
     def file(self) -> VfsFile:

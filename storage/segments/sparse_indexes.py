@@ -17,13 +17,13 @@ from storage.segments.indexes import (
     OFFSET_ENTRY_SIZE,
     TIME_ENTRY_SIZE,
     OffsetIndex,
-    StoredOffsetIndex,
-    StoredTimeIndex,
+    OnDiskOffsetIndex,
+    OnDiskTimeIndex,
     TimeEntry,
     TimeIndex,
     save_entries,
 )
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 
@@ -58,8 +58,8 @@ class SparseIndexes:
         self._base_offset = base_offset
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
-        self._stored_offsets: StoredOffsetIndex | None = None
-        self._stored_times: StoredTimeIndex | None = None
+        self._stored_offsets: OnDiskOffsetIndex | None = None
+        self._stored_times: OnDiskTimeIndex | None = None
         self._saved_offsets = 0
         self._saved_times = 0
         # Counts the truncations, so that a save notices one that has overlapped it.
@@ -67,25 +67,25 @@ class SparseIndexes:
         self._lock = threading.Lock()
 
     @property
-    def offsets(self) -> OffsetIndex | StoredOffsetIndex:
+    def offsets(self) -> OffsetIndex | OnDiskOffsetIndex:
         """The offset index: in memory if it is there, and otherwise searched in its file."""
         with self._lock:
             if self._offsets is not None:
                 return self._offsets
             if self._stored_offsets is None:
                 file = self._vfs.open(self._file_path(names.INDEX_SUFFIX), OpenMode.CREATE)
-                self._stored_offsets = StoredOffsetIndex(file, self._base_offset)
+                self._stored_offsets = OnDiskOffsetIndex(file, self._base_offset)
             return self._stored_offsets
 
     @property
-    def times(self) -> TimeIndex | StoredTimeIndex:
+    def times(self) -> TimeIndex | OnDiskTimeIndex:
         """The time index: in memory if it is there, and otherwise searched in its file."""
         with self._lock:
             if self._times is not None:
                 return self._times
             if self._stored_times is None:
                 file = self._vfs.open(self._file_path(names.TIME_INDEX_SUFFIX), OpenMode.CREATE)
-                self._stored_times = StoredTimeIndex(file, self._base_offset)
+                self._stored_times = OnDiskTimeIndex(file, self._base_offset)
             return self._stored_times
 
     # Growing
@@ -160,8 +160,8 @@ class SparseIndexes:
     def load(self) -> tuple[OffsetIndex, TimeIndex]:
         """Return the content of the files. Raises DecodeError if they are missing or damaged."""
         return (
-            StoredOffsetIndex(self._open_file(names.INDEX_SUFFIX), self._base_offset).load(),
-            StoredTimeIndex(self._open_file(names.TIME_INDEX_SUFFIX), self._base_offset).load(),
+            OnDiskOffsetIndex(self._open_file(names.INDEX_SUFFIX), self._base_offset).load(),
+            OnDiskTimeIndex(self._open_file(names.TIME_INDEX_SUFFIX), self._base_offset).load(),
         )
 
     def _open_file(self, suffix: str) -> VfsFile:
@@ -171,7 +171,7 @@ class SparseIndexes:
         except FileNotFoundError:
             raise DecodeError(f"{path} is missing") from None
 
-    def check_saved(self, reopen: Callable[[VfsFile], VfsFile]) -> None:
+    def check_files_match_memory(self, reopen: Callable[[VfsFile], VfsFile]) -> None:
         """Raise DecodeError unless the files hold the entries that look-ups use, in order. Runs in
         any thread.
         """
@@ -188,7 +188,7 @@ class SparseIndexes:
             path = self._file_path(suffix)
             if size and (
                 not self._vfs.exists(path)
-                or read_pages(reopen(self._vfs.open(path, OpenMode.READ)), size, 0)
+                or read_filling_bad_pages(reopen(self._vfs.open(path, OpenMode.READ)), size, 0)
                 != index.encode()[:size]
             ):
                 raise DecodeError(f"{path} has changed on the disk")
@@ -240,7 +240,7 @@ class SparseIndexes:
         """Use the names without an ending from now on. Files that are open stay open."""
         self._ending = ""
 
-    def drop_files(self) -> None:
+    def close_files_until_needed(self) -> None:
         """Close the files until they are needed again."""
         with self._lock:
             self._stored_offsets = self._stored_times = None

@@ -34,14 +34,18 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
-from storage.segments.entries import DAMAGED_INDEX_CHECKSUM, NO_ABORTS, TransactionIndexChecksum
+from storage.segments.entries import (
+    DAMAGED_INDEX_CHECKSUM,
+    EMPTY_TXN_INDEX_CHECKSUM,
+    TransactionIndexChecksum,
+)
 from storage.segments.indexes import save_entries
-from storage.segments.scan import read_pages
+from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-_ENTRY = Struct(">hqqqq")
+_ENTRY_STRUCT = Struct(">hqqqq")
 _VERSION = 0
-_MUST_REPLACE_FILE = -1  # instead of a count of saved entries: the file must be replaced
+_REPLACE_FILE_SENTINEL = -1  # instead of a count of saved entries: the file must be replaced
 _lock = threading.Lock()  # for all indexes: protects the result of a save from a truncation
 
 
@@ -83,15 +87,15 @@ class TransactionIndex:
     @property
     def unsaved(self) -> bool:
         """Whether `save` has anything to write."""
-        return self._data is not None and len(self._data) != self._saved_count * _ENTRY.size
+        return self._data is not None and len(self._data) != self._saved_count * _ENTRY_STRUCT.size
 
     def begin(self, *, is_new: bool = False) -> None:
         """Start without entries, whatever the file contains. A new segment has no such file."""
         exists = not is_new and self._vfs.exists(self._path)
         if not exists:
-            self.checksum = NO_ABORTS
+            self.checksum = EMPTY_TXN_INDEX_CHECKSUM
         self.is_checked, self.is_damaged = True, False
-        self._set_data(bytearray(), _MUST_REPLACE_FILE if exists else 0)
+        self._set_data(bytearray(), _REPLACE_FILE_SENTINEL if exists else 0)
 
     @property
     def is_unknown(self) -> bool:
@@ -101,7 +105,7 @@ class TransactionIndex:
     def note_damaged(self) -> None:
         """Mark the index as damaged and drop its entries, until `replace` provides new ones."""
         self.is_checked, self.is_damaged = False, True
-        self._set_data(bytearray(), _MUST_REPLACE_FILE)
+        self._set_data(bytearray(), _REPLACE_FILE_SENTINEL)
 
     def note_renamed(self, path: str) -> None:
         """Use the file at `path` from now on. The entries stay in memory until `release`."""
@@ -151,16 +155,16 @@ class TransactionIndex:
         new_entries += (entry for entry in aborted if offset <= entry.last_offset < end_offset)
         new_entries += (entry for entry in old_entries if entry.last_offset >= end_offset)
         if new_entries != old_entries or not self.is_checked:
-            self._set_data(bytearray().join(map(_encode, new_entries)), _MUST_REPLACE_FILE)
+            self._set_data(bytearray().join(map(_encode, new_entries)), _REPLACE_FILE_SENTINEL)
         if is_all and not self.is_checked:
             self.is_checked, self.is_damaged = True, False
-            self.save_again()  # a save that is already running would not record a checksum
+            self.mark_for_rewrite()  # a save that is already running would not record a checksum
 
     def cut(self, next_offset: int) -> None:
         """Drop the entries of markers at or beyond `next_offset`."""
         data = self._load_data()
         if (end := _position_of(data, next_offset)) < len(data):
-            self._set_data(data[:end], _MUST_REPLACE_FILE)
+            self._set_data(data[:end], _REPLACE_FILE_SENTINEL)
 
     def entries(self) -> list[AbortedTransaction]:
         """Return all entries in order. Raises DecodeError unless `is_checked`."""
@@ -183,7 +187,7 @@ class TransactionIndex:
     def last_entry_if_checked(self) -> AbortedTransaction | None:
         """Return the last entry, or None if there is none or the index is not checked."""
         data = self._load_data()
-        return next(_decode_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
+        return next(_decode_entries(data[-_ENTRY_STRUCT.size :]), None) if self.is_checked else None
 
     def marker_offsets(self, offset: int, end_offset: int) -> set[int] | None:
         """Return the offsets of the abort markers in [`offset`, `end_offset`), or None unless
@@ -200,14 +204,14 @@ class TransactionIndex:
             return True
         data, _ = _read_and_verify(self._vfs, self._path, self.checksum, reopen)
         is_changed = self._data is not old_data or self._saved_count != old_count or self.unsaved
-        return is_changed or (data is not None and len(data) == old_count * _ENTRY.size)
+        return is_changed or (data is not None and len(data) == old_count * _ENTRY_STRUCT.size)
 
-    def save_again(self) -> bool:
+    def mark_for_rewrite(self) -> bool:
         """Make the next `save` replace the file. Returns False if the entries in memory are not
         checked.
         """
         data = self._load_data()
-        self._set_data(bytearray(data), _MUST_REPLACE_FILE)
+        self._set_data(bytearray(data), _REPLACE_FILE_SENTINEL)
         return self.is_checked
 
     def save(self) -> bool:
@@ -219,11 +223,11 @@ class TransactionIndex:
         is_checked, is_damaged = self.is_checked, self.is_damaged
         with _lock:
             data, saved_count = self._data, self._saved_count
-        if data is None or len(data) == saved_count * _ENTRY.size:
+        if data is None or len(data) == saved_count * _ENTRY_STRUCT.size:
             return False
         entries = bytes(data)
         if is_damaged or self.is_damaged:
-            self.checksum, saved_count = DAMAGED_INDEX_CHECKSUM, len(entries) // _ENTRY.size
+            self.checksum, saved_count = DAMAGED_INDEX_CHECKSUM, len(entries) // _ENTRY_STRUCT.size
         else:
             saved_count = self._write(entries, saved_count)
             if is_checked:
@@ -241,8 +245,8 @@ class TransactionIndex:
         return save_entries(
             self._vfs,
             self._path,
-            lambda first: entries[first * _ENTRY.size :],
-            _ENTRY.size,
+            lambda first: entries[first * _ENTRY_STRUCT.size :],
+            _ENTRY_STRUCT.size,
             saved_count,
         )
 
@@ -255,11 +259,11 @@ class TransactionIndex:
         """Return the encoded entries. The first call reads the file, and may find it damaged."""
         if self._data is None:
             data, is_covered = _read_and_verify(self._vfs, self._path, self.checksum)
-            if data is None or len(data) < self._saved_count * _ENTRY.size:
+            if data is None or len(data) < self._saved_count * _ENTRY_STRUCT.size:
                 self.note_damaged()
             else:
                 self.is_checked &= is_covered
-                self._set_data(bytearray(data), len(data) // _ENTRY.size)
+                self._set_data(bytearray(data), len(data) // _ENTRY_STRUCT.size)
         assert self._data is not None
         return self._data
 
@@ -273,9 +277,9 @@ def refuse_newer_format(vfs: Vfs, path: str, checksum: TransactionIndexChecksum 
     """Raise NewerFormat if a newer release wrote an entry of the file. Only reads."""
     data = _read_file(vfs, path) or b""
     # This slice takes the low byte of each entry's version.
-    version = max(data[1 :: _ENTRY.size], default=0)
+    version = max(data[1 :: _ENTRY_STRUCT.size], default=0)
     if version > _VERSION and checksum == (len(data), crc32c(data)):
-        raise NewerFormat(path, next(filter(None, data[1 :: _ENTRY.size])), _VERSION)
+        raise NewerFormat(path, next(filter(None, data[1 :: _ENTRY_STRUCT.size])), _VERSION)
 
 
 def _read_file(
@@ -284,7 +288,7 @@ def _read_file(
     if not vfs.exists(path):
         return None
     file = vfs.open(path, OpenMode.READ)
-    return read_pages(reopen(file) if reopen else file, file.size(), 0)
+    return read_filling_bad_pages(reopen(file) if reopen else file, file.size(), 0)
 
 
 def _read_and_verify(
@@ -295,8 +299,8 @@ def _read_and_verify(
 ) -> tuple[bytes | None, bool]:
     """Return (the entries or None if they are damaged, whether the checksum covers them all)."""
     data = _read_file(vfs, path, reopen) or b""
-    versions = data[:: _ENTRY.size] + data[1 :: _ENTRY.size]
-    if len(data) % _ENTRY.size or versions.count(0) < len(versions):
+    versions = data[:: _ENTRY_STRUCT.size] + data[1 :: _ENTRY_STRUCT.size]
+    if len(data) % _ENTRY_STRUCT.size or versions.count(0) < len(versions):
         return None, False
     if checksum is None:
         return data, False
@@ -307,7 +311,7 @@ def _read_and_verify(
 
 def _encode(aborted: AbortedTransaction) -> bytes:
     offsets = aborted.first_offset, aborted.last_offset, aborted.last_stable_offset
-    return _ENTRY.pack(_VERSION, aborted.producer_id, *offsets)
+    return _ENTRY_STRUCT.pack(_VERSION, aborted.producer_id, *offsets)
 
 
 def _position_of(data: bytearray, offset: int) -> int:
@@ -315,15 +319,15 @@ def _position_of(data: bytearray, offset: int) -> int:
 
     def marker_offset(position: int) -> int:
         last_offset: int
-        _, _, _, last_offset, _ = _ENTRY.unpack_from(data, position)
+        _, _, _, last_offset, _ = _ENTRY_STRUCT.unpack_from(data, position)
         return last_offset
 
-    positions = range(0, len(data), _ENTRY.size)
+    positions = range(0, len(data), _ENTRY_STRUCT.size)
     first = bisect_left(positions, offset, key=marker_offset)
-    return first * _ENTRY.size
+    return first * _ENTRY_STRUCT.size
 
 
 def _decode_entries(data: bytearray, start: int = 0) -> Iterator[AbortedTransaction]:
-    for position in range(start, len(data), _ENTRY.size):
-        _version, *fields = _ENTRY.unpack_from(data, position)
+    for position in range(start, len(data), _ENTRY_STRUCT.size):
+        _version, *fields = _ENTRY_STRUCT.unpack_from(data, position)
         yield AbortedTransaction(*fields)

@@ -12,7 +12,12 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage.segments.checked_batches import Damage
 from storage.segments.checksums import RunningChecksums
-from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
+from storage.segments.entries import (
+    DIGEST_MASK,
+    EMPTY_SEGMENT_FINGERPRINT,
+    SegmentFingerprint,
+    header_digest,
+)
 from storage.segments.indexes import TimeEntry
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.locating import find_time_search_start, walk_from
@@ -42,7 +47,7 @@ def truncate(
     if writes is None:
         segment.file.truncate(size)
     else:
-        segment.queued(writes).truncate_later(size)
+        segment.queued(writes).queue_truncation(size)
     segment.size, segment.next_offset = size, next_offset
     segment.checksums.replace(None)
     segment.damage = tuple(damage for damage in segment.damage if damage.base_offset < next_offset)
@@ -65,7 +70,7 @@ def checksums_after_truncation(
     unknown.
     """
     if not size:
-        return RunningChecksums(NO_BATCHES, None)
+        return RunningChecksums(EMPTY_SEGMENT_FINGERPRINT, None)
     sums = segment.checksums.sums
     if sums is None or sums.size != segment.size:
         return None
@@ -90,7 +95,7 @@ def checksums_after_truncation(
 
 
 def _header_digest_below(
-    segment: Segment, content: SegmentContent, size: int, next_offset: int
+    segment: Segment, content: SegmentFingerprint, size: int, next_offset: int
 ) -> RunningChecksums | None:
     """Return the digest of headers that remains after a truncation, or None if it is unknown."""
     if segment.size - size > _READ_BYTES_MAX:
@@ -109,7 +114,7 @@ def _header_digest_below(
     if last is None:
         return None
     return RunningChecksums(
-        SegmentContent(size, digest, content.first_crc, last.crc, last.size), None
+        SegmentFingerprint(size, digest, content.first_crc, last.crc, last.size), None
     )
 
 
@@ -128,5 +133,5 @@ def max_timestamp_below(segment: Segment, end_offset: int) -> TimeEntry:
             timestamp, offset = header.max_timestamp, header.last_offset
     # The batch with the largest timestamp may have been damaged since it was indexed, so use the
     # time index too.
-    entry = segment.indexes.times.floor_offset(end_offset - 1)
+    entry = segment.indexes.times.floor_by_offset(end_offset - 1)
     return entry if entry and entry.timestamp > timestamp else TimeEntry(timestamp, offset)

@@ -28,7 +28,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from ottla.core.system.operating_system import write_back
-from storage.errors import DISK_FULL, is_resource_shortage
+from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.vfs import Buffer, VfsFile, write_all
 
 COALESCED_WRITE_BYTES_MAX: Final = 128 * 1024
@@ -44,7 +44,7 @@ syncs, and also appends for which ext4 has to read its allocation bitmaps.
 """
 
 
-_Unwritten: TypeAlias = tuple[int, Buffer]
+_UnwrittenChunk: TypeAlias = tuple[int, Buffer]
 """The position in the file and the bytes of a queued append."""
 
 
@@ -80,7 +80,7 @@ class QueuedFile:
         self._create: Callable[[], VfsFile] | None = file if callable(file) else None
         self.written = size
         """The number of bytes that the file has."""
-        self.unwritten: deque[_Unwritten] = deque()
+        self.unwritten: deque[_UnwrittenChunk] = deque()
         self._queue = queue
         self.written_back = size - size % WRITE_BACK_BYTES
         """The position up to which write-back was requested.
@@ -121,7 +121,7 @@ class QueuedFile:
             if position - len(chunk) < start < end
         )
 
-    def truncate_later(self, size: int) -> None:
+    def queue_truncation(self, size: int) -> None:
         """Queue the truncation. No append may be waiting, and none may follow."""
 
         def cut() -> None:
@@ -137,14 +137,14 @@ class QueuedFile:
         """Pass the next WRITE_BACK_BYTES to the disk if the file has them, and wait for it."""
         # This is only advice. A sync reports the disk's errors.
         with self._write_back_lock, contextlib.suppress(OSError):
-            if self.write_backs_due:
+            if self.pending_write_back_count:
                 start = self.written_back
                 self.written_back += WRITE_BACK_BYTES
                 error = write_back(self.fileno(), start, WRITE_BACK_BYTES)
                 self._write_back_error = self._write_back_error or error
 
     @property
-    def write_backs_due(self) -> int:
+    def pending_write_back_count(self) -> int:
         """How many calls of `write_back` have something to do."""
         due = (self.written - self.written_back) // WRITE_BACK_BYTES
         return due if due > 0 else 0
@@ -156,7 +156,7 @@ class QueuedFile:
 
     def fsync(self) -> None:
         """Sync what is written so far. A backlog reaches the disk in parts."""
-        for _ in range(1, self.write_backs_due):
+        for _ in range(1, self.pending_write_back_count):
             self.write_back()
         if self.file is not None:
             self.file.fsync()
@@ -346,7 +346,7 @@ class WriteQueue:
             elif bytes_max is not None and self.done_bytes - began_bytes >= bytes_max:
                 return
             else:
-                steps_left -= self._write_joined(step, steps_left)
+                steps_left -= self._write_coalesced_appends(step, steps_left)
             if self.shortage is not None:
                 return
 
@@ -358,14 +358,14 @@ class WriteQueue:
                 step.work()
                 self.on_names_changed()
         except OSError as error:
-            if is_resource_shortage(error) or (step.may_repeat and error.errno in DISK_FULL):
+            if is_resource_shortage(error) or (step.may_repeat and error.errno in DISK_FULL_ERRNOS):
                 self.shortage = error
                 return
             self._stop(error)
         self.shortage = None
         self.steps.popleft()
 
-    def _write_joined(self, first: _Append, count_max: int) -> int:
+    def _write_coalesced_appends(self, first: _Append, count_max: int) -> int:
         """Write the first appends in one system call, and return their number."""
         queued, data, end_offset = first
         parts, size = [data], len(data)
@@ -395,7 +395,7 @@ class WriteQueue:
                 if (written_bytes := (queued.file or queued.created()).write(data)) < len(data):
                     write_all(queued.created(), memoryview(data)[written_bytes:])
             except OSError as error:
-                if not self._write_failed(queued, error):
+                if not self._roll_back_failed_write(queued, error):
                     return
             else:
                 queued.written += len(data)
@@ -407,7 +407,7 @@ class WriteQueue:
         self.shortage = None
         self.steps.popleft()
 
-    def _write_failed(self, queued: QueuedFile, error: OSError) -> bool:
+    def _roll_back_failed_write(self, queued: QueuedFile, error: OSError) -> bool:
         """Cut off what a failed write has left (SAFETY.md, rule 18). Returns False if the write
         must be repeated.
         """
@@ -420,7 +420,7 @@ class WriteQueue:
         if is_resource_shortage(error):
             self.shortage = error
             return False
-        if error.errno in DISK_FULL:
+        if error.errno in DISK_FULL_ERRNOS:
             self._is_skipping, self.refusal = True, error
         else:
             self._stop(error)

@@ -8,8 +8,8 @@ LMDB does its own input and output (see storage/README.md).
 from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in
 from storage.vfs.interface import (
     Buffer,
-    Capacity,
-    Inodes,
+    FileSystemCapacity,
+    InodeCounts,
     OpenMode,
     Vfs,
     VfsFile,
@@ -26,15 +26,15 @@ from storage.vfs.page_cache import (
     read_if_cached,
     read_into,
     run_from_page_cache,
-    write_uncached,
+    write_bypassing_cache,
 )
 from storage.vfs.real import OsVfs
 from storage.vfs.uncached import read_file_uncached, read_uncached
 
 __all__ = [
     "Buffer",
-    "Capacity",
-    "Inodes",
+    "FileSystemCapacity",
+    "InodeCounts",
     "NotCached",
     "OpenMode",
     "OsVfs",
@@ -55,5 +55,5 @@ __all__ = [
     "replace_file",
     "run_from_page_cache",
     "write_all",
-    "write_uncached",
+    "write_bypassing_cache",
 ]

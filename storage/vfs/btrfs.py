@@ -10,9 +10,9 @@ import os
 from collections.abc import Callable
 
 from ottla.core.system.operating_system import (
-    delayed_btrfs_bytes,
     forbid_copy_on_write,
     start_btrfs_commit,
+    unflushed_btrfs_bytes,
 )
 
 
@@ -44,7 +44,7 @@ def delayed_allocation_bytes(path: str) -> int:
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            return delayed_btrfs_bytes(descriptor)
+            return unflushed_btrfs_bytes(descriptor)
         finally:
             os.close(descriptor)
     except OSError:

@@ -28,7 +28,7 @@ class OpenMode(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Inodes:
+class InodeCounts:
     """How many files and folders a file system can have, and how many more can be created."""
 
     total: int
@@ -36,11 +36,11 @@ class Inodes:
 
 
 @dataclass(frozen=True, slots=True)
-class Capacity:
+class FileSystemCapacity:
     """The limits of a file system. A size of 0 is unknown."""
 
     size_bytes: int = 0
-    inodes: Inodes | None = None
+    inodes: InodeCounts | None = None
     """None if only the free bytes limit the number of files, as on btrfs."""
 
 
@@ -156,7 +156,7 @@ class Vfs(Protocol):
         """
         ...
 
-    def capacity_of(self, path: str) -> Capacity:
+    def capacity_of(self, path: str) -> FileSystemCapacity:
         """Return the size and the inodes of the file system of `path`."""
         ...
 
@@ -168,7 +168,7 @@ class Vfs(Protocol):
         """Return the wall time of the last write to a file, or None if it is unknown."""
         ...
 
-    def files_max(self) -> int:
+    def open_files_max(self) -> int:
         """Return how many files this process may have open."""
         ...
 

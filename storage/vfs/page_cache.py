@@ -121,7 +121,7 @@ def read_into(file: VfsFile, target: memoryview, position: int) -> int:
     return count + len(rest)
 
 
-def write_uncached(file: VfsFile, data: Buffer, position: int) -> None:
+def write_bypassing_cache(file: VfsFile, data: Buffer, position: int) -> None:
     """Write bytes that nobody reads soon, so that they displace no log in the page cache.
 
     A direct write needs `data` and `position` to be aligned. Unaligned bytes are written through

@@ -21,7 +21,7 @@ _RESERVED_BYTES_MIN: Final = 32 << 10
 _written_paths_by_device: dict[int, set[str] | None] = {}
 
 
-def written_paths(path: str, device: int) -> set[str] | None:
+def paths_with_preallocation(path: str, device: int) -> set[str] | None:
     """Return the files on `device` that may have reserved space, or None if it is not XFS.
 
     `path` is any path on the device. A writer adds its file after each write, in any thread.

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from ottla.core.system import operating_system
 from storage.vfs.btrfs import delayed_allocation_bytes
-from storage.vfs.interface import Buffer, Capacity, Inodes, OpenMode
+from storage.vfs.interface import Buffer, FileSystemCapacity, InodeCounts, OpenMode
 from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
-from storage.vfs.preallocation import preallocated_bytes, written_paths
+from storage.vfs.preallocation import paths_with_preallocation, preallocated_bytes
 
 _OPEN_FLAGS_BY_MODE = {
     OpenMode.READ: os.O_RDONLY,
@@ -44,7 +44,10 @@ class OsFile:
         self._end, self._written_paths = 0, None
         if mode is not OpenMode.READ:
             stats = os.fstat(self._descriptor)
-            self._end, self._written_paths = stats.st_size, written_paths(path, stats.st_dev)
+            self._end, self._written_paths = (
+                stats.st_size,
+                paths_with_preallocation(path, stats.st_dev),
+            )
             if self._written_paths is not None:
                 self._written_paths.add(path)  # an earlier process may have left reserved space
 
@@ -210,7 +213,7 @@ class OsVfs:
 
     def free_bytes(self, path: str) -> int:
         stats = os.statvfs(path)
-        xfs_paths = written_paths(path, os.stat(path).st_dev)
+        xfs_paths = paths_with_preallocation(path, os.stat(path).st_dev)
         if not xfs_paths:
             return max(0, stats.f_bavail * stats.f_frsize - delayed_allocation_bytes(path))
         reserved_bytes = preallocated_bytes(xfs_paths)
@@ -218,15 +221,15 @@ class OsVfs:
         # that no space is counted both as free and as reserved.
         return min(stats.f_bavail, os.statvfs(path).f_bavail) * stats.f_frsize + reserved_bytes
 
-    def capacity_of(self, path: str) -> Capacity:
+    def capacity_of(self, path: str) -> FileSystemCapacity:
         stats = os.statvfs(path)
         has_limit = stats.f_files > 0
-        if written_paths(path, os.stat(path).st_dev) is not None:
+        if paths_with_preallocation(path, os.stat(path).st_dev) is not None:
             # XFS creates inodes on demand in free blocks, and normally reports how many would fit
             # there. Only a much lower number means that it has a real inode limit.
             has_limit = stats.f_favail < stats.f_bavail * stats.f_frsize // _XFS_INODE_BYTES // 2
-        inodes = Inodes(stats.f_files, stats.f_favail) if has_limit else None
-        return Capacity(stats.f_blocks * stats.f_frsize, inodes)
+        inodes = InodeCounts(stats.f_files, stats.f_favail) if has_limit else None
+        return FileSystemCapacity(stats.f_blocks * stats.f_frsize, inodes)
 
     def total_bytes(self, path: str) -> int:
         stats = os.statvfs(path)
@@ -236,7 +239,7 @@ class OsVfs:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000
         return modified_ms if modified_ms > _PLAUSIBLE_MTIME_MS_MIN else None
 
-    def files_max(self) -> int:
+    def open_files_max(self) -> int:
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         return sys.maxsize if limit == resource.RLIM_INFINITY else limit
 

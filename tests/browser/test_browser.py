@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from broker.http.site.problems import PROBLEM_JSON, Problem
+from broker.http.site.problems import PROBLEM_JSON_MEDIA_TYPE, Problem
 from broker.web.console.app import PAGES
 from ottla.client import Admin, Producer
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
@@ -446,7 +446,7 @@ def test_a_page_says_why_a_cut_off_broker_refuses_its_update(page, expect):
     page.goto("/console/brokers")
     with page.route(
         "**/console/brokers",
-        lambda route: route.fulfill(status=503, content_type=PROBLEM_JSON, body=refusal),
+        lambda route: route.fulfill(status=503, content_type=PROBLEM_JSON_MEDIA_TYPE, body=refusal),
     ):
         expect(page.locator("#connection")).to_contain_text("Broker 1 may be cut off")
     expect(page.locator("#connection")).to_be_empty()

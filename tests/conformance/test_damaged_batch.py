@@ -7,7 +7,7 @@ import confluent_kafka
 
 from ottla.client import Admin
 from ottla.testing import Cluster
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from tests.support.http import web
 from tests.support.kafka.apache_kafka import java
 from tests.support.storage import rot
@@ -24,7 +24,7 @@ def test_consumers_neither_skip_nor_spin_and_continue_once_it_is_given_up():
             producer.produce(topic, value)
         assert producer.flush(SECONDS_MAX) == 0
         assert len(web.read_all(http, topic)) == len(VALUES)
-        time.sleep(UNCHECKED_AFTER_APPEND_MS / 1000)
+        time.sleep(SKIP_CRC_AFTER_APPEND_MS / 1000)
         rot.flip(rot.replica_folder(cluster, 1, topic), 2)
 
         def errors():

@@ -9,11 +9,11 @@ import confluent_kafka as ck
 import pytest
 
 from broker.control.metadata_cache import MetadataCache
-from broker.rpc.link_service import LinkService
+from broker.rpc.link_service import InterBrokerCallService
 from broker.rpc.links import BrokerLinks, call_with_idle_timeout
 from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration
-from controller.quorum.bootstrap import format_voter
+from controller.quorum.bootstrap import format_initial_voter
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.quorum.timings import Timings
 from ottla.core.addresses import Address
@@ -57,7 +57,7 @@ async def test_long_entries_and_snapshots_cause_no_election(tmp_path):
 
     def start(one):
         folder, loop = str(tmp_path / str(one)), asyncio.get_running_loop()
-        format_voter(folder, "test", one, voters)
+        format_initial_voter(folder, "test", one, voters)
         lines.lead(voters[one].port, listeners[one].port)
         timings = Timings(snapshot_bytes=100_000)
         logs[one] = RaftMetadataLog(
@@ -83,7 +83,7 @@ async def test_long_entries_and_snapshots_cause_no_election(tmp_path):
 @contextlib.asynccontextmanager
 async def linked(lines, serve, listening=None, dialing=None):
     server, metadata, (port,) = GrpcServer(message_bytes_max=2**24), MetadataCache(), free_ports(1)
-    LinkService("Test", 2, "c", serve).add_to_server(server)
+    InterBrokerCallService("Test", 2, "c", serve).add_to_server(server)
     await server.start("127.0.0.1", 0, listening)
     lines.lead(port, server.port)
     two = BrokerRegistration(2, 1, bytes(16), (), "127.0.0.1", port, None, False, False, ())

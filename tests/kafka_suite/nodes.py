@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from broker.server.settings.kafka.conversion import convert
-from broker.settings.toml_text import assignment
+from broker.settings.toml_text import format_assignment_line
 from ottla.core import checked
 from ottla.tools.local import processes
 from ottla.tools.local.control import KEPT_FILE, socket_path
@@ -67,7 +67,9 @@ class Node:
         log_file = {"log.file": str(self.folder / "server.log")}
         converted = convert(self.properties, defaults=DEFAULTS, overrides=settings | log_file)
         lines = [f"# not applied: {line}" for line in (*converted.problems, *converted.unused)]
-        lines += [assignment(*one, converted.settings) for one in converted.settings.items()]
+        lines += [
+            format_assignment_line(*one, converted.settings) for one in converted.settings.items()
+        ]
         settings_file = self.folder / "node.toml"
         settings_file.write_text("\n".join(lines))
         (self.folder / KEPT_FILE).write_text(json.dumps(kept_commands))

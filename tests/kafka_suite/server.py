@@ -12,7 +12,7 @@ import sys
 import ottla_server
 
 from broker.api.network import connection, login
-from broker.api.quotas.client_quotas import client_of
+from broker.api.quotas.client_quotas import quota_client_of
 from broker.api.quotas.connection_rates import limits_by_address, parse_address
 from broker.api.quotas.table import QuotaKind, QuotaTable
 from broker.api.security.sasl.authentication import Authentication, State
@@ -20,17 +20,17 @@ from broker.api.security.session import Session
 from broker.generated.gateway_pb2 import Forward
 from broker.http.gateway.forwarding import ForwardedRequestHandler
 from broker.node.testing.channel import COMMANDS
-from broker.node.testing.settling import broker_of
+from broker.node.testing.settling import require_running_broker
 from ottla.core.errors import ProtocolError
 
 
 def services_of(node):
-    return broker_of(node).broker.services
+    return require_running_broker(node).broker.services
 
 
 async def request(node, frame, principal):
     """Serve a Kafka request. The frames are in base64, without their lengths."""
-    server = broker_of(node).server
+    server = require_running_broker(node).server
     forward = Forward(
         principal=principal,
         host="127.0.0.1",
@@ -61,7 +61,7 @@ def replica(node, topic, index):
 
 def quota(node, kind, user, client_id):
     table = QuotaTable(services_of(node).metadata.state.quotas)
-    found = table.find(QuotaKind(kind), client_of(f"User:{user}", client_id))
+    found = table.find(QuotaKind(kind), quota_client_of(f"User:{user}", client_id))
     return None if found is None else found.limit
 
 
@@ -75,12 +75,12 @@ def connection_rate(node, host):
 
 
 def connection_count(node, host):
-    return sum(session.host == host for session in broker_of(node).server.sessions())
+    return sum(session.host == host for session in require_running_broker(node).server.sessions())
 
 
 def authentications(node):
     counts = {"succeeded": 0, "failed": 0, "expired": CountingAuthentication.expired_count}
-    for _, _, has_succeeded, count in broker_of(node).server.authentications():
+    for _, _, has_succeeded, count in require_running_broker(node).server.authentications():
         counts["succeeded" if has_succeeded else "failed"] += count
     return counts
 

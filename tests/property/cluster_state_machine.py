@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from controller.decisions.commands import apply
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import (
     decode_snapshot,
@@ -363,7 +363,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule()
     def release(self) -> None:
         for before in self.partitions():
-            if (verifier := verifier_of(self.state, before)) is None:
+            if (verifier := removal_verifier_of(self.state, before)) is None:
                 continue
             command = pb.ReleaseReplicas(broker_id=verifier, broker_epoch=self.epoch_of(verifier))
             command.partitions.add(
@@ -378,7 +378,7 @@ class ClusterMachine(RuleBasedStateMachine):
             assert after.unmatched_replicas == before.unmatched_replicas
             assert verifier in after.isr
             if finalized_level(self.state) >= 30 and (
-                after.joining_replicas or after.replaced_replicas
+                after.joining_replicas or after.outgoing_original_replicas
             ):
                 assert len(after.original_replicas) == len(before.original_replicas)
 

@@ -130,7 +130,7 @@ class CompactionMachine(RuleBasedStateMachine):
 
     @rule(everything=st.booleans(), commit=st.booleans())
     def flush(self, everything: bool, commit: bool) -> None:
-        (self.log.flush if everything else self.log.flush_sealed)()
+        (self.log.flush if everything else self.log.flush_sealed_segments)()
         self.flushed = max(self.flushed, self.log.recovery_point)
         if commit:
             self.disk.commit(self.log)
@@ -144,7 +144,7 @@ class CompactionMachine(RuleBasedStateMachine):
         if crash_in is not None:
             self.disk.vfs.crash_after(crash_in)
         try:
-            asyncio.run(one.compact_one())
+            asyncio.run(one.compact_most_urgent_log())
         except SimulatedCrash:
             self.disk.vfs.heal()
             self.crash(power)
@@ -234,8 +234,8 @@ class CompactionMachine(RuleBasedStateMachine):
             one = compactor(self.disk)
             self.seen = self.log.segments[-1].base_offset
             for _ in range(3):
-                self.log.flush_sealed()
-                asyncio.run(one.compact_one())
-            assert not asyncio.run(one.compact_one())
+                self.log.flush_sealed_segments()
+                asyncio.run(one.compact_most_urgent_log())
+            assert not asyncio.run(one.compact_most_urgent_log())
             self.agrees_with_the_model()
             assert CommittedLogs(self.disk).compacted_logs() == [self.log]

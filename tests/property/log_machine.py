@@ -24,7 +24,7 @@ from ottla.record.build import build_batch
 from ottla.record.control import ControlRecordType, control_record_key, end_transaction_value
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
 from storage.manager.manager import LogManager, StopState
@@ -360,7 +360,7 @@ class LogMachine(RuleBasedStateMachine):
     @precondition(lambda self: not self.failed)
     @rule(everything=st.booleans(), crash_in=st.none() | st.integers(0, 24))
     def flush(self, everything: bool, crash_in: int | None) -> None:
-        flush = self.log.flush if everything else self.log.flush_sealed
+        flush = self.log.flush if everything else self.log.flush_sealed_segments
         if self._run(flush, self.model, crash_in):
             self.flushed = max(self.flushed, self.log.recovery_point)
             self.may_be_empty = False
@@ -394,7 +394,7 @@ class LogMachine(RuleBasedStateMachine):
         self.manifests, self.blocks = True, self.blocks or with_blocks
         self.manager.enable_manifests(with_blocks=self.blocks)
         self.manager._directories.enable_manifests(self.log.directory)
-        self.log.facts.request_manifest()
+        self.log.facts.write_manifest_at_next_sync()
 
     # Faults
 
@@ -409,7 +409,7 @@ class LogMachine(RuleBasedStateMachine):
                 self._append(batch, None)
             self.model = before
             self.vfs.capacity = None
-            self.clock.advance(REFUSAL_BACKOFF_MS)
+            self.clock.advance(FAILED_WRITE_BACKOFF_MS)
             space = self.log.directory.free_space
             assert not space.note(space.measure())
         else:

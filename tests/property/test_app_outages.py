@@ -163,7 +163,7 @@ def run_mix(seed):
             simulated.add([pick(range(keys))], poison=poison, handler=pick(range(handlers)))
         simulated.run(pick([0.3, 3, 40]) if simulated.is_down else 15)
     simulated.is_down = False
-    while simulated.scheduler.held_records and simulated.now < 600:
+    while simulated.scheduler.unfinished_record_count and simulated.now < 600:
         simulated.run(1)
     simulated.run(1)
     simulated.assert_complete_and_in_order()
@@ -362,7 +362,7 @@ def test_a_batch_that_waits_does_not_stop_the_fetching():
     simulated = SimulatedListener(batch=2_000, batch_wait=5)
     simulated.add(range(1_500))
     simulated.run(1)
-    assert simulated.scheduler.plan_fetch() == set()
+    assert simulated.scheduler.next_fetch_exclusions() == set()
 
 
 @pytest.mark.parametrize("options", [{}, {"batch": 5}, {"order": "partition", "partitions": 2}])

@@ -64,7 +64,7 @@ class History:
 
     def fetch(self):
         partition, count = self.random.choice([A, B]), self.random.randint(1, 40)
-        if self.unread[partition] and partition not in self.scheduler.plan_fetch():
+        if self.unread[partition] and partition not in self.scheduler.next_fetch_exclusions():
             self.scheduler.add(partition, self.unread[partition][:count])
             del self.unread[partition][:count]
 
@@ -110,7 +110,7 @@ class History:
             read = log[: len(log) - len(self.unread[partition])]
             held = [len(one) for one in read if (partition, one.offset()) not in self.finished]
             queue = self.scheduler._queues[partition]
-            assert (queue.held_records, queue.held_bytes()) == (len(held), sum(held))
+            assert (queue.unfinished_record_count, queue.held_bytes()) == (len(held), sum(held))
 
     def commit(self):
         for partition, bookmark in self.scheduler.pop_changed_bookmarks().items():
@@ -143,22 +143,25 @@ def test_a_stuck_key_pauses_its_partition_before_the_metadata_is_too_long(step):
     bookmark = scheduler.pop_changed_bookmarks()[A]
     assert 2_000 < len(bookmark.metadata()) < 4_096
     assert Bookmark.parse(0, bookmark.metadata()) == bookmark
-    assert scheduler.plan_fetch() == {A}
+    assert scheduler.next_fetch_exclusions() == {A}
     scheduler.settle(stuck, 1)
     while run := scheduler.take(500, 0):
         scheduler.settle(run, len(run.records))
-    assert scheduler.plan_fetch() == set()
+    assert scheduler.next_fetch_exclusions() == set()
     assert scheduler.pop_changed_bookmarks() == {A: Bookmark(9_999 * step + 1)}
 
 
 def test_fetching_stops_at_the_limits_of_records_and_bytes():
-    assert owning([record(n, None) for n in range(limits.AHEAD_RECORDS_MAX)]).plan_fetch() is None
+    assert (
+        owning([record(n, None) for n in range(limits.AHEAD_RECORDS_MAX)]).next_fetch_exclusions()
+        is None
+    )
     large = bytes(2**20)
     scheduler = owning([record(n, b"k", large) for n in range(32)])
-    assert scheduler.plan_fetch() is None
+    assert scheduler.next_fetch_exclusions() is None
     scheduler.retry(scheduler.take(1, 0), 100)
     assert scheduler.take(1, 0) is None
-    assert scheduler.plan_fetch() == {A}
+    assert scheduler.next_fetch_exclusions() == {A}
 
 
 def test_a_revoked_partition_starts_nothing_but_its_calls_still_count():

@@ -11,17 +11,17 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from broker.coordinators.groups.classic.subscriptions import (
-    read_assignment,
+    assigned_partitions,
+    encode_assignment,
     read_subscription,
-    write_assignment,
 )
 from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeatResult
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.requests import JoinResult, SyncResult
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import GROUP, PENDING, offset
@@ -158,7 +158,7 @@ class ClassicClient(Client):
                 self.epoch, self.is_new = response.generation, False
                 self.must_join, self.joined = False, response
             case SyncResult():
-                given = {index for _, index in read_assignment(response.assignment)}
+                given = {index for _, index in assigned_partitions(response.assignment)}
                 self.must_join = self.strategy == COOPERATIVE and bool(self.used - given)
                 self.used, self.joined = given, None
 
@@ -188,7 +188,7 @@ class Driver(ConsumerDriver):
             if used.get(index, wanted) == wanted:
                 given[wanted].append(index)
         return {
-            m: write_assignment([("t", indexes)], subscription()) for m, indexes in given.items()
+            m: encode_assignment([("t", indexes)], subscription()) for m, indexes in given.items()
         }
 
     def leave_by_id(self, member_id: str) -> None:
@@ -196,11 +196,11 @@ class Driver(ConsumerDriver):
 
         self.leave(LeavingMember(member_id))
 
-    def decide(self, decide: Callable[[GroupMachine, int, Turn[Any]], None]) -> int:
+    def decide(self, decide: Callable[[GroupStateMachine, int, DecisionEffects[Any]], None]) -> int:
         if not self.refuses_next:
             return super().decide(decide)
         self.refuses_next = False
-        turn: Turn[Any] = Turn(self.moment)
+        turn: DecisionEffects[Any] = DecisionEffects(self.moment)
         ticket = -len(self.responses) - 1
         with contextlib.suppress(ProtocolError):
             decide(self.machine, ticket, turn)

@@ -11,7 +11,7 @@ from broker.api import resolved
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers import fetch, fetch_reader
 from broker.api.security.access import Operation, ResourceType
-from broker.replication.feed import RecentBatches, next_offset_of
+from broker.replication.feed import ConsumerBatchCache, next_offset_of
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
@@ -275,7 +275,7 @@ PLANTED = {
         "_is_idle",
         lambda _, read: not read.size and read.offsets == read.requested.known and not read.error,
     ),
-    "recent batches stay": (RecentBatches, "clear", lambda _: None),
+    "recent batches stay": (ConsumerBatchCache, "clear", lambda _: None),
 }
 
 

@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from broker.coordinators.groups.classic.records import StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.requests import (
     CommitRequest,
     FetchRequest,
@@ -93,8 +93,8 @@ class Groups(RuleBasedStateMachine):
         self.loop = asyncio.new_event_loop()
         self.clock = ManualClock(now_ms=1_000)
         self.partition = MemoryPartition()
-        self.machine: GroupMachine | None = None
-        self.runtime: CoordinatorRuntime[GroupMachine] = CoordinatorRuntime(
+        self.machine: GroupStateMachine | None = None
+        self.runtime: CoordinatorRuntime[GroupStateMachine] = CoordinatorRuntime(
             "__consumer_offsets", self.make, lambda index: self.partition, self.clock
         )
         self.clients = [Client(f"c{n}", None) for n in range(3)]
@@ -110,8 +110,8 @@ class Groups(RuleBasedStateMachine):
         self.runtime.on_leadership(0, self.partition.leader_epoch, True)
         self.run(turns())
 
-    def make(self, index: int) -> GroupMachine:
-        self.machine = GroupMachine(SETTINGS)
+    def make(self, index: int) -> GroupStateMachine:
+        self.machine = GroupStateMachine(SETTINGS)
         return self.machine
 
     def run(self, work: Coroutine[Any, Any, None]) -> None:
@@ -421,7 +421,7 @@ class Groups(RuleBasedStateMachine):
     # ---- what must hold
 
     def replayed(self, end_offset: int) -> State:
-        machine = GroupMachine(SETTINGS)
+        machine = GroupStateMachine(SETTINGS)
         for data in self.partition.batches_before(end_offset):
             header = read_header(data)
             producer_id = header.producer_id if header.is_transactional else None
@@ -484,7 +484,7 @@ class Groups(RuleBasedStateMachine):
             self.loop.close()
 
 
-def state_of(machine: GroupMachine) -> State:
+def state_of(machine: GroupStateMachine) -> State:
     groups = {
         group.group_id: group.stored
         for group in machine.groups.values()

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from controller.mover.history import MoverHistory
-from controller.mover.planning import REPORT_WAIT_MS_MAX
+from controller.mover.planning import MISSING_REPORT_WAIT_MS_MAX
 from tests.support.controller.healing_cluster import DELAY_MS, ROUND_MS, HealingCluster
 from tests.support.examples import examples
 
@@ -64,7 +64,10 @@ def disturb(cluster: CheckedCluster, chance: random.Random) -> None:
             cluster.catch_up(one)
     after_ms, reports = chance.choice((ROUND_MS, DELAY_MS)), chance.random() < 0.6
     # Reports may be old or late. Without any, healing guesses sizes, and cannot promise the limit.
-    is_due = cluster.now_ms + after_ms - cluster.history.last_broker_start_ms >= REPORT_WAIT_MS_MAX
+    is_due = (
+        cluster.now_ms + after_ms - cluster.history.last_broker_start_ms
+        >= MISSING_REPORT_WAIT_MS_MAX
+    )
     for broker_id in cluster.live():
         if is_due and broker_id not in cluster.reports:
             cluster.report(broker_id)

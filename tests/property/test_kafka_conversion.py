@@ -9,7 +9,7 @@ from broker.ports.addresses import is_loopback
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.kafka.conversion import convert
-from broker.server.settings.kafka.report import report
+from broker.server.settings.kafka.report import kafka_file_error_message
 from broker.settings.loading import load
 from ottla.core.errors import ConfigError
 from ottla.core.text.properties import parse_properties
@@ -81,7 +81,7 @@ def test_the_output_is_valid_and_as_safe_as_its_source_or_refused(seed: int) -> 
             kafka[source.choice(list(kafka))] = source.choice(DAMAGE)
         text = "\n".join(map("=".join, source.sample(list(kafka.items()), len(kafka))))
         result = convert(parse_properties(text), hostname="here", guesses_lone_broker=False)
-        file = "\n".join(report(text, "file", "here").splitlines()[1:-1])
+        file = "\n".join(kafka_file_error_message(text, "file", "here").splitlines()[1:-1])
         assert SECRET not in file
         assert tomllib.loads(file)
         if result.problems:

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.network.dispatch import Dispatcher
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
@@ -41,7 +41,7 @@ from tests.support.security.required_rights import (
 
 ARRIVALS = ("before", "after dispatch", "at catch-up", "never")
 """When the broker learns of the topic."""
-SPECS = {spec.api_key: spec for spec in load_all()}
+SPECS = {spec.api_key: spec for spec in load_all_handlers()}
 _SERVED: dict[Any, Any] = {}
 NAME = repr(TOPIC)
 SECRETS = {

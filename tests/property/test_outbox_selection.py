@@ -36,7 +36,7 @@ def test_failing_topics_hold_back_no_other_and_each_key_keeps_its_order(seed):
         def run(steps, *, has_faults):
             nonlocal now
             for _ in range(steps):
-                events = selection.next_events(Scope("shop", has_unnamed=True), now)
+                events = selection.next_events(Scope("shop", includes_unnamed_events=True), now)
                 now += 1
                 is_down = any(one.topic == "down" and one.id > 100 * seed for one in events)
                 if has_faults and (is_down or bad & {one.id for one in events}):
@@ -61,7 +61,7 @@ def test_failing_topics_hold_back_no_other_and_each_key_keeps_its_order(seed):
 
 def test_topics_share_a_transaction_only_between_a_success_and_a_failure():
     rows = [(id, "e", topic, None, None, "[]", None) for id, topic in enumerate("ab")]
-    tables, scope = Tables(lambda *_: rows), Scope("shop", has_unnamed=True)
+    tables, scope = Tables(lambda *_: rows), Scope("shop", includes_unnamed_events=True)
     selection, events = Selection(tables), tables.find([0, 1])
     assert selection.next_events(scope, 0) == events[:1]
     for event in events:

@@ -100,7 +100,7 @@ class LeaderMachine(RuleBasedStateMachine):
                 assert len(machine.isr) >= min(self.min_insync, 3), "it moved below min ISR"
                 self.highest = effect.high_watermark
             case ProposeIsr():
-                assert machine.pending_change is effect.change
+                assert machine.pending_isr_change is effect.change
                 assert LEADER in dict(effect.change.isr)
                 self.to_controller.append(effect.change)
             case WaitersReleased():
@@ -183,7 +183,7 @@ class LeaderMachine(RuleBasedStateMachine):
         if self.followers[id].subscribed:
             self.followers[id].subscribed = False
             self.run_effects(self.machine.on_cannot_append(id, self.now_ms))
-            pending = self.machine.pending_change
+            pending = self.machine.pending_isr_change
             assert pending is not None or id not in self.machine.isr or self.paused()
 
     def paused(self) -> bool:
@@ -223,7 +223,7 @@ class LeaderMachine(RuleBasedStateMachine):
             self.run_effects(
                 self.machine.on_metadata(self.truth, log_end_offset=self.end, now_ms=self.now_ms)
             )
-            self.run_effects(self.machine.on_accepted(change, self.truth, self.now_ms))
+            self.run_effects(self.machine.on_isr_change_accepted(change, self.truth, self.now_ms))
 
     @rule(registrations=st.booleans(), partitions=st.booleans())
     def metadata_arrives(self, registrations: bool, partitions: bool) -> None:

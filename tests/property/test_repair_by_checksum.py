@@ -110,7 +110,7 @@ def test_a_block_that_another_replica_has_is_repaired_and_nothing_counts_as_lost
     replica, segment, position, data = rng.choice([*shared_blocks(logs)])
     log, content = logs.logs[replica], logs.content(replica)
     end_offset, batches = log.log_end_offset, served(log)
-    transactions = log.aborted_transactions(0, end_offset), log.producers.first_open_offset()
+    transactions = log.aborted_transactions(0, end_offset), log.producers.first_open_txn_offset()
 
     damage(logs.disks[replica], segment.file_path(".log"), position, data, rng)
     if rng.random() < 0.5:
@@ -128,7 +128,7 @@ def test_a_block_that_another_replica_has_is_repaired_and_nothing_counts_as_lost
     assert served(log) == batches
     assert (
         log.aborted_transactions(0, end_offset),
-        log.producers.first_open_offset(),
+        log.producers.first_open_txn_offset(),
     ) == transactions
     logs.check_no_loss_is_reported(replica)
     if len(data) < segment.size:

@@ -19,12 +19,12 @@ from broker.api.handlers.spec import HandlerSpec
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Server
-from broker.api.network.pending import catch_failure
+from broker.api.network.pending import result_or_captured_exception
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.guesses import PasswordGuessLimiter
 from broker.api.security.sasl.authentication import SaslListener
-from broker.api.security.sasl.credentials import Credentials
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.credentials import CredentialLookup
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey, request_header_version
@@ -89,7 +89,7 @@ class Host(Server):
     """The host of a connection without a port."""
 
     def start_task(self, response: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
-        return asyncio.ensure_future(catch_failure(response))
+        return asyncio.ensure_future(result_or_captured_exception(response))
 
 
 class Failures(logging.Handler):
@@ -118,7 +118,7 @@ async def served(sent: Sequence[bytes | int]) -> list[tuple[str, int]]:
         failure_delay_ms=0,
         oauth=OAuthSettings(allow_unsecured=True),
     )
-    offered = Mechanisms(Credentials(USERS)).offered(wanted)
+    offered = SaslMechanismFactory(CredentialLookup(USERS)).offered(wanted)
     handlers = [*sasl.HANDLERS, HandlerSpec(ApiKey.HEARTBEAT, 0, 4, heartbeat, access=())]
     services = SimpleNamespace(
         errors=ErrorCounts(),

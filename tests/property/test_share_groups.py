@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.settings import GroupSettings
-from broker.shares.groups.requests import ListTopics
+from broker.shares.groups.requests import ListShareGroupTopics
 from broker.shares.state.operations import complete_future
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
@@ -61,12 +61,12 @@ def serve(cluster: ShareGroupCluster, rng: random.Random) -> None:
             complete_future(future, failure if luck < 0.08 else outcome)
 
 
-def stored(machine: GroupMachine) -> list[Any]:
+def stored(machine: GroupStateMachine) -> list[Any]:
     return [getattr(group, name) for group in machine.groups.values() for name in IN_THE_LOG]
 
 
 def check_compacted_log(cluster: ShareGroupCluster) -> None:
-    loaded = GroupMachine(GroupSettings())
+    loaded = GroupStateMachine(GroupSettings())
     latest = {key: (at, key, value) for at, (key, value) in enumerate(cluster.log.records())}
     for _, key, value in sorted(latest.values()):
         record = loaded.decode(key, value)
@@ -105,8 +105,8 @@ async def test_assigned_partitions_have_a_state_and_no_state_is_orphaned(seed: i
             await turns()
             cluster.advance(50)
             assert set().union(*cluster.assigned.values()) <= cluster.starts().keys()
-            topics = await cluster.groups.ask(ListTopics(GROUP))
-            assert all(index < topics[t].planned_count for t, index in cluster.starts())
+            topics = await cluster.groups.ask(ListShareGroupTopics(GROUP))
+            assert all(index < topics[t].planned_partition_count for t, index in cluster.starts())
         while not all(task.done() for task in tools):
             serve(cluster, rng)
             await turns()

@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
-from broker.shares.delivery.machine import RecordCounts, ShareMachine, StateWrite
+from broker.shares.delivery.machine import RecordCounts, ShareDeliveryMachine, StateWrite
 from broker.shares.delivery.rules import ShareGroupRules
 from broker.shares.state.interfaces import DeliveryState, ShareState
 from broker.shares.state.merging import merge
@@ -52,7 +52,7 @@ class Story:
         self.log_start = self.now_ms = 0
         self.stored = ShareState(0, 0)
         self.writing: tuple[StateWrite, list[Entry]] | None = None
-        self.machine = ShareMachine(0, (), self.rules, RecordCounts())
+        self.machine = ShareDeliveryMachine(0, (), self.rules, RecordCounts())
 
     def window(self) -> list[tuple[int, Entry]]:
         runs = self.machine.runs
@@ -148,12 +148,12 @@ class Story:
     def write_dead_letters(self) -> None:
         due = [n for n, entry in self.window() if entry.state is ARCHIVING and entry.is_stored]
         for letter in self.machine.dead_letters():
-            self.machine.on_dead_letter(letter)
+            self.machine.on_dead_letter_written(letter)
         for offset in due:
             self.change(offset, ARCHIVED)
 
     def fail_over(self) -> None:
-        self.machine = ShareMachine(
+        self.machine = ShareDeliveryMachine(
             self.stored.start_offset, self.stored.batches, self.rules, RecordCounts()
         )
         self.machine.on_log_start(self.log_start)
@@ -168,7 +168,7 @@ class Story:
     def actual(self) -> dict[int, Entry]:
         found: dict[int, Entry] = {}
         for run in self.machine.runs:
-            is_stored = run.awaited_write is None
+            is_stored = run.awaited_write_number is None
             entry = Entry(run.state, run.delivery_count, run.owner, run.expires_ms, is_stored)
             found |= dict.fromkeys(range(run.first_offset, run.last_offset + 1), entry)
         return found
@@ -183,7 +183,7 @@ class Story:
         assert 0 <= machine.in_flight - len(unfinished) <= unstored
         expiries = [entry.expires_ms for entry in unfinished if entry.owner]
         assert machine.locked_records() == len(expiries)
-        assert machine.next_expiry_ms() == min(expiries, default=None)
+        assert machine.next_lock_expiry_ms() == min(expiries, default=None)
         counts = Counter(entry.count for entry in unfinished if entry.count)
         assert machine.unfinished_by_delivery_count() == counts
 

@@ -10,14 +10,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from broker.shares.state import wire
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from broker.shares.state.merging import merge
 from broker.shares.state.operations import Operation, OperationKind, Outcome
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
 from tests.support.shares.share_states import MemoryShareStates
 
-KEYS = [ShareKey("g", bytes(16), 0), ShareKey("g:ü", bytes(16), 1)]
+KEYS = [SharePartitionKey("g", bytes(16), 0), SharePartitionKey("g:ü", bytes(16), 1)]
 STORED = [state for state in DeliveryState if state is not DeliveryState.ACQUIRED]
 COMPLETE = (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
 
@@ -40,7 +40,7 @@ class Model:
         return Model(self.state_epoch, start, self.leader_epoch, kept)
 
 
-def expected(models: dict[ShareKey, Model], asked: Operation) -> Model | ErrorCode | None:
+def expected(models: dict[SharePartitionKey, Model], asked: Operation) -> Model | ErrorCode | None:
     key, model = asked.key, models.get(asked.key)
     if asked.kind is OperationKind.READ_SUMMARY:
         return model
@@ -96,7 +96,7 @@ def any_write(chance: random.Random) -> tuple[int | None, tuple[StateBatch, ...]
     )
 
 
-def any_operation(chance: random.Random, models: dict[ShareKey, Model]) -> Operation:
+def any_operation(chance: random.Random, models: dict[SharePartitionKey, Model]) -> Operation:
     key = chance.choice(KEYS)
     model = models.get(key, Model(0, None))
     (kind,) = chance.choices(list(OperationKind), weights=(4, 6, 25, 1, 2))
@@ -113,7 +113,7 @@ def test_the_state_equals_the_model_through_reloads_and_pruning(
     chance: random.Random, updates_per_snapshot: int
 ) -> None:
     states = MemoryShareStates(updates_per_snapshot)
-    models: dict[ShareKey, Model] = {}
+    models: dict[SharePartitionKey, Model] = {}
     prune_below, not_rewritten = 0, []
     for _ in range(80):
         operations, wanted = [], []

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from broker.coordinators.groups.streams.group import StreamsGroupState
-from broker.coordinators.groups.streams.topology import STANDBY
+from broker.coordinators.groups.streams.topology import STANDBY_ROLE
 from tests.support.coordinators.streams_driver import StreamsDriver
 from tests.support.examples import examples
 
@@ -92,7 +92,7 @@ def test_threads_never_conflict_and_end_with_all_tasks(seed: int) -> None:
     assert sum(len(thread.tasks()) for thread in threads) == 10
     wanted = int(driver.configs.get("streams.num.standby.replicas", 1))
     replicas = min(wanted, len({thread.member_id[0] for thread in threads}) - 1)
-    standbys = Counter(task for thread in threads for task in thread.tasks(STANDBY))
+    standbys = Counter(task for thread in threads for task in thread.tasks(STANDBY_ROLE))
     assert standbys == Counter({("1", index): replicas for index in range(5)})
     hosts = {index: t.member_id[0] for t in threads for part, index in t.tasks() if part == "1"}
     for thread in threads:

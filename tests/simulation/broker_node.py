@@ -15,12 +15,12 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
-from broker.api.discovery.departures import Departures
+from broker.api.discovery.departures import DepartedBrokerTracker
 from broker.api.discovery.metadata_responses import MetadataResponseCache
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.fetching.settings import FetchSettings
 from broker.api.handlers import delete_records, fetch, list_offsets, metadata, offset_fetch, produce
-from broker.api.handlers.deadlines import Deadlines
+from broker.api.handlers.deadlines import RequestDeadlines
 from broker.api.handlers.refused_batches import RefusedBatches
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
 from broker.api.network import gate
@@ -30,13 +30,13 @@ from broker.confirmation import questions
 from broker.confirmation.confirmation import Confirmation
 from broker.confirmation.verdict import Verdict
 from broker.control.client import ControllerClient
-from broker.control.directory_reports import DirectoryReports
+from broker.control.directory_reports import ReplicaDirectoryReporter
 from broker.control.disk_reports import measure_disks
-from broker.control.errors import Superseded
+from broker.control.errors import RegistrationSuperseded
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import (
     BrokerIdentity,
-    DirectoryReport,
+    DirectoryStopReport,
     NewTopic,
     ReplicaState,
 )
@@ -257,7 +257,7 @@ class BrokerNode:
             self.ended = "stopped"
         except* (ConfigError, OSError) as errors:
             self.ended = "; ".join(str(error) for error in _leaves(errors))
-            self.was_superseded = errors.subgroup(Superseded) is not None
+            self.was_superseded = errors.subgroup(RegistrationSuperseded) is not None
 
     def _open_logs(self) -> LogManager:
         return LogManager.open(
@@ -336,10 +336,10 @@ class BrokerNode:
                 fetching=FetchSettings(bytes_max=1 << 20),
                 control=SimpleNamespace(auto_create_topics=False),
             ),
-            departures=Departures(),
-            metadata_responses=MetadataResponseCache(),
+            departures=DepartedBrokerTracker(),
+            metadata_response_cache=MetadataResponseCache(),
             errors=ErrorCounts(),
-            deadlines=Deadlines(),
+            deadlines=RequestDeadlines(),
             refused_batches=RefusedBatches(),
             authorizer=AllowAll(),
             peers=None,
@@ -365,10 +365,10 @@ class BrokerNode:
         await self._until(client.registered)
         await asyncio.to_thread(logs.mark_running, client.broker_epoch or 0)
         group.create_task(logs.run_writers(lambda name: DiskWorker(self.disk, name)))
-        logs.housekeeping.postpone_until_opened(replicas.opened)
+        logs.housekeeping.delay_syncs_until_logs_open(replicas.opened)
         group.create_task(logs.housekeeping.run())
         if len(logs.directories) > 1:
-            reports = DirectoryReports(
+            reports = ReplicaDirectoryReporter(
                 self.broker_id, logs, cache, client.reports.report_directories
             )
             group.create_task(reports.run())
@@ -430,7 +430,7 @@ class BrokerNode:
             internal_port=1,
             rack=self.rack,
             directories=tuple(
-                DirectoryReport(
+                DirectoryStopReport(
                     directory.directory_id, directory.stop_state, directory.last_broker_epoch
                 )
                 for directory in logs.directories

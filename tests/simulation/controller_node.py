@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from typing import Any
 
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.metadata.state import Record
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Applied, Event, EventBridge, MetadataStateMachine
+from controller.state_machine import CommandApplied, Event, EventBridge, MetadataStateMachine
 from ottla.core.errors import ConfigError
 from tests.simulation.loop import Process
 from tests.simulation.network import Host, Network
@@ -20,7 +20,7 @@ from tests.simulation.quorum import Quorum, Voter
 from tests.simulation.rpc import SessionContext, serve_control
 from tests.simulation.streams import End
 
-SOFTWARE: ContextVar[Software | None] = ContextVar("software", default=None)
+SOFTWARE: ContextVar[NodeRelease | None] = ContextVar("software", default=None)
 """What the controller runs whose code is executed."""
 
 
@@ -34,7 +34,7 @@ class WatchedCrossing(EventBridge):
         self._decided = decided
 
     def send(self, event: Event) -> None:
-        if isinstance(event, Applied):
+        if isinstance(event, CommandApplied):
             self._decided(event.index, event.records)
         super().send(event)
 
@@ -59,7 +59,7 @@ class ControllerNode:
         settings: ControllerSettings,
         chance: random.Random,
         decided: Callable[[int, Sequence[Record]], None],
-        software: Software,
+        software: NodeRelease,
     ) -> None:
         self.host = host
         self.node_id = settings.node_id

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from ottla.core.identifiers import random_uuid
 from storage.checkpoints.cache import MemoryStore
 from storage.directories import marks
-from storage.directories.writer import SMALL_WRITES_THREAD
+from storage.directories.writer import SMALL_WRITES_THREAD_NAME
 from tests.support.storage.memory_vfs import MemoryVfs
 
 FOLDER = "/logs"
@@ -34,7 +34,7 @@ class Disk(MemoryVfs):
         self.fsync_dir("/")
         if cluster_id is not None:
             meta = marks.MetaProperties(cluster_id, broker_id, random_uuid(chance))
-            marks.write_meta(self, FOLDER, meta)
+            marks.write_meta_properties(self, FOLDER, meta)
 
     def snapshot(self, chance: random.Random) -> Disk:
         """A copy of the volume. A machine mounts it after another boot."""
@@ -94,7 +94,7 @@ class DiskWorker:
 
     def __init__(self, disk: Disk, name: str) -> None:
         self._disk = disk
-        self._is_small = name == SMALL_WRITES_THREAD
+        self._is_small = name == SMALL_WRITES_THREAD_NAME
 
     def start(self, job, done) -> None:
         disk = self._disk

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from storage.log.log import Append, Log
+from storage.log.log import AppendResult, Log
 from tests.simulation.disk import Disk
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import batches_below
@@ -22,7 +22,7 @@ class ObservedLog(Log):
         self.broker_id = vfs.broker_id
         self.ledger.opened(self.broker_id, self)
 
-    def append_as_leader(self, batch: memoryview, **options: Any) -> Append:
+    def append_as_leader(self, batch: memoryview, **options: Any) -> AppendResult:
         try:
             result = super().append_as_leader(batch, **options)
         except SimulatedCrash:
@@ -49,8 +49,8 @@ class ObservedLog(Log):
         finally:
             self.ledger.skipped_damage(self.broker_id, self)
 
-    def _drop_unwritten(self) -> None:
-        super()._drop_unwritten()
+    def _drop_refused_batches(self) -> None:
+        super()._drop_refused_batches()
         self.ledger.dropped(self.broker_id, self)
 
     def truncate_to(self, offset: int) -> None:

@@ -12,7 +12,7 @@ from broker.replication import isr_proposals
 from broker.replication.feed import ReplicaFeed, Subscriber
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.follower.follower_session import FollowerSession
-from broker.replication.interfaces import Appended
+from broker.replication.interfaces import LeaderAppendResult
 from broker.replication.leader import subscription
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
@@ -20,7 +20,7 @@ from broker.replication.state import isr_change
 from broker.replication.state.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import FollowerProgress, PartitionView
-from broker.replication.stream.truncation import LogComparison, Matched, compare_logs
+from broker.replication.stream.truncation import FollowerLogMatches, LogComparison, compare_logs
 from controller import service
 from controller.decisions import broker_commands, partition_commands, quota_commands
 from controller.generated import metadata_pb2 as pb
@@ -31,7 +31,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 from storage.directories import marks
 from storage.directories.directory import StopState
-from storage.directories.folders import Folders
+from storage.directories.folders import PartitionFolders
 from storage.log.snapshots import LogSnapshots
 from storage.log.validation import check_replicated
 from storage.manager.housekeeping import Housekeeping
@@ -75,7 +75,7 @@ def waiter_survives_its_epoch() -> list[Patch]:
 def duplicate_answered_at_once() -> list[Patch]:
     real = Partition.append
 
-    def append(self: Partition, batch: memoryview, **options: Any) -> Appended:
+    def append(self: Partition, batch: memoryview, **options: Any) -> LeaderAppendResult:
         appended = real(self, batch, **options)
         return replace(appended, last_offset=-1) if appended.duplicate else appended
 
@@ -138,7 +138,7 @@ def unsynced_counts_in_durable_mode() -> list[Patch]:
 def prefix_not_proven() -> list[Patch]:
     def verdict(ask: Any, entries: Any, log_start: int, log_end: int) -> LogComparison:
         if log_start <= ask.log_end_offset <= log_end:
-            return Matched()
+            return FollowerLogMatches()
         return compare_logs(ask, entries, log_start, log_end)
 
     return [(subscription, "compare_logs", verdict)]
@@ -268,7 +268,7 @@ def time_out_settles_a_change() -> list[Patch]:
                 return await self.controller.alter_partition(proposal)
             except ProtocolError as error:
                 timed_out = error.code is ErrorCode.REQUEST_TIMED_OUT
-                if timed_out and machine.pending_change is self.change:
+                if timed_out and machine.pending_isr_change is self.change:
                     machine._set_isr(CommittedIsr(tuple(member for member, _ in self.change.isr)))
                     self.partition.tick()
                 raise
@@ -394,15 +394,17 @@ def power_cut_taken_for_a_crash() -> list[Patch]:
 
 
 def folder_of_an_old_topic_opened() -> list[Patch]:
-    real = Folders.find
+    real = PartitionFolders.find
 
-    def find(self: Folders, directories: Any, topic: str, partition: int, *rest: Any) -> Any:
+    def find(
+        self: PartitionFolders, directories: Any, topic: str, partition: int, *rest: Any
+    ) -> Any:
         for directory in directories:
             if self._vfs.is_dir(self.path(directory, topic, partition)):
                 return directory
         return real(self, directories, topic, partition, *rest)
 
-    return [(Folders, "find", find)]
+    return [(PartitionFolders, "find", find)]
 
 
 def batch_before_the_log_start_refused() -> list[Patch]:

@@ -13,17 +13,17 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from controller.decisions.upgrades import THIS_RELEASE, Software
+from controller.decisions.upgrades import THIS_RELEASE, NodeRelease
 from controller.metadata.codec import decode_snapshot
 from controller.quorum.metadata_log import (
+    AppliedProposal,
     Leadership,
     NotLeader,
-    Progress,
-    Proposal,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     StateMachine,
+    VoterActivityCounters,
 )
-from controller.quorum.replacement import StoredVoter
+from controller.quorum.replacement import StoredVoterMetadata
 from ottla.core.addresses import Address
 from tests.simulation.loop import PROCESS, Process, VirtualLoop
 from tests.simulation.network import Network
@@ -61,7 +61,7 @@ class Quorum:
         self.snapshot: bytes | None = None
         """The state before `entries`, if a recovery has created this quorum."""
         self.voters: dict[int, Voter] = {}
-        self.software: dict[int, Software] = {}
+        self.software: dict[int, NodeRelease] = {}
         """What each voter stated when it started last."""
         self.next_index = 1
         self.elections = 0
@@ -93,7 +93,7 @@ class Quorum:
             if other is not own
         }
 
-    def voter_software(self) -> dict[int, Software | None]:
+    def voter_releases(self) -> dict[int, NodeRelease | None]:
         return dict(self.software)
 
     def controllers(self) -> list[Address]:
@@ -235,10 +235,10 @@ class Voter:
     def works(self) -> bool:
         return self.process.running and not self.is_stuck
 
-    def stored(self) -> StoredVoter:
+    def stored(self) -> StoredVoterMetadata:
         """What `ottla recover` reads from the disk of this voter."""
         state, offset = decode_snapshot(self._machine.snapshot())
-        return StoredVoter(state, offset, self.term, max(offset, self.last_applied))
+        return StoredVoterMetadata(state, offset, self.term, max(offset, self.last_applied))
 
     def _restore(self) -> None:
         quorum = self._quorum
@@ -264,7 +264,7 @@ class Voter:
     def last_applied(self) -> int:
         return self._quorum.entries[self._applied - 1].index if self._applied else 0
 
-    async def propose(self, command: bytes, timeout_ms: int) -> Proposal:
+    async def propose(self, command: bytes, timeout_ms: int) -> AppliedProposal:
         if self.believed_leader != self.node_id:
             await asyncio.sleep(0)
             raise NotLeader(self.believed_leader)
@@ -279,10 +279,10 @@ class Voter:
             async with asyncio.timeout(timeout_ms / 1000):
                 entry = await future
         except TimeoutError:
-            raise ProposalLost("no answer in time") from None
+            raise ProposalOutcomeUnknown("no answer in time") from None
         if entry is None:
-            raise ProposalLost("the leader fell")
-        return Proposal(entry.index, entry.term, self._results[entry.index])
+            raise ProposalOutcomeUnknown("the leader fell")
+        return AppliedProposal(entry.index, entry.term, self._results[entry.index])
 
     def majority_silence_ms(self, term: int) -> int | None:
         quorum = self._quorum
@@ -317,7 +317,7 @@ class Voter:
             and quorum._reaches(self, other)
         }
 
-    def was_asked_to_lead(self, term: int) -> bool:
+    def was_leadership_transferred(self, term: int) -> bool:
         return self._transferred_term == term
 
     async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
@@ -388,7 +388,7 @@ class Voter:
 
 
 class VoterWithProgress(Voter):
-    """Also a WatchedVoter, so that its controller notices if it is stuck."""
+    """Also a MonitoredVoter, so that its controller notices if it is stuck."""
 
     is_voter = True
     _turn = 0
@@ -397,10 +397,10 @@ class VoterWithProgress(Voter):
     def is_alone(self) -> bool:
         return self._quorum.size == 1
 
-    def progress(self) -> Progress:
+    def progress(self) -> VoterActivityCounters:
         self._turn += not self.is_stuck
         is_replaced = self.believed_leader == self.node_id and self._quorum.term > self.term
-        return Progress(self._turn, has_successor=self.is_stuck and is_replaced)
+        return VoterActivityCounters(self._turn, has_successor=self.is_stuck and is_replaced)
 
     def silent_voters(self) -> dict[int, str]:
         return {}

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from unittest import mock
 
 from controller.quorum import snapshot
-from controller.quorum.outcomes import Applied, Declined, Outcome
+from controller.quorum.outcomes import Applied, Outcome, VoterChangeRejected
 from controller.quorum.timings import Timings
 from controller.quorum.voter_set import VoterNode
 from tests.support.controller.raft_simulation import (
@@ -103,7 +103,7 @@ class _Disturbed:
             clock,
             voters=5 if run.lean == "duplicates" else (3, 3, 1, 5, 3, 4)[run.seed % 6],
             seed=run.seed,
-            timings=Timings(snapshot_entries=20, snapshot_bytes=6000),
+            timings=Timings(entries_between_snapshots=20, snapshot_bytes=6000),
         )
         self.chance = simulation.random
         self.clock = clock
@@ -315,7 +315,7 @@ class _Disturbed:
     def settle(self, kind: str, node_id: int, outcome: Outcome) -> None:
         if isinstance(outcome, Applied):
             self.happened(kind, node_id)
-        elif isinstance(outcome, Declined):
+        elif isinstance(outcome, VoterChangeRejected):
             self.happened("change declined", f"{node_id}, {outcome.code.name}")
 
     # The end

@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from broker.replication.stream.transport import Dial, ReplicaStream
+from broker.replication.stream.transport import ReplicaStream, StreamConnector
 from broker.rpc.stream import StreamClosed
 from controller.callers import PlaintextCaller
 from controller.generated import control_pb2 as pb
@@ -178,7 +178,7 @@ class ReplicaEnd(ReplicaStream):
         return self._end.try_write(b"".join(parts))
 
 
-def replica_dial(network: Network) -> Dial:
+def replica_dial(network: Network) -> StreamConnector:
     """Hosts are their own addresses; the port says nothing."""
 
     @asynccontextmanager

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from controller.mover.planning import PlanningRound
-from controller.mover.space import ClusterSpace, Disk
+from controller.mover.space import ClusterDiskSpace, Disk
 from tests.simulation.campaign import named, run_each, run_many, run_planted
 from tests.simulation.ledger import Violation
 from tests.simulation.limits import JOBS
@@ -48,7 +48,7 @@ def test_no_goal_is_blocked_while_a_safe_move_makes_progress() -> None:
         (PlanningRound, "is_movable", lambda *_: False, "is blocked, although"),
         (Disk, "free_bytes", lambda disk, limit: limit(disk.spaces), "moves overfill"),
         (
-            ClusterSpace,
+            ClusterDiskSpace,
             "choose",
             lambda space, b, sizes, _: space.usable[b][:1] * len(sizes),
             "overfill",

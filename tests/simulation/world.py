@@ -494,7 +494,7 @@ def observed(world: World) -> Iterator[None]:
             mock.patch.object(guard, "report_misplaced_pause", world._fail),
             mock.patch.object(storage.manager.opener, "Log", log),
             # Rounds end in the middle of a queue, and a slow disk has consequences in seconds.
-            mock.patch.object(storage.directories.writer, "ROUND_BYTES_MAX", 400),
+            mock.patch.object(storage.directories.writer, "WRITE_ROUND_BYTES_MAX", 400),
             mock.patch.multiple(
                 storage.segments.write_queue,
                 COALESCED_WRITE_BYTES_MAX=400,

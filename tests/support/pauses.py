@@ -19,7 +19,9 @@ from storage.process.slicing import Work, current_work, guard, steps
 def pausing_everywhere(
     sleep: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0),
 ) -> Iterator[None]:
-    """Each `pause`, each item of `paced` or `for_each`, and each of `Steps` awaits `sleep()`."""
+    """Each `pause`, each item of `paced` or `for_each_in_slices`, and each of `Steps` awaits
+    `sleep()`.
+    """
 
     def step(work: Work[Any], _: int) -> None:
         if current_work() is work and guard.may_pause():

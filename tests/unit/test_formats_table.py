@@ -27,7 +27,7 @@ WRITTEN = {
     "`*.txnindex`": transaction_index._VERSION,
     "`used-logs`": 0,  # it has no version field
     "`pending-moves`": 0,  # it has no version field
-    "`voter.mark`": int(bootstrap._VERSIONS[-1]),
+    "`voter.mark`": int(bootstrap._MARK_VERSION_BY_LEVEL[-1]),
     "`metadata.copy`": metadata_copy.VERSION,
     "`first.users`": first_users.VERSION,
     "`journal`": journal_format.VERSION,

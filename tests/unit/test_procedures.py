@@ -71,7 +71,7 @@ def test_a_problem_of_a_later_release_is_reported_without_a_link():
 
 def test_the_links_of_the_doctors_own_findings_lead_to_procedures():
     links = [link for name, link in vars(procedures).items() if re.fullmatch("[A-Z][A-Z_]+", name)]
-    assert procedures.NODE_DOWN in links
+    assert procedures.NODE_DOWN_LINK in links
     for link in links:
         assert_is_procedure(link)
 
@@ -85,4 +85,4 @@ def test_each_kind_of_the_doctors_own_findings_has_a_link_and_a_name_of_its_own(
 def test_unmet_and_unchecked_items_of_the_checklist_have_a_link():
     facts = ClusterFacts(places={1: BrokerPlace("kafka-1", None)}, unread=["broker 1"])
     unmet, unchecked = with_checklist(diagnose(facts), facts, is_production=True).findings
-    assert unmet.procedure == unchecked.procedure == procedures.CHECKLIST
+    assert unmet.procedure == unchecked.procedure == procedures.CHECKLIST_LINK

@@ -36,15 +36,20 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.api.audit.changes import CHANGE_SPECS, ChangedResource, ChangeSpec, changed_resources
-from broker.api.audit.entry import DENIED_CODES, AuditEntry, may_have_changed, truncate_text
+from broker.api.audit.entry import (
+    ACCESS_DENIED_CODES,
+    AuditEntry,
+    change_may_have_applied,
+    truncate_text,
+)
 from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX, Journal
-from broker.api.audit.refusals import name_of, refused_resources
+from broker.api.audit.refusals import refused_resources, resource_name_of
 from broker.api.audit.rotated_file import RotatedFile
 from broker.api.audit.settings import AuditSettings
 from broker.api.audit.topic import AuditTopic
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext, Response
 from broker.api.security.access import CLUSTER_NAME, Operation, ResourceType
-from broker.api.security.permissions import ENTITY_TYPES, REFUSAL_CODES
+from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES, ENTITY_TYPES_BY_RESOURCE
 from broker.api.security.sasl.authentication import State
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -61,14 +66,14 @@ logger = logging.getLogger(__name__)
 
 _RESOURCE_TYPES_BY_CODE: Final = {
     int(code): resource
-    for resource, code in REFUSAL_CODES.items()
+    for resource, code in AUTHORIZATION_ERROR_CODES.items()
     if resource is not ResourceType.SUBJECT  # no Kafka request names a subject
 }
 _TOPIC_AUTO_CREATION_RIGHT: Final = (Operation.CREATE, True)
 """The pair (`operation`, `checked_by_handler`) that marks an API whose handler may create topics on
 demand.
 """
-_CREATED_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
+_TOPIC_CREATED_ERROR_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
 """The error codes that Metadata reports for a topic that it has just created."""
 _LOGIN_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 _TOKEN_CHANGE_APIS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
@@ -108,7 +113,7 @@ class Audit:
         for journal in self.journals:
             journal.note(entry)
 
-    def _note_loss(self, count: int) -> None:
+    def _count_lost_entries(self, count: int) -> None:
         """Count `count` events for which no entry could be made."""
         for journal in self.journals:
             journal.lost += count
@@ -117,7 +122,9 @@ class Audit:
         """Return `spec`, or a copy of it whose handler also makes audit entries."""
         change_spec = CHANGE_SPECS.get(spec.api_key)
         if change_spec is not None:
-            return dataclasses.replace(spec, handle=partial(self._handle_change, spec, change_spec))
+            return dataclasses.replace(
+                spec, handle=partial(self._handle_and_audit_change, spec, change_spec)
+            )
         if spec.api_key is ApiKey.FETCH and self._audits_http_reads:
             spec = dataclasses.replace(spec, handle=partial(self._handle_http_read, spec))
         elif spec.api_key is ApiKey.STREAMS_GROUP_HEARTBEAT:
@@ -140,11 +147,11 @@ class Audit:
             spec, handle=partial(_handle_and_observe, spec, self._audit_refusals)
         )
 
-    def audits_reads(self, session: Session) -> bool:
+    def audits_http_reads_of(self, session: Session) -> bool:
         """Return whether this session belongs to an HTTP user whose reads are audited."""
         return self._audits_http_reads and session.mechanism == _HTTP_API_NAME
 
-    def note_fetch(
+    def note_fetch_refusals(
         self, services: BrokerServices, context: RequestContext, spec: HandlerSpec, response: Any
     ) -> None:
         """Make entries of the refusals in the response to a fetch that bypassed `wrap`."""
@@ -173,7 +180,9 @@ class Audit:
             # calls `pause`, which lets other tasks run during long work.
             names_by_type = entities(part, context.api_version, pause)
             names = [
-                name for kind in ENTITY_TYPES[resource] for name in names_by_type.get(kind, ())
+                name
+                for kind in ENTITY_TYPES_BY_RESOURCE[resource]
+                for name in names_by_type.get(kind, ())
             ]
         self._note_refusals(services, context, spec, ((name, code) for name in names))
 
@@ -183,7 +192,9 @@ class Audit:
         """Make an entry for a user whom the console or the HTTP API refused before sending a
         request.
         """
-        self._add_entry(_http_entry(session, operation, resource, name, REFUSAL_CODES[resource]))
+        self._add_entry(
+            _http_entry(session, operation, resource, name, AUTHORIZATION_ERROR_CODES[resource])
+        )
 
     def note_registry_change(
         self,
@@ -204,7 +215,9 @@ class Audit:
         }
         entry = _http_entry(session, operation, resource, name, error)
         self._add_entry(
-            dataclasses.replace(entry, change=shortened) if may_have_changed(error) else entry
+            dataclasses.replace(entry, change=shortened)
+            if change_may_have_applied(error)
+            else entry
         )
 
     def note_login(self, session: Session, api: str, mechanism: str | None = None) -> None:
@@ -212,7 +225,7 @@ class Audit:
         HTTP.
         """
         if self._audits_logins:
-            entry = _series_entry(session, api)
+            entry = _login_or_read_entry(session, api)
             self._add_entry(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
 
     def note_read_http(self, session: Session, path: str) -> None:
@@ -221,7 +234,7 @@ class Audit:
         """
         if self._audits_http_reads:
             self._add_entry(
-                _series_entry(
+                _login_or_read_entry(
                     session, _HTTP_API_NAME, resource_type="PATH", name=truncate_text(path)
                 )
             )
@@ -247,7 +260,7 @@ class Audit:
 
     # --- APIs that change something ---
 
-    def _handle_change(
+    def _handle_and_audit_change(
         self,
         spec: HandlerSpec,
         change_spec: ChangeSpec,
@@ -271,9 +284,9 @@ class Audit:
             request = dataclasses.replace(
                 request, topics=[*_with_topic_names(services, request.topics)]
             )
-        return self._finish_change(spec, change_spec, context, request, reply)
+        return self._await_and_audit_change(spec, change_spec, context, request, reply)
 
-    async def _finish_change(
+    async def _await_and_audit_change(
         self,
         spec: HandlerSpec,
         change_spec: ChangeSpec,
@@ -310,10 +323,10 @@ class Audit:
         operation = spec.access[0].operation.name if spec.access else None
         try:
             for number, changed_resource in enumerate(changes, 1):
-                if not is_dry_run or changed_resource.error in DENIED_CODES:
+                if not is_dry_run or changed_resource.error in ACCESS_DENIED_CODES:
                     change = (
                         changed_resource.change
-                        if may_have_changed(changed_resource.error)
+                        if change_may_have_applied(changed_resource.error)
                         else None
                     )
                     name = _name_text(changed_resource.name)
@@ -333,7 +346,7 @@ class Audit:
                     await asyncio.sleep(0)
         except Exception:  # the change is made, and its client must get the response
             logger.exception("the audit log lacks a change by %s", context.client())
-            self._note_loss(1)
+            self._count_lost_entries(1)
 
     def _handle_auto_creation(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
@@ -350,10 +363,10 @@ class Audit:
             # `paced` iterates, and lets other tasks run during a long loop.
             missing = {name for name in paced(names) if name not in existing_topics}
             if missing:
-                return self._note_created(context, missing, reply)
+                return self._note_auto_created_topics(context, missing, reply)
         return reply
 
-    async def _note_created(
+    async def _note_auto_created_topics(
         self,
         context: RequestContext,
         missing: Container[Any],
@@ -362,7 +375,7 @@ class Audit:
         """Await the response, and make an entry for each `missing` topic that was created."""
         response = await reply
         for topic in paced(getattr(response, "topics", ())):
-            if topic.name in missing and topic.error_code in _CREATED_CODES:
+            if topic.name in missing and topic.error_code in _TOPIC_CREATED_ERROR_CODES:
                 self._add_entry(
                     _request_entry(
                         context, Operation.CREATE.name, ResourceType.TOPIC.name, topic.name, 0
@@ -423,7 +436,7 @@ class Audit:
                 name = topic.topic if topic_metadata is None else topic_metadata.name
                 if name and services.authorizer.allows(session, *right, name):
                     self._add_entry(
-                        _series_entry(
+                        _login_or_read_entry(
                             session, spec.api_key.name, "READ", "TOPIC", truncate_text(name)
                         )
                     )
@@ -455,11 +468,14 @@ class Audit:
         """Make an entry for each resource that the response or the handler's error refuses."""
         refusals: Iterable[tuple[str | bytes, int]]
         if isinstance(outcome, ProtocolError):
-            refusals = [("", outcome.code)] if outcome.code in DENIED_CODES else []
+            refusals = [("", outcome.code)] if outcome.code in ACCESS_DENIED_CODES else []
         else:
             refusals = refused_resources(outcome)
         self._note_refusals(
-            services, context, spec, ((name or name_of(request), code) for name, code in refusals)
+            services,
+            context,
+            spec,
+            ((name or resource_name_of(request), code) for name, code in refusals),
         )
 
     def _note_refusals(
@@ -496,7 +512,7 @@ class Audit:
             )
             kind = None if resource is None else resource.name
             self._add_entry(_request_entry(context, operation, kind, name, code))
-        self._note_loss(sum(1 for _ in paced(remaining)))
+        self._count_lost_entries(sum(1 for _ in paced(remaining)))
 
 
 def _handle_and_observe(
@@ -578,7 +594,7 @@ def _http_entry(
     )
 
 
-def _series_entry(
+def _login_or_read_entry(
     session: Session,
     api: str,
     operation: str | None = None,

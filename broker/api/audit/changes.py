@@ -15,10 +15,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from broker.api.audit.entry import DENIED_CODES
-from broker.api.audit.partitions import Leaf, LeafPartition, ResponseCodes, leaves, split_by_error
-from broker.api.audit.refusals import first_error, name_of
-from broker.api.audit.summary import call_arguments, call_subject, enum_name, summary
+from broker.api.audit.entry import ACCESS_DENIED_CODES
+from broker.api.audit.partitions import (
+    LeafPartition,
+    MessageLeaf,
+    ResponseCodes,
+    group_leaves_by_error,
+    message_leaves,
+)
+from broker.api.audit.refusals import first_error, resource_name_of
+from broker.api.audit.summary import call_resource_name, enum_name, redacted_call_arguments, summary
 from broker.api.configs.resources import BROKER_TYPE, KINDS_BY_TYPE
 from ottla.core.security.accounts import USERS
 from ottla.core.security.acls import Operation, ResourceType
@@ -44,19 +50,19 @@ class ChangeSpec:
 
     If empty, one code applies to all parts.
     """
-    name: Callable[[Any], Any] = name_of
+    name: Callable[[Any], Any] = resource_name_of
     """Returns the name of the resource in a part."""
     is_in_order: bool = False
     """Whether the results have the order of the request. Otherwise, they are found by their names.
     """
-    is_in_response: bool = False
+    reads_changes_from_response: bool = False
     """Whether the changes are read from the response, since the request has only ids."""
     details: str = ""
     """The name of a list in the result, such as the ACLs that a filter deleted.
 
     If it is set, the summary of the change also includes the result.
     """
-    has_partitions: bool = False
+    has_partition_results: bool = False
     """Whether each partition of a part has its own result (partitions.py)."""
     reports_duplicates_first: bool = False
     """Whether, for a partition that the request lists several times, the response has the results
@@ -69,7 +75,7 @@ class ChangeSpec:
 
     If this field is None, all requests of the API are audited.
     """
-    complete_request: Callable[[Any, Any], Any] | None = None
+    fill_request_from_response: Callable[[Any, Any], Any] | None = None
     """Returns the request, completed with values that only its response has."""
     is_frequent: bool = False
     """Whether ordinary clients may send such requests all the time, so that equal changes may share
@@ -108,20 +114,22 @@ def changed_resources(
     results = getattr(response, spec.results, None) or []
     if spec.describe is not None:
         yield from spec.describe(request, error)
-    elif spec.is_in_response and response is not None:
-        request_summary = summary(request, _OMITTED_FIELDS) if spec.has_partitions else {}
+    elif spec.reads_changes_from_response and response is not None:
+        request_summary = summary(request, _OMITTED_FIELDS) if spec.has_partition_results else {}
         request_summary.pop("topic_partitions", None)
         for part in results or [response]:
-            if spec.has_partitions and results:
+            if spec.has_partition_results and results:
                 yield from _changes_by_partition(
-                    spec, part, [*leaves(part, error=error)], request_summary
+                    spec, part, [*message_leaves(part, error=error)], request_summary
                 )
             else:
                 details = request_summary | summary(part, _OMITTED_FIELDS)
                 yield _changed_resource(spec, part, first_error(part) or error, details)
-    elif spec.has_partitions and not error:
+    elif spec.has_partition_results and not error:
         request = (
-            request if spec.complete_request is None else spec.complete_request(request, response)
+            request
+            if spec.fill_request_from_response is None
+            else spec.fill_request_from_response(request, response)
         )
         codes = ResponseCodes(
             response,
@@ -131,7 +139,7 @@ def changed_resources(
         for _, part in _request_parts(spec, request):
             part_leaves = [
                 leaf._replace(error=code)
-                for leaf in leaves(part)
+                for leaf in message_leaves(part)
                 if (code := codes.pop_code(leaf)) is not None
             ]
             yield from _changes_by_partition(spec, part, part_leaves, {})
@@ -140,13 +148,13 @@ def changed_resources(
 
 
 def _changes_by_partition(
-    spec: ChangeSpec, part: Any, part_leaves: list[Leaf], request_summary: dict[str, Any]
+    spec: ChangeSpec, part: Any, part_leaves: list[MessageLeaf], request_summary: dict[str, Any]
 ) -> Iterator[ChangedResource]:
     """Yield the changes of one part, grouped by error code.
 
     `part_leaves` are the part's innermost entries, usually partitions.
     """
-    for error, subset, places in split_by_error(part, part_leaves):
+    for error, subset, places in group_leaves_by_error(part, part_leaves):
         yield replace(
             _changed_resource(
                 spec, subset, error, request_summary | summary(subset, _OMITTED_FIELDS)
@@ -217,7 +225,7 @@ def _markers_by_topic(request: Any) -> Iterator[Any]:
             yield replace(marker, topics=[topic])
 
 
-def _removes_members(request: Any) -> bool:
+def _is_admin_member_removal(request: Any) -> bool:
     """Return whether a LeaveGroup request comes from an administrator who removes members.
 
     A member that leaves by itself lists only its own member id. So the request is administrative if
@@ -229,7 +237,7 @@ def _removes_members(request: Any) -> bool:
     return any(not member.member_id or "by an admin" in (member.reason or "") for member in members)
 
 
-def _quota_name(part: Any) -> str:
+def _quota_entity_name(part: Any) -> str:
     """Return the name of a quota entity, such as ``user=alice,client-id=billing``.
 
     The name of a default is empty.
@@ -239,7 +247,7 @@ def _quota_name(part: Any) -> str:
     )
 
 
-def _call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
+def _ottla_call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
     """Yield the change of an OttlaCall, which is an administrative request that only Ottla has.
 
     A call that changes nothing is audited only if it is refused.
@@ -247,16 +255,16 @@ def _call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
     from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(request.name)
-    if call is not None and (call.changes or error in DENIED_CODES):
-        arguments = call_arguments(request.arguments, has_secrets=call.has_secrets)
+    if call is not None and (call.changes or error in ACCESS_DENIED_CODES):
+        arguments = redacted_call_arguments(request.arguments, has_secrets=call.has_secrets)
         right = call.right_for(validate_only=request.validate_only)
-        name = call_subject(request.arguments, call.subject) if call.subject else call.name
+        name = call_resource_name(request.arguments, call.subject) if call.subject else call.name
         operation = (right or (Operation.ALTER if call.changes else Operation.DESCRIBE)).name
         change = {"call": call.name, "arguments": arguments}
         yield ChangedResource(call.family.upper(), name, error, change, operation=operation)
 
 
-def _config_type(part: Any) -> str:
+def _config_resource_type(part: Any) -> str:
     """Return the resource type that the audit log shows for one resource of AlterConfigs."""
     from ottla.protocol.calls.table import family_of
 
@@ -267,9 +275,11 @@ def _config_type(part: Any) -> str:
     return KINDS_BY_TYPE.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")
 
 
-def _config_name(part: Any) -> Any:
+def _config_resource_name(part: Any) -> Any:
     return (
-        part.resource_name.removeprefix(USERS) if _is_user_account_resource(part) else name_of(part)
+        part.resource_name.removeprefix(USERS)
+        if _is_user_account_resource(part)
+        else resource_name_of(part)
     )
 
 
@@ -281,7 +291,7 @@ def _is_user_account_resource(part: Any) -> bool:
 
 
 _ALTER_CONFIGS_SPEC: Final = ChangeSpec(
-    _config_type, ("resources",), "responses", _config_name, is_in_order=True
+    _config_resource_type, ("resources",), "responses", _config_resource_name, is_in_order=True
 )
 
 CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
@@ -289,29 +299,38 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
     ApiKey.DELETE_TOPICS: ChangeSpec(
         "TOPIC",
         results="responses",
-        is_in_response=True,
+        reads_changes_from_response=True,
         parts=lambda request: [*request.topic_names, *request.topics],
     ),
     ApiKey.CREATE_PARTITIONS: ChangeSpec("TOPIC", ("topics",), "results"),
     ApiKey.DELETE_RECORDS: ChangeSpec(
-        "TOPIC", ("topics",), has_partitions=True, complete_request=_with_resolved_offsets
+        "TOPIC",
+        ("topics",),
+        has_partition_results=True,
+        fill_request_from_response=_with_resolved_offsets,
     ),
     ApiKey.ALTER_PARTITION_REASSIGNMENTS: ChangeSpec(
-        "TOPIC", ("topics",), has_partitions=True, reports_duplicates_first=True
+        "TOPIC", ("topics",), has_partition_results=True, reports_duplicates_first=True
     ),
     ApiKey.ELECT_LEADERS: ChangeSpec(
-        "TOPIC", results="replica_election_results", is_in_response=True, has_partitions=True
+        "TOPIC",
+        results="replica_election_results",
+        reads_changes_from_response=True,
+        has_partition_results=True,
     ),
     ApiKey.ALTER_REPLICA_LOG_DIRS: ChangeSpec(
-        "LOG_DIRECTORY", ("dirs",), name=lambda part: part.path, has_partitions=True
+        "LOG_DIRECTORY", ("dirs",), name=lambda part: part.path, has_partition_results=True
     ),
     ApiKey.WRITE_TXN_MARKERS: ChangeSpec(
-        "TOPIC", name=lambda part: part.topics[0].name, has_partitions=True, parts=_markers_by_topic
+        "TOPIC",
+        name=lambda part: part.topics[0].name,
+        has_partition_results=True,
+        parts=_markers_by_topic,
     ),
-    ApiKey.OTTLA_CALL: ChangeSpec("", describe=_call_changes),
+    ApiKey.OTTLA_CALL: ChangeSpec("", describe=_ottla_call_changes),
     ApiKey.ALTER_CONFIGS: _ALTER_CONFIGS_SPEC,
     ApiKey.INCREMENTAL_ALTER_CONFIGS: _ALTER_CONFIGS_SPEC,
-    ApiKey.ALTER_CLIENT_QUOTAS: ChangeSpec("QUOTA", ("entries",), "entries", _quota_name),
+    ApiKey.ALTER_CLIENT_QUOTAS: ChangeSpec("QUOTA", ("entries",), "entries", _quota_entity_name),
     ApiKey.ALTER_USER_SCRAM_CREDENTIALS: ChangeSpec("USER", ("deletions", "upsertions"), "results"),
     ApiKey.CREATE_ACLS: ChangeSpec(
         lambda part: enum_name(ResourceType, part.resource_type),
@@ -327,7 +346,9 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
         is_in_order=True,
         details="matching_acls",
     ),
-    ApiKey.CREATE_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN", is_in_response=True),
+    ApiKey.CREATE_DELEGATION_TOKEN: ChangeSpec(
+        "DELEGATION_TOKEN", reads_changes_from_response=True
+    ),
     ApiKey.RENEW_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
     ApiKey.EXPIRE_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
     ApiKey.DELETE_GROUPS: ChangeSpec("GROUP", ("groups_names",), "results"),
@@ -337,16 +358,16 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
     ApiKey.OFFSET_COMMIT: ChangeSpec(
         "GROUP",
         is_in_order=True,
-        has_partitions=True,
+        has_partition_results=True,
         applies=lambda request: request.generation_id_or_member_epoch < 0,
         is_frequent=True,
     ),
     ApiKey.LEAVE_GROUP: ChangeSpec(
-        "GROUP", is_in_order=True, has_partitions=True, applies=_removes_members
+        "GROUP", is_in_order=True, has_partition_results=True, applies=_is_admin_member_removal
     ),
-    ApiKey.OFFSET_DELETE: ChangeSpec("GROUP", has_partitions=True),
-    ApiKey.ALTER_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partitions=True),
-    ApiKey.DELETE_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partitions=True),
+    ApiKey.OFFSET_DELETE: ChangeSpec("GROUP", has_partition_results=True),
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partition_results=True),
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partition_results=True),
     ApiKey.UNREGISTER_BROKER: ChangeSpec("BROKER", name=lambda part: part.broker_id),
     ApiKey.UPDATE_FEATURES: ChangeSpec(
         "FEATURE", ("feature_updates",), "results", lambda part: part.feature

@@ -38,7 +38,7 @@ LINE_BYTES_MAX: Final = 65_536
 TEXT_CHARACTERS_MAX: Final = 1_000
 """The longest text in an entry. Longer texts are truncated."""
 
-DENIED_CODES: Final = frozenset(
+ACCESS_DENIED_CODES: Final = frozenset(
     code
     for code in ErrorCode
     if code.name.endswith("_AUTHORIZATION_FAILED") or code is ErrorCode.SASL_AUTHENTICATION_FAILED
@@ -112,13 +112,13 @@ class AuditEntry:
 
     def _error_name(self) -> str:
         if (
-            self.resource_type == "SUBJECT" and self.error in DENIED_CODES
+            self.resource_type == "SUBJECT" and self.error in ACCESS_DENIED_CODES
         ):  # Kafka has no code for it
             return "SUBJECT_AUTHORIZATION_FAILED"
         return code_name(self.error)
 
 
-def may_have_changed(error: int) -> bool:
+def change_may_have_applied(error: int) -> bool:
     """Return whether a request with this error code has changed something, or may have."""
     return not error or error in _UNKNOWN_OUTCOME_CODES
 
@@ -131,7 +131,7 @@ def truncate_text(text: str) -> str:
 def _result_name(error: int) -> str:
     if not error:
         return "allowed"
-    if error in DENIED_CODES:
+    if error in ACCESS_DENIED_CODES:
         return "denied"
     return "unknown" if error in _UNKNOWN_OUTCOME_CODES else "failed"
 

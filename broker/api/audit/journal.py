@@ -15,7 +15,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from broker.api.audit.entry import AuditEntry, may_have_changed
+from broker.api.audit.entry import AuditEntry, change_may_have_applied
 from broker.api.audit.series import EventSeries
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
@@ -24,7 +24,7 @@ from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
-ENTRIES_MAX: Final = 1_000
+DISTINCT_ENTRIES_MAX: Final = 1_000
 """The most distinct entries that a `RepeatCounter` tracks at the same time."""
 ENTRIES_PER_CLIENT_MAX: Final = 100
 """How many of the counted entries may belong to one principal at one address. A client that invents
@@ -53,7 +53,7 @@ class RepeatCounter:
         if time_and_count is None:
             client = entry.principal, entry.host
             if (
-                len(self._counts) >= ENTRIES_MAX
+                len(self._counts) >= DISTINCT_ENTRIES_MAX
                 or self._entries_by_client[client] >= ENTRIES_PER_CLIENT_MAX
             ):
                 return False
@@ -71,7 +71,7 @@ class RepeatCounter:
         return lines
 
 
-WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
+UNWRITTEN_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most bytes of lines that may wait to be written."""
 REPEAT_WINDOW_SECONDS: Final = 1.0
 """How long equal entries are counted before their line is written."""
@@ -100,8 +100,8 @@ class Journal:
 
     The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals
     and failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up
-    to `WAITING_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says how
-    many there were.
+    to `UNWRITTEN_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says
+    how many there were.
     """
 
     def __init__(self, name: str, write: LineWriter, clock: Clock, node_id: int) -> None:
@@ -152,10 +152,10 @@ class Journal:
     def note(self, entry: AuditEntry) -> None:
         """Add an entry. This never blocks, even if the destination is slow or cannot be written."""
         timestamp_ms = self._clock.timestamp_ms()
-        if may_have_changed(entry.error):
+        if change_may_have_applied(entry.error):
             if entry.series is None or not self._series.join(entry, timestamp_ms):
                 self._append(entry.line(timestamp_ms, self._node_id))
-            self._begin_period()
+            self._begin_series_period()
             return
         if not self._repeat_counter:
             asyncio.get_running_loop().call_later(REPEAT_WINDOW_SECONDS, self._flush_repeats)
@@ -170,7 +170,7 @@ class Journal:
             writer.result()  # the writer ends only with an error
         finally:
             self._flush_repeats()
-            self._end_period()
+            self._end_series_period()
             self._is_closing = True
             self._wake.set()
             await asyncio.wait([writer], timeout=CLOSE_TIMEOUT_SECONDS)
@@ -181,7 +181,7 @@ class Journal:
     async def flush(self) -> None:
         """Wait until all entries are written, for at most CLOSE_TIMEOUT_SECONDS."""
         self._flush_repeats()
-        self._end_period()
+        self._end_series_period()
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_SECONDS):
                 await self._is_written.wait()
@@ -191,24 +191,24 @@ class Journal:
         for line in self._repeat_counter.take(self._node_id):
             self._append(line)
 
-    def _begin_period(self) -> None:
+    def _begin_series_period(self) -> None:
         """Start the timer after which the counted events of all series are written."""
         if self._series and self._period_timer is None:
             self._period_timer = asyncio.get_running_loop().call_later(
-                SERIES_SECONDS, self._end_period
+                SERIES_SECONDS, self._end_series_period
             )
 
-    def _end_period(self) -> None:
+    def _end_series_period(self) -> None:
         """Queue a line for each series with counted events, and begin the next period."""
         if self._period_timer is not None:
             self._period_timer.cancel()
             self._period_timer = None
         for line in self._series.end_period(self._node_id):
             self._append(line)
-        self._begin_period()
+        self._begin_series_period()
 
     def _append(self, line: bytes) -> None:
-        if self._waiting_bytes + len(line) > WAITING_BYTES_MAX:
+        if self._waiting_bytes + len(line) > UNWRITTEN_BYTES_MAX:
             self.lost += 1
             return
         self._lines.append(line)
@@ -235,7 +235,7 @@ class Journal:
                         "MiB, and further ones are lost",
                         self._name,
                         getattr(error, "strerror", None) or error,
-                        WAITING_BYTES_MAX >> 20,
+                        UNWRITTEN_BYTES_MAX >> 20,
                     )
                 self._is_failing = True
                 await asyncio.sleep(RETRY_SECONDS)

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from broker.api.audit.summary import ITEMS_MAX
+from broker.api.audit.summary import SHOWN_LIST_ITEMS_MAX
 from storage.process.slicing import paced
 
 _LIST_FIELDS: Final = (
@@ -25,7 +25,7 @@ LeafPartition: TypeAlias = tuple[str | None, int | None]
 """A topic and a partition."""
 
 
-class Leaf(NamedTuple):
+class MessageLeaf(NamedTuple):
     """An innermost entry of a request or a response, usually a partition."""
 
     place: LeafPartition
@@ -49,10 +49,10 @@ class ResponseCodes:
         self._is_in_order = is_in_order
         self._pop = deque.pop if reports_duplicates_first else deque.popleft
         self._codes: defaultdict[LeafPartition | None, deque[int]] = defaultdict(deque)
-        for leaf in leaves(response):
+        for leaf in message_leaves(response):
             self._codes[None if is_in_order else leaf.place].append(leaf.error)
 
-    def pop_code(self, leaf: Leaf) -> int | None:
+    def pop_code(self, leaf: MessageLeaf) -> int | None:
         """Remove and return the code for a leaf of the request, or None if the response has no
         further code.
         """
@@ -60,55 +60,55 @@ class ResponseCodes:
         return self._pop(codes) if codes else None
 
 
-def leaves(
+def message_leaves(
     message: Any, topic: str | None = None, path: tuple[int, ...] = (), error: int = 0
-) -> Iterator[Leaf]:
+) -> Iterator[MessageLeaf]:
     """Yield the leaves of a request, a response or a part of one, in their order."""
     if isinstance(message, int):
-        yield Leaf((topic, message), path, error)
+        yield MessageLeaf((topic, message), path, error)
         return
     topic = _first_attribute(message, "name", "topic_name", "topic") or topic
     error = error or getattr(message, "error_code", 0)
     field = _list_field(message)
     if field is None:
-        yield Leaf(
+        yield MessageLeaf(
             (topic, _first_attribute(message, "partition_index", "partition_id")), path, error
         )
         return
     for position, item in enumerate(paced(getattr(message, field) or ())):
-        yield from leaves(item, topic, (*path, position), error)
+        yield from message_leaves(item, topic, (*path, position), error)
 
 
-def split_by_error(
-    part: Any, found: Sequence[Leaf]
+def group_leaves_by_error(
+    part: Any, found: Sequence[MessageLeaf]
 ) -> Iterator[tuple[int, Any, tuple[LeafPartition, ...]]]:
     """Group the leaves in `found` by error code, and yield a tuple for each group: the error
     code, a copy of `part` with only these leaves, and their (topic, partition) pairs.
 
-    A group is split after `ITEMS_MAX` leaves, because the summary in an audit line truncates longer
-    lists.
+    A group is split after `SHOWN_LIST_ITEMS_MAX` leaves, because the summary in an audit line
+    truncates longer lists.
     """
-    by_error: defaultdict[int, list[Leaf]] = defaultdict(list)
+    by_error: defaultdict[int, list[MessageLeaf]] = defaultdict(list)
     for leaf in paced(found):
         by_error[leaf.error].append(leaf)
     for error, same_error in by_error.items():
-        for start in range(0, len(same_error), ITEMS_MAX):
-            chunk = same_error[start : start + ITEMS_MAX]
+        for start in range(0, len(same_error), SHOWN_LIST_ITEMS_MAX):
+            chunk = same_error[start : start + SHOWN_LIST_ITEMS_MAX]
             yield (
                 error,
-                _keep_leaves(part, [leaf.path for leaf in chunk]),
+                _copy_with_only_leaves(part, [leaf.path for leaf in chunk]),
                 tuple(leaf.place for leaf in chunk),
             )
 
 
-def _keep_leaves(message: Any, paths: list[tuple[int, ...]]) -> Any:
-    """Return a copy of `message` that has only the leaves at these paths (see `Leaf.path`)."""
+def _copy_with_only_leaves(message: Any, paths: list[tuple[int, ...]]) -> Any:
+    """Return a copy of `message` that has only the leaves at these paths (see `MessageLeaf.path`)."""
     field = _list_field(message)
     if field is None:
         return message
     items = getattr(message, field)
     kept_items = [
-        _keep_leaves(items[position], [path[1:] for path in item_paths])
+        _copy_with_only_leaves(items[position], [path[1:] for path in item_paths])
         for position, item_paths in groupby(paths, lambda path: path[0])
     ]
     return dataclasses.replace(message, **{field: kept_items})

@@ -12,7 +12,7 @@ from dataclasses import is_dataclass
 from functools import cache
 from typing import Any, Final, get_args, get_type_hints
 
-from broker.api.audit.entry import DENIED_CODES
+from broker.api.audit.entry import ACCESS_DENIED_CODES
 from storage.process.slicing import paced
 
 _NAME_FIELDS: Final = (
@@ -26,7 +26,7 @@ _NAME_FIELDS: Final = (
     "user",
     "token_id",
 )
-_CODE_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
+_ERROR_CODE_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 
 def refused_resources(
@@ -37,13 +37,13 @@ def refused_resources(
     `message` is a response or a structure in it. `name` is the resource of the enclosing structure,
     and is used if `message` has no name itself. The yielded name is empty if neither has one.
     """
-    name = name_of(message) or name
-    code = _code_of(message)
-    if code in DENIED_CODES:
+    name = resource_name_of(message) or name
+    code = _error_code_of(message)
+    if code in ACCESS_DENIED_CODES:
         yield name or "", code
         return
     kind: type = type(message)
-    for field in _lists_with_codes(kind):
+    for field in _lists_with_error_codes(kind):
         entries = getattr(message, field) or ()
         # ACLs apply to whole topics, so all partitions of a refused topic have the same error, and
         # it is enough to inspect the first.
@@ -53,18 +53,18 @@ def refused_resources(
 
 def first_error(message: Any) -> int:
     """Return the first error code in a response or in a part of it; 0 if there is none."""
-    code = _code_of(message)
+    code = _error_code_of(message)
     if code:
         return code
     kind: type = type(message)
-    for field in _lists_with_codes(kind):
+    for field in _lists_with_error_codes(kind):
         for entry in paced(getattr(message, field) or ()):
             if code := first_error(entry):
                 return code
     return 0
 
 
-def name_of(message: Any) -> str | bytes | None:
+def resource_name_of(message: Any) -> str | bytes | None:
     """Return the name or topic id of the resource that a message or a part of it describes.
 
     `message` may be a plain string, since some requests list only names.
@@ -78,8 +78,8 @@ def name_of(message: Any) -> str | bytes | None:
     return None
 
 
-def _code_of(message: Any) -> int:
-    for field in _CODE_FIELDS:
+def _error_code_of(message: Any) -> int:
+    for field in _ERROR_CODE_FIELDS:
         code: int = getattr(message, field, 0)
         if code:
             return code
@@ -87,13 +87,14 @@ def _code_of(message: Any) -> int:
 
 
 @cache
-def _lists_with_codes(kind: type) -> tuple[str, ...]:
+def _lists_with_error_codes(kind: type) -> tuple[str, ...]:
     """Return the lists of a message whose entries have error codes, at any depth."""
     return tuple(
         field
         for field, hint in get_type_hints(kind).items()
         for entry in _entry_types(hint)
-        if any(hasattr(entry, code) for code in _CODE_FIELDS) or _lists_with_codes(entry)
+        if any(hasattr(entry, code) for code in _ERROR_CODE_FIELDS)
+        or _lists_with_error_codes(entry)
     )
 
 

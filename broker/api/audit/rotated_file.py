@@ -27,7 +27,7 @@ class RotatedFile:
         self._bytes_max = bytes_max
         self._backups = backups
         try:
-            with self._locked():
+            with self._open_locked():
                 pass
         except OSError as error:
             raise ConfigError(
@@ -41,7 +41,7 @@ class RotatedFile:
         appended.
         """
         while True:
-            with self._locked() as file:
+            with self._open_locked() as file:
                 if self._is_device:
                     self._append(file, b"".join(lines))
                     return len(lines)
@@ -64,7 +64,7 @@ class RotatedFile:
                 return count
 
     @contextmanager
-    def _locked(self) -> Iterator[int]:
+    def _open_locked(self) -> Iterator[int]:
         """Open the file for appending, lock it unless it is a device, and yield its descriptor."""
         file = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:

@@ -15,13 +15,13 @@ from broker.api.audit.entry import AuditEntry
 
 EVENTS_WITH_OWN_LINE_MAX: Final = 5
 """How many events at the start of a series have a line each."""
-SERIES_MAX: Final = 1_000
+OPEN_SERIES_MAX: Final = 1_000
 """The most open series. Beyond this limit, each event of a further series has its own line."""
 
 
 @dataclass(slots=True)
 class _OpenSeries:
-    own_lines_left: int = EVENTS_WITH_OWN_LINE_MAX
+    separate_lines_left: int = EVENTS_WITH_OWN_LINE_MAX
     count: int = 0
     """The number of events in this period that have no line yet. `last` is the last of them."""
     last: AuditEntry | None = None
@@ -49,11 +49,11 @@ class EventSeries:
         key = entry, entry.series
         series = self._open.get(key)
         if series is None:
-            if len(self._open) >= SERIES_MAX:
+            if len(self._open) >= OPEN_SERIES_MAX:
                 return False
             series = self._open[key] = _OpenSeries()
-        if series.own_lines_left:
-            series.own_lines_left -= 1
+        if series.separate_lines_left:
+            series.separate_lines_left -= 1
             return False
         series.count += 1
         series.last, series.timestamp_ms = entry, timestamp_ms
@@ -70,5 +70,5 @@ class EventSeries:
                 del self._open[key]
             else:
                 lines.append(series.last.line(series.timestamp_ms, node_id, series.count))
-                self._open[key] = _OpenSeries(own_lines_left=0)
+                self._open[key] = _OpenSeries(separate_lines_left=0)
         return lines

@@ -26,7 +26,7 @@ from ottla.protocol.extensions.archive_names import ARGUMENTS, MIRROR_ARGUMENTS,
 from ottla.protocol.extensions.deleted_topics import UNDELETE
 from storage.process.slicing import pause
 
-ITEMS_MAX: Final = 100
+SHOWN_LIST_ITEMS_MAX: Final = 100
 """The most items of a list that a summary shows."""
 _HIDDEN_PLACEHOLDER: Final = "(hidden)"
 
@@ -61,7 +61,7 @@ _KNOWN_SETTINGS: Final = frozenset(
     | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
 )
 """The settings whose values a summary may show."""
-_PUBLIC_ARGUMENTS: Final = frozenset(
+_NON_SECRET_CALL_ARGUMENTS: Final = frozenset(
     {"name", "topics", "excluded_topics", "groups", "excluded_groups"}
     | {"bytes_per_second", "mechanism", "user"}
 )
@@ -91,13 +91,13 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
     return fields
 
 
-def call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
+def redacted_call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
     """Return the JSON arguments of one of Ottla's own calls, shortened and without secrets."""
     text = arguments[:_CALL_CHARACTERS_MAX].decode(errors="replace")
     return _without_secrets(text) if has_secrets else truncate_text(text)
 
 
-def call_subject(arguments: bytes, field: str) -> str | None:
+def call_resource_name(arguments: bytes, field: str) -> str | None:
     """Return the string in `field` of a call's JSON arguments, which identifies the resource that
     the call acts on. Returns None if the arguments are invalid.
     """
@@ -116,7 +116,7 @@ def _without_secrets(text: str) -> str:
     try:
         parsed = json.loads(text[:_CALL_CHARACTERS_MAX])
         return (
-            truncate_text(json.dumps(_public_value("", parsed)))
+            truncate_text(json.dumps(_value_or_placeholder("", parsed)))
             if isinstance(parsed, dict)
             else _HIDDEN_PLACEHOLDER
         )
@@ -124,16 +124,20 @@ def _without_secrets(text: str) -> str:
         return _HIDDEN_PLACEHOLDER
 
 
-def _public_value(name: str, value: object) -> object:
+def _value_or_placeholder(name: str, value: object) -> object:
     """Return a field's value, or a placeholder unless the field is known to be public.
 
     An address is hidden if it may contain a password.
     """
     if isinstance(value, dict):
         return {
-            key: _public_value(key, item) for key, item in value.items() if item not in (None, "")
+            key: _value_or_placeholder(key, item)
+            for key, item in value.items()
+            if item not in (None, "")
         }
-    is_public = name in _PUBLIC_ARGUMENTS or (name == "bootstrap" and "@" not in str(value))
+    is_public = name in _NON_SECRET_CALL_ARGUMENTS or (
+        name == "bootstrap" and "@" not in str(value)
+    )
     return value if is_public or isinstance(value, bool) else _HIDDEN_PLACEHOLDER
 
 
@@ -145,11 +149,11 @@ def _summarize_value(value: Any) -> Any:
     if isinstance(value, bool | int | float):
         return value
     if isinstance(value, list):
-        shown_items = [_summarize_value(item) for item in value[:ITEMS_MAX]]
+        shown_items = [_summarize_value(item) for item in value[:SHOWN_LIST_ITEMS_MAX]]
         return (
             shown_items
-            if len(value) <= ITEMS_MAX
-            else [*shown_items, f"and {len(value) - ITEMS_MAX} more"]
+            if len(value) <= SHOWN_LIST_ITEMS_MAX
+            else [*shown_items, f"and {len(value) - SHOWN_LIST_ITEMS_MAX} more"]
         )
     return summary(value)
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from broker.replication.manager import ReplicaManager
     from broker.replication.partition import Partition
-    from broker.rpc.links import Transport
+    from broker.rpc.links import InterBrokerTransport
     from ottla.core.clock import Clock
 
 BATCH_BYTES_MAX: Final = 500_000
@@ -38,12 +38,12 @@ shorter limit would cause a retry, which duplicates the entries.
 _POLL_SECONDS: Final = 0.1
 _TIMEOUT_MS: Final = 5_000
 _ACKS_ALL: Final = -1
-_LOST_RACE_CODES: Final = (ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.INVALID_PARTITIONS)
+_CONCURRENT_CREATION_CODES: Final = (ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.INVALID_PARTITIONS)
 """The errors that mean that another broker created the topic or added its partition at the same
 moment.
 """
 
-CONFIGS: Final[Mapping[str, str]] = {
+AUDIT_TOPIC_CONFIGS: Final[Mapping[str, str]] = {
     "cleanup.policy": "delete",
     "retention.ms": str(90 * 24 * 3_600_000),
     "retention.bytes": str(1024**3),
@@ -76,7 +76,7 @@ class AuditTopic:
         metadata: MetadataCache,
         controller: ControllerClient,
         clock: Clock,
-        links: Transport,
+        links: InterBrokerTransport,
     ) -> None:
         self._links = links
         self._name = name
@@ -92,7 +92,7 @@ class AuditTopic:
 
         Raises ProtocolError if the lines may be missing. They then have to be written again.
         """
-        leader = self._local_leader_partition() or await self._find_leader()
+        leader = self._local_leader_partition() or await self._wait_for_led_partition()
         size = count = 0
         for line in lines:
             size += len(line)
@@ -112,7 +112,7 @@ class AuditTopic:
         """Append the batch of another broker, and return once it is committed."""
         partition = self._local_leader_partition()
         if partition is None:
-            raise _not_leader()
+            raise _not_leader_error()
         await _with_timeout(_append(partition, bytearray(batch)))
         return b""
 
@@ -125,7 +125,7 @@ class AuditTopic:
                 return partition
         return None
 
-    async def _find_leader(self) -> Partition | int:
+    async def _wait_for_led_partition(self) -> Partition | int:
         """Wait until this broker leads a partition of the topic, and return that partition. If
         another broker leads this broker's partition, return that broker's id instead.
 
@@ -156,7 +156,7 @@ class AuditTopic:
             if partition is not None:
                 return partition
             await asyncio.sleep(_POLL_SECONDS)
-        raise _not_leader()
+        raise _not_leader_error()
 
     def _drained_or_cordoned(self) -> frozenset[int]:
         """Return the brokers that are drained or cordoned."""
@@ -168,7 +168,7 @@ class AuditTopic:
             new_topic = NewTopic(
                 self._name,
                 assignments={0: self._choose_replicas(self._replica_count)},
-                configs=CONFIGS,
+                configs=AUDIT_TOPIC_CONFIGS,
             )
             results = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)
         elif len(topic.partitions) < PARTITIONS_MAX:
@@ -180,7 +180,7 @@ class AuditTopic:
         else:
             raise ProtocolError(ErrorCode.INVALID_PARTITIONS, "the topic has too many partitions")
         for result in results:
-            if result.code and result.code not in _LOST_RACE_CODES:
+            if result.code and result.code not in _CONCURRENT_CREATION_CODES:
                 raise ProtocolError(result.code, result.message)
 
     def _choose_replicas(self, count: int) -> list[int]:
@@ -228,7 +228,7 @@ async def _with_timeout(work: Awaitable[object]) -> None:
         ) from None
 
 
-def _not_leader() -> ProtocolError:
+def _not_leader_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.NOT_LEADER_OR_FOLLOWER, "this broker leads no partition of the topic"
     )

@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from broker.api.configs.loggers import alter_loggers
-from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, kind_of
+from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, resource_kind_of
 from broker.api.configs.tiering import Broker, check_tiering
 from broker.control.commands import await_controller
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from controller.metadata.state import GROUP, TOPIC
 from ottla.core.configs.config_changes import ConfigChange
 from ottla.core.configs.config_spec import shown
@@ -44,7 +44,7 @@ class Resource(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class AlterResourceResult:
     """The result for one resource."""
 
     resource: Resource
@@ -61,7 +61,7 @@ async def alter_resources(
     check_access: Callable[[int, str], None],
     replace_all: bool,
     validate_only: bool,
-) -> list[Outcome]:
+) -> list[AlterResourceResult]:
     """Change the resources, and return an outcome for each, in their order.
 
     If the request names a resource twice, both entries are refused. `wanted` pairs each resource
@@ -73,7 +73,7 @@ async def alter_resources(
     """
     pairs = list(wanted)
     # Raise POLICY_VIOLATION if the request has too many resources.
-    check_count(pairs, "resources")
+    check_item_count(pairs, "resources")
     counts = Counter((resource.resource_type, resource.resource_name) for resource, _ in pairs)
     outcomes = []
     for resource, changes in paced(pairs):
@@ -85,7 +85,7 @@ async def alter_resources(
             check_access(resource.resource_type, resource.resource_name)
             if isinstance(changes, ProtocolError):
                 raise changes
-            kind = kind_of(resource.resource_type)
+            kind = resource_kind_of(resource.resource_type)
             _check_changes(resource, changes)
             name = resource.resource_name
             if kind == GROUP:
@@ -111,14 +111,15 @@ async def alter_resources(
             else:
                 alter_loggers(broker.node_id, name, changes, validate_only=validate_only)
         except ProtocolError as error:
-            outcomes.append(Outcome(resource, error.code, error.message))
+            outcomes.append(AlterResourceResult(resource, error.code, error.message))
         else:
-            outcomes.append(Outcome(resource))
+            outcomes.append(AlterResourceResult(resource))
     return outcomes
 
 
 def response_entries(
-    outcomes: Iterable[Outcome], make_entry: Callable[[int, str | None, int, str], EntryT]
+    outcomes: Iterable[AlterResourceResult],
+    make_entry: Callable[[int, str | None, int, str], EntryT],
 ) -> list[EntryT]:
     """Return the outcomes as entries of a response.
 
@@ -140,7 +141,7 @@ def _check_changes(resource: Resource, changes: Sequence[ConfigChange]) -> None:
     setting.
     """
     check_name(resource.resource_type, resource.resource_name)
-    check_count(changes, "settings")
+    check_item_count(changes, "settings")
     counts = Counter(change.key for change in changes)
     duplicates = [key for key, count in counts.items() if count > 1]
     if duplicates:

@@ -21,7 +21,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from broker.settings.declared import declared_settings, text_of, values
+from broker.settings.declared import declared_settings, format_setting_value, values
 from broker.settings.kafka import KAFKA_ALIASES
 from controller.generated import control_pb2
 from controller.metadata.rules import finalized_level
@@ -50,8 +50,8 @@ _SOURCE_DYNAMIC_DEFAULT_BROKER: Final = 3
 _SOURCE_STATIC_BROKER: Final = 4
 _SOURCE_DEFAULT: Final = 5
 VERSION_SETTING: Final = "ottla.version"
-LEVEL_MIN_SETTING: Final = "ottla.level.min"
-LEVEL_MAX_SETTING: Final = "ottla.level.max"
+METADATA_LEVEL_MIN_SETTING: Final = "ottla.level.min"
+METADATA_LEVEL_MAX_SETTING: Final = "ottla.level.max"
 """The names of pseudo-settings that report a node's software, for which Kafka's protocol has no
 other field.
 
@@ -77,7 +77,7 @@ _THROTTLE_SETTINGS: Final = frozenset(
 Synonyms = list[DescribeConfigsSynonym]
 
 
-def report_entry(name: str, text: str) -> DescribeConfigsResourceResult:
+def node_status_entry(name: str, text: str) -> DescribeConfigsResourceResult:
     """Return a piece of this node's status, in the form of a read-only setting."""
     return DescribeConfigsResourceResult(
         name=name,
@@ -88,7 +88,7 @@ def report_entry(name: str, text: str) -> DescribeConfigsResourceResult:
     )
 
 
-def controller_entries(
+def controller_version_entries(
     software: control_pb2.Software, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
     """Return the version and the range of `metadata.version` of a controller-only node.
@@ -103,13 +103,13 @@ def controller_entries(
             "The version of Ottla that this node runs.",
         ),
         (
-            LEVEL_MIN_SETTING,
+            METADATA_LEVEL_MIN_SETTING,
             software.level_min,
             ConfigType.INT,
             "The lowest metadata.version that it supports.",
         ),
         (
-            LEVEL_MAX_SETTING,
+            METADATA_LEVEL_MAX_SETTING,
             software.level_max,
             ConfigType.INT,
             "The highest metadata.version that it supports.",
@@ -143,14 +143,14 @@ class BrokerSetting:
     secret: bool = False
 
 
-class ConfigView:
+class BrokerConfigView:
     """The settings that apply to this broker: those of its file, and those changed at run time."""
 
     def __init__(self, node_id: int, settings: object, state: ClusterState) -> None:
         self._file_settings = broker_settings(settings)
         # The run-time values of this broker, and those for all brokers.
-        self._broker_overrides = _broker_values(state, str(node_id))
-        self._cluster_values = _broker_values(state, ALL_BROKERS)
+        self._broker_overrides = _dynamic_broker_values(state, str(node_id))
+        self._cluster_values = _dynamic_broker_values(state, ALL_BROKERS)
         # As in Kafka (KIP-966), the cluster always has this default.
         if finalized_level(state) >= Level.DEFAULT_MIN_ISR:
             self._cluster_values.setdefault(
@@ -211,7 +211,7 @@ class ConfigView:
             known_names if names is None else [name for name in names if name in known_names]
         )
         entries = [
-            self._derived_entry(name)
+            self._alias_entry(name)
             if name in _CANONICAL_NAME_BY_ALIAS
             else self._broker_entry(self._file_settings[name])
             for name in sorted(selected_names)
@@ -270,7 +270,7 @@ class ConfigView:
             documentation=setting.documentation,
         )
 
-    def _derived_entry(self, name: str) -> DescribeConfigsResourceResult:
+    def _alias_entry(self, name: str) -> DescribeConfigsResourceResult:
         """Return the entry for an alternative name of a setting, such as log.retention.hours.
 
         The entry is read-only, and its source is never a run-time value. A tool that changes one
@@ -317,13 +317,13 @@ class ConfigView:
         return synonyms
 
 
-def _public_text(value: object) -> str | None:
+def _redacted_text(value: object) -> str | None:
     """Return a setting's value as text, without any secrets in it."""
-    text = text_of(value)
+    text = format_setting_value(value)
     return text and without_secrets(text)
 
 
-def _broker_values(state: ClusterState, name: str) -> dict[str, str]:
+def _dynamic_broker_values(state: ClusterState, name: str) -> dict[str, str]:
     """Return the run-time settings of the broker `name`, or of `ALL_BROKERS`.
 
     Settings that only a later release of Ottla defines are omitted.
@@ -353,8 +353,8 @@ def broker_settings(settings: object) -> dict[str, BrokerSetting]:
             name,
             spec.documentation,
             _PASSWORD_TYPE if spec.secret else spec.config_type.value,
-            _public_text(configured_values.get(name, spec.default)),
-            text_of(spec.default),
+            _redacted_text(configured_values.get(name, spec.default)),
+            format_setting_value(spec.default),
             spec.required,
             spec.secret,
         )

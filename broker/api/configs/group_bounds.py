@@ -16,7 +16,7 @@ from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def _bound_names(name: str) -> tuple[str, str]:
+def _min_max_setting_names(name: str) -> tuple[str, str]:
     """Return the names of the broker's settings for the minimum and the maximum of a group's
     setting.
     """
@@ -24,9 +24,9 @@ def _bound_names(name: str) -> tuple[str, str]:
     return f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
 
 
-_BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
+_BOUND_SETTINGS_BY_CONFIG: Final[Mapping[str, tuple[str | None, str]]] = {
     **{
-        name: _bound_names(name)
+        name: _min_max_setting_names(name)
         for name in (
             group_configs.SESSION_TIMEOUT_MS,
             group_configs.HEARTBEAT_INTERVAL_MS,
@@ -73,7 +73,7 @@ class GroupBounds:
         new_settings = dict(kept)
         for change in changes:
             new_settings.pop(change.key, None)
-            if change.operation is ConfigOperation.SET and change.key in _BOUNDS:
+            if change.operation is ConfigOperation.SET and change.key in _BOUND_SETTINGS_BY_CONFIG:
                 config = group_configs.GROUP_CONFIGS[change.key]
                 new_settings[change.key] = text = config.canonical(change.value or "")
                 if config.fault(text) is not None:
@@ -93,7 +93,7 @@ class GroupBounds:
 
         The message begins as Kafka's does, because programs match it.
         """
-        min_setting, max_setting = _BOUNDS[name]
+        min_setting, max_setting = _BOUND_SETTINGS_BY_CONFIG[name]
         low = 0 if min_setting is None else self._values[min_setting]
         high = self._values[max_setting]
         if not low <= value <= high:

@@ -44,12 +44,12 @@ def _find_volatile_folders(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
     The future is cached, so that a disk that hangs occupies only one thread.
     """
     thread = ThreadPoolExecutor(1, "host")
-    volatile_folders = thread.submit(lambda: tuple(filter(_is_volatile, folders)))
+    volatile_folders = thread.submit(lambda: tuple(filter(_is_on_volatile_file_system, folders)))
     thread.shutdown(wait=False)
     return volatile_folders
 
 
-def _is_volatile(folder: str) -> bool:
+def _is_on_volatile_file_system(folder: str) -> bool:
     with contextlib.suppress(OSError):  # the node reports a failed directory as a problem
         identity = mount_identity(folder) or ""
         return any(f":{kind}:" in identity for kind in _VOLATILE_FILE_SYSTEMS)

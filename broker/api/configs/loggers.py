@@ -5,8 +5,8 @@ of its package or module, and without a level of its own it inherits its parent'
 
     root  →  kafka  →  broker, controller, storage  →  broker.replication, …
 
-`kafka` is the parent of all of Ottla's loggers, as it is in Kafka. `ALIASES` maps some more of
-Kafka's logger names to the Ottla logger that reports the same events.
+`kafka` is the parent of all of Ottla's loggers, as it is in Kafka. `KAFKA_LOGGER_ALIASES` maps some
+more of Kafka's logger names to the Ottla logger that reports the same events.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 
 logger = logging.getLogger(__name__)
 
-ROOT: Final = "root"
+ROOT_LOGGER_NAME: Final = "root"
 KAFKA_LOGGER_NAME: Final = "kafka"
-PACKAGES: Final = ("broker", "controller", "storage")
-ALIASES: Final[Mapping[str, str]] = {
+LOGGER_PACKAGES: Final = ("broker", "controller", "storage")
+KAFKA_LOGGER_ALIASES: Final[Mapping[str, str]] = {
     "kafka.cluster.Replica": "broker.replication.leader",
     "kafka.controller": "controller",
     "kafka.coordinator": "broker.coordinators",
@@ -59,7 +59,7 @@ def describe_loggers(
     node_id: int, resource_name: str, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
     """Return the level that applies to each logger, or to those of `names` that exist."""
-    _check_node(node_id, resource_name)
+    _check_names_this_node(node_id, resource_name)
     loggers = _loggers()
     return [
         DescribeConfigsResourceResult(
@@ -81,7 +81,7 @@ def alter_loggers(
     Raises INVALID_CONFIG for an unknown logger or level. Raises INVALID_REQUEST if the request
     names another node, uses APPEND or SUBTRACT, or deletes the root's level.
     """
-    _check_node(node_id, resource_name)
+    _check_names_this_node(node_id, resource_name)
     loggers = _loggers()
     levels = {change.key: _requested_level(change, loggers) for change in changes}
     if validate_only:
@@ -102,21 +102,21 @@ def _loggers() -> dict[str, logging.Logger]:
     """Return the loggers by name. A module's logger appears when the node first uses the module."""
     names = {
         name: name
-        for name in [*logging.root.manager.loggerDict, *PACKAGES]
-        if name.partition(".")[0] in PACKAGES
+        for name in [*logging.root.manager.loggerDict, *LOGGER_PACKAGES]
+        if name.partition(".")[0] in LOGGER_PACKAGES
     }
-    names |= {KAFKA_LOGGER_NAME: KAFKA_LOGGER_NAME, **ALIASES}
+    names |= {KAFKA_LOGGER_NAME: KAFKA_LOGGER_NAME, **KAFKA_LOGGER_ALIASES}
     loggers = {name: logging.getLogger(target) for name, target in names.items()}
-    for package in PACKAGES:
+    for package in LOGGER_PACKAGES:
         loggers[package].parent = loggers[KAFKA_LOGGER_NAME]
-    return {ROOT: logging.getLogger(), **loggers}
+    return {ROOT_LOGGER_NAME: logging.getLogger(), **loggers}
 
 
 def _level_name(level: int) -> str:
     return next((name for name, number in LEVELS.items() if number <= level), "TRACE")
 
 
-def _check_node(node_id: int, resource_name: str) -> None:
+def _check_names_this_node(node_id: int, resource_name: str) -> None:
     if resource_name != str(node_id):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
@@ -139,7 +139,7 @@ def _requested_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]
             "their names",
         )
     if change.operation is ConfigOperation.DELETE:
-        if change.key == ROOT:
+        if change.key == ROOT_LOGGER_NAME:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, "the root logger needs a level; set another one"
             )

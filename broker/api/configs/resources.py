@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import Authorizer
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.api.security.session import Session
 from controller.metadata.state import BROKER, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -34,7 +34,7 @@ KINDS_BY_TYPE: Final = {
 """The types of resources that have settings here, by Kafka's number (ConfigResource.Type)."""
 
 
-def kind_of(resource_type: int) -> str:
+def resource_kind_of(resource_type: int) -> str:
     """Return Ottla's name for one of Kafka's numeric resource types.
 
     Raises INVALID_REQUEST if the type has no settings here.
@@ -49,10 +49,10 @@ def kind_of(resource_type: int) -> str:
         ) from None
 
 
-def access_to_configs(operation: Operation) -> tuple[Access, ...]:
+def access_to_configs(operation: Operation) -> tuple[RequiredAccess, ...]:
     """Return the rights for a request that applies `operation` to the settings of any resource."""
     return tuple(
-        Access(operation, resource, checked_by_handler=True, note=f"Settings of {whose}.")
+        RequiredAccess(operation, resource, checked_by_handler=True, note=f"Settings of {whose}.")
         for resource, whose in (
             (ResourceType.TOPIC, "topics"),
             (ResourceType.GROUP, "groups"),
@@ -73,7 +73,7 @@ def check_access(
     )
     if acl_resource_type is None:
         acl_resource_type, name = ResourceType.CLUSTER, CLUSTER_NAME
-    Permission(authorizer, session, Access(operation, acl_resource_type)).check(name)
+    PermissionChecker(authorizer, session, RequiredAccess(operation, acl_resource_type)).check(name)
 
 
 def check_name(resource_type: int, name: str) -> None:

@@ -29,7 +29,7 @@ broker behind such a firewall would count as dead again and again.
 _NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
-class Departures:
+class DepartedBrokerTracker:
     """Tracks the brokers that were just fenced, or whose process has just died.
 
     The metadata alone does not let clients fail over quickly. Responses therefore treat two kinds

@@ -34,10 +34,10 @@ def live_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> En
     broker = state.brokers.get(broker_id)
     if broker is None or broker.fenced:
         return None
-    return last_endpoint(state, broker_id, listener_name)
+    return registered_endpoint(state, broker_id, listener_name)
 
 
-def last_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> Endpoint | None:
+def registered_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> Endpoint | None:
     """Return the endpoint of a registered broker on the listener, even if the broker is fenced."""
     broker = state.brokers.get(broker_id)
     for endpoint in broker.endpoints if broker is not None else ():
@@ -46,7 +46,7 @@ def last_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> En
     return None
 
 
-def controller_for_clients(state: ClusterState, listener_name: str) -> int:
+def advertised_controller_id(state: ClusterState, listener_name: str) -> int:
     """Return the broker to which clients send admin requests, or -1 if no broker is alive.
 
     Every broker forwards these requests to the active controller. The result is the active

@@ -16,20 +16,20 @@ from typing import TYPE_CHECKING, Final
 from ottla.core.errors import ProtocolError
 
 if TYPE_CHECKING:
-    from broker.api.discovery.departures import Departures
+    from broker.api.discovery.departures import DepartedBrokerTracker
     from broker.control.metadata_cache import MetadataCache
-    from controller.active.fencing import RefusalProbe
+    from controller.active.fencing import ConnectionRefusedProbe
     from ottla.core.clock import Clock
 
 CHECK_VALID_MS: Final = 20
 """How long the result of a check is valid."""
-DIAL_MS_MAX: Final = 50
+CONNECT_WAIT_MS_MAX: Final = 50
 """How long a response waits for a host that neither accepts nor refuses the connection."""
 FENCE_WAIT_MS_MAX: Final = 100
 """How long responses wait for the controller to fence a broker, counted from its refusal."""
 
 
-class PeerCheck:
+class LeaderLivenessCheck:
     """Connects to the leaders that a response is about to name, to find dead ones.
 
     When a leader dies, its clients request metadata within a millisecond. No broker has noticed the
@@ -44,8 +44,8 @@ class PeerCheck:
     Metadata requests are rare. If there are many, the result of a broker's check is reused for
     `CHECK_VALID_MS`.
 
-    The argument `refuses` tries one connection, takes at most `DIAL_MS_MAX`, and returns whether
-    the host refused. Dead brokers are recorded in `departures`.
+    The argument `refuses` tries one connection, takes at most `CONNECT_WAIT_MS_MAX`, and returns
+    whether the host refused. Dead brokers are recorded in `departures`.
     """
 
     __slots__ = (
@@ -62,8 +62,8 @@ class PeerCheck:
         self,
         node_id: int,
         metadata: MetadataCache,
-        departures: Departures,
-        refuses: RefusalProbe,
+        departures: DepartedBrokerTracker,
+        refuses: ConnectionRefusedProbe,
         clock: Clock,
     ) -> None:
         self._node_id = node_id
@@ -140,7 +140,7 @@ class PeerCheck:
             self._departures.note_connection_not_refused(broker_id, now_ms)
 
 
-ADDRESS_TTL_MS: Final = 5_000
+DNS_CACHE_TTL_MS: Final = 5_000
 LOOK_UP_MS_MAX: Final = 50
 """How long a check waits for a DNS look-up.
 
@@ -151,17 +151,17 @@ A slower look-up continues in the background, and the next check uses its result
 class CachingRefusalProbe:
     """Checks whether a host refuses connections, and caches the addresses of its name.
 
-    The addresses of a name are cached for `ADDRESS_TTL_MS`, and so is a failed look-up. If a cached
-    address refuses a connection, this proves nothing: the name may have a new address, and the old
-    one may belong to another host. The name is then looked up again, and its current addresses are
-    checked.
+    The addresses of a name are cached for `DNS_CACHE_TTL_MS`, and so is a failed look-up. If a
+    cached address refuses a connection, this proves nothing: the name may have a new address, and
+    the old one may belong to another host. The name is then looked up again, and its current
+    addresses are checked.
 
     The argument `refuses` returns whether one IP address refuses a connection.
     """
 
     __slots__ = ("_address_cache", "_clock", "_look_ups", "_refuses")
 
-    def __init__(self, refuses: RefusalProbe, clock: Clock) -> None:
+    def __init__(self, refuses: ConnectionRefusedProbe, clock: Clock) -> None:
         self._refuses = refuses
         self._clock = clock
         self._address_cache: dict[str, tuple[int, list[str]]] = {}
@@ -170,23 +170,27 @@ class CachingRefusalProbe:
         self._look_ups: dict[str, asyncio.Task[None]] = {}
 
     async def __call__(self, host: str, port: int) -> bool:
-        if _is_address(host):
+        if _is_ip_address(host):
             return await self._refuses(host, port)
         cached_addresses = self._addresses(host)
-        if cached_addresses is not None and not await self._all_refuse(cached_addresses, port):
+        if cached_addresses is not None and not await self._all_addresses_refuse(
+            cached_addresses, port
+        ):
             return False
         look_up = self._look_ups.get(host)
         if look_up is None:
             look_up = self._look_ups[host] = asyncio.create_task(self._look_up(host))
         await asyncio.wait([look_up], timeout=LOOK_UP_MS_MAX / 1000)
-        return look_up.done() and await self._all_refuse(self._addresses(host) or [], port)
+        return look_up.done() and await self._all_addresses_refuse(
+            self._addresses(host) or [], port
+        )
 
     def _addresses(self, host: str) -> list[str] | None:
         """Return the cached addresses of a name, or None if they are unknown or have expired."""
         until_ms, addresses = self._address_cache.get(host, (0, []))
         return addresses if self._clock.now_ms() < until_ms else None
 
-    async def _all_refuse(self, addresses: list[str], port: int) -> bool:
+    async def _all_addresses_refuse(self, addresses: list[str], port: int) -> bool:
         refused = await asyncio.gather(*(self._refuses(address, port) for address in addresses))
         return bool(refused) and all(refused)
 
@@ -207,10 +211,10 @@ class CachingRefusalProbe:
         addresses = list(
             dict.fromkeys(str(socket_address[0]) for *_, socket_address in address_infos)
         )
-        self._address_cache[host] = now_ms + ADDRESS_TTL_MS, addresses
+        self._address_cache[host] = now_ms + DNS_CACHE_TTL_MS, addresses
 
 
-def _is_address(host: str) -> bool:
+def _is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -21,7 +21,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from broker.confirmation.verdict import possible_successors
+from broker.confirmation.verdict import possible_new_leaders
 from ottla.core.errors import ErrorCode
 from storage.process.slicing import paced
 
@@ -63,7 +63,7 @@ def disconnect_stuck_client(
     """
     if not any(
         partition.leader_id not in verdict.silent
-        and not verdict.silent.isdisjoint(possible_successors(state, partition))
+        and not verdict.silent.isdisjoint(possible_new_leaders(state, partition))
         for topic in topics
         for partition in paced(topic.partitions)
     ):
@@ -95,7 +95,7 @@ def refer_client_to_other_brokers(
         for entry in paced(topic.partitions):
             if entry.leader_id != verdict.node_id:
                 must_ask_another_broker |= not (
-                    verdict.is_metadata_current or verdict.agrees_with(entry.leader_id)
+                    verdict.is_metadata_current or verdict.is_up_to_date_with(entry.leader_id)
                 )
                 continue
             partition = state.partition(topic.topic_id, entry.partition_index)

@@ -29,8 +29,8 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, detach, pause
 
 if TYPE_CHECKING:
     from broker.api.fetching.history import FetchHistory
-    from broker.api.fetching.wire import Codec, PartitionKey, Position, TopicKey
-    from broker.replication.interfaces import Offsets
+    from broker.api.fetching.wire import Codec, PartitionFetchPosition, PartitionKey, TopicKey
+    from broker.replication.interfaces import ConsumerVisibleOffsets
     from broker.replication.partition import Partition
 
 NO_SESSION: Final = 0
@@ -41,7 +41,7 @@ FetcherKey: TypeAlias = tuple[str, str]
 _get_rank: Final = attrgetter("rank")
 
 
-class Waiter(Protocol):
+class WaitingFetch(Protocol):
     """A fetch that has no response yet."""
 
     def wake(self, partition: FetchedPartition | None) -> None:
@@ -62,7 +62,7 @@ class FetchedPartition:
     current_leader_epoch: int
     """The leader epoch that the client knows, or -1 if the epoch is not checked."""
     last_fetched_epoch: int = -1
-    known: Offsets | None = None
+    known: ConsumerVisibleOffsets | None = None
     """The high watermark, last stable offset and log start offset that the client received last, or
     will receive with the next full response.
     """
@@ -82,7 +82,7 @@ class FetchedPartition:
     """
 
     @classmethod
-    def from_position(cls, topic: TopicKey, position: Position) -> FetchedPartition:
+    def from_position(cls, topic: TopicKey, position: PartitionFetchPosition) -> FetchedPartition:
         index, leader_epoch, fetch_offset, bytes_max = position
         return cls(topic, index, fetch_offset, bytes_max, leader_epoch)
 
@@ -124,7 +124,7 @@ class FetchSession:
     A fetch without a session id uses a temporary instance, which has `is_closed` set.
     """
 
-    includes_idle = False
+    responds_with_idle_partitions = False
     """Whether each response also includes the idle partitions."""
 
     def __init__(self, by_topic_id: bool, owner: str = "") -> None:
@@ -148,7 +148,7 @@ class FetchSession:
 
         If a fetch has a different key, all partitions are read again.
         """
-        self.waiters: dict[Waiter, None] = {}
+        self.waiters: dict[WaitingFetch, None] = {}
         self._ranks = count()
         # How many partitions `note_read` has removed from `changed` since it rebuilt that dict.
         self._removals = 0
@@ -169,7 +169,7 @@ class FetchSession:
         self.changed[partition] = None
         return partition
 
-    def move(self, topic: TopicKey, position: Position) -> FetchedPartition | None:
+    def move(self, topic: TopicKey, position: PartitionFetchPosition) -> FetchedPartition | None:
         """Change a partition's position like `put`, without a new object.
 
         Returns the partition, or None if the session lacks it.
@@ -187,7 +187,7 @@ class FetchSession:
             and partition.known is not None
         ):
             self.changed.pop(partition, None)
-            self.note_idle(partition, partition.known)
+            self.store_idle_offsets(partition, partition.known)
         else:
             partition.current_leader_epoch, partition.last_fetched_epoch = leader_epoch, -1
             partition.idle_offset = None
@@ -213,7 +213,10 @@ class FetchSession:
         return sorted(self.changed, key=_get_rank)
 
     def note_read(
-        self, partition: FetchedPartition, replica: Partition, idle_at: Offsets | None
+        self,
+        partition: FetchedPartition,
+        replica: Partition,
+        idle_at: ConsumerVisibleOffsets | None,
     ) -> None:
         """Record that a partition was read, and subscribe it to the replica's changes.
 
@@ -223,7 +226,7 @@ class FetchSession:
             return  # another request has removed the partition during a pause
         partition.subscribe(replica)
         if idle_at is not None:
-            self.note_idle(partition, idle_at)
+            self.store_idle_offsets(partition, idle_at)
             self.changed.pop(partition, None)
             self._removals += 1
             if self._removals > STEPS_BEFORE_FIRST_PAUSE + len(self.changed):
@@ -231,7 +234,9 @@ class FetchSession:
                 # iteration would visit its empty slots.
                 self.changed, self._removals = dict.fromkeys([*self.changed]), 0
 
-    def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
+    def store_idle_offsets(
+        self, partition: FetchedPartition, offsets: ConsumerVisibleOffsets
+    ) -> None:
         """Record the offsets with which the partition has become idle."""
         partition.known = offsets
 
@@ -262,7 +267,7 @@ class FetchSession:
         for waiter in self.waiters:
             waiter.wake(None)
 
-    def leave(self, waiter: Waiter) -> None:
+    def leave(self, waiter: WaitingFetch) -> None:
         """Remove a fetch that has finished waiting. The last fetch frees a closed session."""
         self.waiters.pop(waiter, None)
         if self.is_closed:

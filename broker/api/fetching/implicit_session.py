@@ -20,10 +20,10 @@ from broker.api.fetching.fetched_partitions import NO_SESSION, FetchedPartition,
 from broker.api.fetching.wire import TopicKey
 
 if TYPE_CHECKING:
-    from broker.api.fetching.wire import Codec, Topic
-    from broker.replication.interfaces import Offsets
+    from broker.api.fetching.wire import Codec, EncodedTopic
+    from broker.replication.interfaces import ConsumerVisibleOffsets
 
-CHANGES_MAX: Final = 1_000
+PARTITION_CHANGES_MAX: Final = 1_000
 """The most partitions that one request may add, move or remove, because `update` blocks the event
 loop. A session with more partitions is built up over several requests.
 """
@@ -36,7 +36,7 @@ class ImplicitSession(FetchSession):
     It serves one request at a time, all with the same version and isolation level.
     """
 
-    includes_idle = True
+    responds_with_idle_partitions = True
 
     def __init__(self, codec: Codec, committed_only: bool, owner: str) -> None:
         super().__init__(codec.by_topic_id, owner)
@@ -49,12 +49,12 @@ class ImplicitSession(FetchSession):
         # The topics and partitions of the current request, in its order.
         self._topics: list[tuple[TopicKey, list[FetchedPartition]]] = []
 
-    def update(self, topics: list[Topic]) -> bool:
+    def update(self, topics: list[EncodedTopic]) -> bool:
         """Apply the partitions of a request. Returns False if it has too many changes, or names a
         partition twice.
         """
         self._topics = []
-        changes_left = CHANGES_MAX
+        changes_left = PARTITION_CHANGES_MAX
         requested: list[FetchedPartition] = []
         for topic, data in topics:
             if not data:
@@ -101,7 +101,9 @@ class ImplicitSession(FetchSession):
     def _changed_in_order(self) -> list[FetchedPartition]:
         return [*filter(self.changed.__contains__, self.listed())]
 
-    def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
+    def store_idle_offsets(
+        self, partition: FetchedPartition, offsets: ConsumerVisibleOffsets
+    ) -> None:
         partition.known = offsets
         encode = self.codec.encode_partition
         partition.response_bytes = encode(partition.index, offsets, b"", self.committed_only)

@@ -32,9 +32,9 @@ from storage.process.threads import decompressed_records, read_bytes
 if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
-MESSAGE_SET_VERSION_MAX: Final = 3
+MESSAGE_SET_FETCH_VERSION_MAX: Final = 3
 MESSAGE_SET_BYTES_MAX: Final = 64 * 1024
-SLICES_MAX: Final = 16
+SCANNED_SLICES_MAX: Final = 16
 """The most log slices (runs of batches) that one fetch reads in search of a record for the client.
 
 Aborted and compacted transactions can leave slices without any such record.
@@ -42,9 +42,9 @@ Aborted and compacted transactions can leave slices without any such record.
 
 _WORK_STEPS_PER_RECORD: Final = 4
 _VALID_TIMESTAMP_RANGE: Final = range(-(2**63), 2**63)
-_MESSAGE_HEADER: Final = Struct(">qiI")  # offset, size, crc
-_FORMAT_0_BODY: Final = Struct(">bb")  # format, attributes
-_FORMAT_1_BODY: Final = Struct(">bbq")  # and the timestamp
+_MESSAGE_HEADER_STRUCT: Final = Struct(">qiI")  # offset, size, crc
+_FORMAT_0_BODY_STRUCT: Final = Struct(">bb")  # format, attributes
+_FORMAT_1_BODY_STRUCT: Final = Struct(">bbq")  # and the timestamp
 _LENGTH_STRUCT: Final = Struct(">i")
 _LOG_APPEND_TIME_BIT: Final = 8  # an attribute: the broker has set the timestamp
 
@@ -75,7 +75,7 @@ def message_set(
     are returned.
     """
     log_slice: LogSlice | None = first
-    for _ in range(SLICES_MAX):
+    for _ in range(SCANNED_SLICES_MAX):
         if log_slice is None:
             return None
         try:
@@ -134,13 +134,13 @@ def _append_message(
     timestamp_delta, cursor = read_varint(data, cursor + 1)
     offset_delta, cursor = read_varint(data, cursor)
     start = len(out)
-    out += bytes(_MESSAGE_HEADER.size)
+    out += bytes(_MESSAGE_HEADER_STRUCT.size)
     if version < 2:
-        out += _FORMAT_0_BODY.pack(0, 0)
+        out += _FORMAT_0_BODY_STRUCT.pack(0, 0)
     elif header.log_append_time:
-        out += _FORMAT_1_BODY.pack(1, _LOG_APPEND_TIME_BIT, header.max_timestamp)
+        out += _FORMAT_1_BODY_STRUCT.pack(1, _LOG_APPEND_TIME_BIT, header.max_timestamp)
     elif header.base_timestamp + timestamp_delta in _VALID_TIMESTAMP_RANGE:
-        out += _FORMAT_1_BODY.pack(1, 0, header.base_timestamp + timestamp_delta)
+        out += _FORMAT_1_BODY_STRUCT.pack(1, 0, header.base_timestamp + timestamp_delta)
     else:
         raise DecodeError("a record's timestamp does not fit 64 bits")
     for _ in ("key", "value"):
@@ -149,6 +149,6 @@ def _append_message(
         if length > 0:
             out += data[cursor : cursor + length]
             cursor += length
-    with memoryview(out)[start + _MESSAGE_HEADER.size :] as body:
+    with memoryview(out)[start + _MESSAGE_HEADER_STRUCT.size :] as body:
         size, crc = len(body) + 4, crc32(body)
-    _MESSAGE_HEADER.pack_into(out, start, header.base_offset + offset_delta, size, crc)
+    _MESSAGE_HEADER_STRUCT.pack_into(out, start, header.base_offset + offset_delta, size, crc)

@@ -11,10 +11,10 @@ An incremental response omits the partitions that have nothing new. This module 
 receives the time as `now_ms`, and a random generator for the ids.
 
 The number of sessions and the number of partitions in all sessions are limited. When a limit is
-reached, the session that was used longest ago is closed if it was idle for EVICTION_MS. If it was
-not, the new client is served without a session, as in Kafka. Unlike Kafka, the cache is shared
-fairly: before a user is denied a session, a session of the user with the most sessions is closed
-if that user has clearly more. No user can take all partitions.
+reached, the session that was used longest ago is closed if it was idle for
+SESSION_EVICTABLE_AFTER_MS. If it was not, the new client is served without a session, as in Kafka.
+Unlike Kafka, the cache is shared fairly: before a user is denied a session, a session of the user
+with the most sessions is closed if that user has clearly more. No user can take all partitions.
 
 An *implicit* session is one that the broker keeps for a connection whose client does not use
 sessions (implicit_session.py). A *fetcher* is a client id together with a host. The type `Session`
@@ -40,19 +40,19 @@ from broker.api.fetching.fetched_partitions import (
 from broker.api.fetching.history import FetchHistory
 from broker.api.fetching.implicit_session import ImplicitSession
 from broker.api.fetching.wire import PartitionKey, TopicKey
-from broker.ports.fair_share import FairShareBudget, ItemsByOwner, owner_of
+from broker.ports.fair_share import FairShareBudget, ItemsByOwner, fair_share_owner
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.memory import BufferKind, budget
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
-    from broker.api.fetching.wire import Codec, Topic
+    from broker.api.fetching.wire import Codec, EncodedTopic
     from broker.api.security.session import Session
-    from broker.replication.interfaces import Offsets
+    from broker.replication.interfaces import ConsumerVisibleOffsets
 
-EVICTION_MS: Final = 120_000
+SESSION_EVICTABLE_AFTER_MS: Final = 120_000
 SESSIONS_MAX: Final = 1_000
-PARTITIONS_MAX: Final = 200_000
+CACHED_PARTITIONS_MAX: Final = 200_000
 _MEMORY_BYTES_PER_PARTITION: Final = 700
 _EPOCH_MAX: Final = 2**31 - 1
 FINAL_EPOCH: Final = -1
@@ -74,7 +74,7 @@ class FetchContext(NamedTuple):
         return self.session.session_id
 
     def note_response(
-        self, partition: FetchedPartition, offsets: Offsets | None, size: int
+        self, partition: FetchedPartition, offsets: ConsumerVisibleOffsets | None, size: int
     ) -> bool:
         """Return whether the response must include the partition, and store `offsets` as the values
         that the client has received.
@@ -96,8 +96,8 @@ class FetchSessionCache:
         source: random.Random,
         *,
         sessions_max: int = SESSIONS_MAX,
-        partitions_max: int = PARTITIONS_MAX,
-        eviction_ms: int = EVICTION_MS,
+        partitions_max: int = CACHED_PARTITIONS_MAX,
+        eviction_ms: int = SESSION_EVICTABLE_AFTER_MS,
         now_ms: int = 0,
     ) -> None:
         self._history = FetchHistory(now_ms)
@@ -167,7 +167,7 @@ class FetchSessionCache:
         """
         session = self._sessions.get(session_id)
         if session is None or session.by_topic_id != by_topic_id or session.epoch != session_epoch:
-            raise ProtocolError(_mismatch_code(session, by_topic_id))
+            raise ProtocolError(_session_mismatch_error_code(session, by_topic_id))
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
         session.used_ms = now_ms
         self._open.move_to_end(session)
@@ -196,7 +196,12 @@ class FetchSessionCache:
             self._remove(session)
 
     def implicit(
-        self, client: Session, codec: Codec, committed_only: bool, topics: list[Topic], now_ms: int
+        self,
+        client: Session,
+        codec: Codec,
+        committed_only: bool,
+        topics: list[EncodedTopic],
+        now_ms: int,
     ) -> ImplicitSession | None:
         """Apply a request without a session to the implicit session of its connection.
 
@@ -208,7 +213,7 @@ class FetchSessionCache:
             return None
         is_usable = session is not None and session.codec is codec and not session.is_closed
         if session is None or not is_usable or session.committed_only != committed_only:
-            session = self._open_implicit(client, codec, committed_only, now_ms)
+            session = self._open_implicit_session(client, codec, committed_only, now_ms)
         session.used_ms = now_ms
         self._open.move_to_end(session)
         count_before = len(session.partitions)
@@ -228,7 +233,7 @@ class FetchSessionCache:
                 return None
         return session if is_complete and session.partitions else None
 
-    def _open_implicit(
+    def _open_implicit_session(
         self, client: Session, codec: Codec, committed_only: bool, now_ms: int
     ) -> ImplicitSession:
         """Replace the connection's implicit session by a new one, which closes with the
@@ -239,7 +244,7 @@ class FetchSessionCache:
             closed.add_done_callback(lambda _: self._close(self._implicit.pop(client)))
             client.cancel_on_close(closed)
         self._close(self._implicit.get(client))
-        owner = owner_of(client.principal, client.host)
+        owner = fair_share_owner(client.principal, client.host)
         session = self._implicit[client] = ImplicitSession(codec, committed_only, owner)
         self._register(session, (client.client_id or "", client.host), now_ms)
         session.is_closed, self._open[session] = False, None
@@ -249,7 +254,7 @@ class FetchSessionCache:
         session.fetcher, session.history, session.used_ms = fetcher, self._history, now_ms
         self._all_sessions[session] = None
 
-    def by_fetcher(self) -> dict[FetcherKey, list[FetchSession]]:
+    def sessions_by_fetcher(self) -> dict[FetcherKey, list[FetchSession]]:
         """Return the sessions of each client, for `silent_ms`."""
         sessions_by_fetcher: dict[FetcherKey, list[FetchSession]] = {}
         for session in paced([*self._all_sessions]):
@@ -266,8 +271,8 @@ class FetchSessionCache:
         """Return a lower bound for how long a client with these sessions has fetched none of
         `keys`.
 
-        `sessions` are the client's sessions from `by_fetcher`. A fetch that still waits counts as a
-        fetch at `now_ms`.
+        `sessions` are the client's sessions from `sessions_by_fetcher`. A fetch that still waits
+        counts as a fetch at `now_ms`.
         """
         times_ms = [
             now_ms if session.waiters else session.used_ms
@@ -359,7 +364,7 @@ class FetchSessionCache:
             session.session_id, session.is_closed = NO_SESSION, True
 
 
-def _mismatch_code(session: FetchSession | None, by_topic_id: bool) -> ErrorCode:
+def _session_mismatch_error_code(session: FetchSession | None, by_topic_id: bool) -> ErrorCode:
     if session is None:
         return ErrorCode.FETCH_SESSION_ID_NOT_FOUND
     if session.by_topic_id != by_topic_id:

@@ -22,14 +22,20 @@ from functools import cache, lru_cache
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from broker.api.kafka_fields import CLASSIC, FAST_DECODE_ERRORS, FLEXIBLE, Bytes, read_topic_id
+from broker.api.kafka_fields import (
+    CLASSIC_ENCODING,
+    FAST_DECODE_ERRORS,
+    FLEXIBLE_ENCODING,
+    Bytes,
+    read_topic_id,
+)
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
-    from broker.replication.interfaces import Offsets
+    from broker.replication.interfaces import ConsumerVisibleOffsets
 
 VERSIONS: Final = range(9, 19)
-FOLLOWER_FETCH_VERSION: Final = 11
+FETCH_FROM_FOLLOWER_VERSION: Final = 11
 """The first version with racks and preferred read replicas (KIP-392)."""
 TOPICS_MAX: Final = 2_000
 _FLEXIBLE_VERSION: Final = 12
@@ -40,8 +46,8 @@ _TRAILER_BYTES_MAX: Final = 4_096
 
 _REQUEST_LIMITS_STRUCT: Final = Struct(">iiib")
 _PARTITION_INDEX_STRUCT: Final = Struct(">i")
-_CLASSIC_PARTITION: Final = Struct(">iiq8xi")
-_FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
+_CLASSIC_PARTITION_STRUCT: Final = Struct(">iiq8xi")
+_FLEXIBLE_PARTITION_STRUCT: Final = Struct(">iiq12xix")
 _ANY_BYTES_PATTERN: Final = re.compile(rb".*", re.DOTALL)
 _FLEXIBLE_PARTITIONS_PATTERN: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
 """Matches partitions whose last fetched epoch is -1, if neither they nor their topic have tagged
@@ -50,14 +56,14 @@ fields.
 _FLEXIBLE_INDEXES_PATTERN: Final = re.compile(rb".*\0", re.DOTALL)
 _RESPONSE_START_STRUCT: Final = Struct(">6xi")
 _OFFSETS: Final = Struct(">i2xqqq")
-_NO_REPLICA: Final = b"\xff" * 4
+_NO_PREFERRED_REPLICA_BYTES: Final = b"\xff" * 4
 
 TopicKey: TypeAlias = str | Uuid
 """The topic's name in Fetch 0 to 12, and its id in later versions."""
 PartitionKey: TypeAlias = tuple[TopicKey, int]
-Topic: TypeAlias = tuple[TopicKey, bytes]
+EncodedTopic: TypeAlias = tuple[TopicKey, bytes]
 """A topic with the bytes of its partitions. A request may name a topic several times."""
-Position: TypeAlias = tuple[int, int, int, int]
+PartitionFetchPosition: TypeAlias = tuple[int, int, int, int]
 """A partition's index, current leader epoch, fetch offset and maximum of bytes."""
 
 
@@ -75,7 +81,7 @@ class Options(NamedTuple):
     forgotten: tuple[PartitionKey, ...]
 
 
-Request: TypeAlias = tuple[Options, int, int, list[Topic]]
+Request: TypeAlias = tuple[Options, int, int, list[EncodedTopic]]
 """The options, the session id, the session epoch and the topics."""
 
 
@@ -85,8 +91,8 @@ class Codec:
     def __init__(self, version: int) -> None:
         is_flexible = version >= _FLEXIBLE_VERSION
         self.by_topic_id = version >= _TOPIC_ID_VERSION
-        self._has_rack = version >= FOLLOWER_FETCH_VERSION
-        self._fields = fields = FLEXIBLE if is_flexible else CLASSIC
+        self._has_rack = version >= FETCH_FROM_FOLLOWER_VERSION
+        self._fields = fields = FLEXIBLE_ENCODING if is_flexible else CLASSIC_ENCODING
         self._read_topic: Callable[[Bytes, int], tuple[TopicKey, int]] = (
             read_topic_id if self.by_topic_id else fields.read_text
         )
@@ -94,15 +100,15 @@ class Codec:
         replica_id = "" if version >= _NO_REPLICA_ID_VERSION else "4x"
         # The fields before the topics: replica id, limits as raw bytes, session id and epoch.
         self._start = Struct(f">{replica_id}{_REQUEST_LIMITS_STRUCT.size}sii")
-        partition = _FLEXIBLE_PARTITION if is_flexible else _CLASSIC_PARTITION
+        partition = _FLEXIBLE_PARTITION_STRUCT if is_flexible else _CLASSIC_PARTITION_STRUCT
         self.partition_size = partition.size
-        self.positions: Callable[[bytes], Iterator[Position]] = partition.iter_unpack
-        """Decodes the bytes of a `Topic`."""
+        self.positions: Callable[[bytes], Iterator[PartitionFetchPosition]] = partition.iter_unpack
+        """Decodes the bytes of a `EncodedTopic`."""
         self._partitions = _FLEXIBLE_PARTITIONS_PATTERN if is_flexible else _ANY_BYTES_PATTERN
         self._indexes = _FLEXIBLE_INDEXES_PATTERN if is_flexible else _ANY_BYTES_PATTERN
         self._options = lru_cache(maxsize=64)(self._decode_options)
         null = b"\0" if is_flexible else b"\xff" * 4
-        no_replica = _NO_REPLICA if self._has_rack else b""
+        no_replica = _NO_PREFERRED_REPLICA_BYTES if self._has_rack else b""
         self._before_records = {False: null + no_replica, True: fields.count(0) + no_replica}
         """The list of aborted transactions is empty for `read_committed`, and otherwise null."""
 
@@ -119,12 +125,12 @@ class Codec:
 
     def _decode_topics(
         self, body: bytes, at: int, size: int, expected_layout: re.Pattern[bytes]
-    ) -> tuple[list[Topic], int]:
+    ) -> tuple[list[EncodedTopic], int]:
         """Decode an array of topics whose partitions have `size` bytes each.
 
         Returns the topics and the position after the array.
         """
-        topics: list[Topic] = []
+        topics: list[EncodedTopic] = []
         topic_count, at = self._fields.read_count(body, at)
         for _ in range(topic_count):
             topic, at = self._read_topic(body, at)
@@ -154,7 +160,7 @@ class Codec:
         return Options(max_wait_ms, min_bytes, max_bytes, isolation_level, rack_id, (*forgotten,))
 
     def encode_partition(
-        self, index: int, offsets: Offsets, records: bytes, committed_only: bool
+        self, index: int, offsets: ConsumerVisibleOffsets, records: bytes, committed_only: bool
     ) -> bytes:
         """Return the response entry of one partition that has no error."""
         start = _OFFSETS.pack(index, *offsets) + self._before_records[committed_only]
@@ -171,5 +177,5 @@ class Codec:
         return b"".join((*parts, no_tags))
 
 
-codec_of: Final = cache(Codec)
+codec_for_version: Final = cache(Codec)
 """Returns the codec for a version in `VERSIONS`."""

@@ -149,6 +149,6 @@ async def preload_handlers() -> None:
         logger.exception("cannot load the rare kinds of groups")
 
 
-def load_all() -> tuple[HandlerSpec, ...]:
+def load_all_handlers() -> tuple[HandlerSpec, ...]:
     """Return all handlers, with the modules of rare APIs loaded."""
     return tuple(handler.load() for handler in handlers(telemetry=True))

@@ -20,11 +20,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import no_authorizer_error
 from broker.control.commands import await_controller
 from broker.control.security_admin import AclResult
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -91,7 +91,7 @@ async def create(
     """Send the valid ACLs to the controller, and return a result for each requested ACL."""
     if services.authorizer.allows_all:
         raise no_authorizer_error()
-    check_count(request.creations, "access control entries")
+    check_item_count(request.creations, "access control entries")
     acls = [_parse_creation(creation) for creation in paced(request.creations)]
     call = services.controller.acls.create(
         [acl for acl in acls if isinstance(acl, Acl)], CONTROLLER_TIMEOUT_MS
@@ -103,7 +103,7 @@ async def create(
     )
 
 
-def fail_create(
+def create_error_response(
     request: CreateAclsRequest, version: int, code: ErrorCode, message: str | None
 ) -> CreateAclsResponse:
     """Return a response with the same error for every ACL."""
@@ -118,7 +118,7 @@ async def delete(
     """Delete the ACLs that match each filter, and return them for each filter."""
     if services.authorizer.allows_all:
         raise no_authorizer_error()
-    check_count(request.filters, "filters")
+    check_item_count(request.filters, "filters")
     filters = [_parse_deletion_filter(requested) for requested in paced(request.filters)]
     valid_filters = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
     # The controller needs a second filter to match subjects. Add one for each filter of any type,
@@ -155,7 +155,7 @@ async def delete(
     )
 
 
-def fail_delete(
+def delete_error_response(
     request: DeleteAclsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DeleteAclsResponse:
     """Return a response with the same error for every filter."""
@@ -255,7 +255,7 @@ HANDLERS = (
         1,
         3,
         describe,
-        access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),),
+        access=(RequiredAccess(Operation.DESCRIBE, ResourceType.CLUSTER),),
         always_runs_in_time_slices=True,
     ),
     HandlerSpec(
@@ -263,16 +263,16 @@ HANDLERS = (
         1,
         3,
         create,
-        fail_create,
-        access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+        create_error_response,
+        access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
     ),
     HandlerSpec(
         ApiKey.DELETE_ACLS,
         1,
         3,
         delete,
-        fail_delete,
-        access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+        delete_error_response,
+        access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
         always_runs_in_time_slices=True,
     ),
 )

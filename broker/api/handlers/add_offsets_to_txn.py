@@ -12,10 +12,10 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.late_requests import check_not_late
+from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -39,7 +39,9 @@ async def handle(
         transactions = services.transactions
         identity = ProducerIdentity(request.producer_id, request.producer_epoch)
         # Refuse a stale request from an older connection of the producer.
-        check_not_late(transactions.connections, context, request.transactional_id, identity)
+        refuse_if_possibly_stale(
+            transactions.connections, context, request.transactional_id, identity
+        )
         codes = await transactions.add_partitions(
             request.transactional_id, identity, [(TOPIC, partition.index)]
         )
@@ -50,7 +52,7 @@ async def handle(
     # The broker notices the offsets only if transactions are verified (KIP-890).
     if codes[0] is ErrorCode.NONE and is_librdkafka(session) and services.admissions.verifies:
         has_coordinator = partial(_has_coordinator, services, request.group_id)
-        services.awaited_offsets.expect(request.transactional_id, session, has_coordinator)
+        services.txn_offsets_watchdog.expect(request.transactional_id, session, has_coordinator)
     return AddOffsetsToTxnResponse(error_code=int(codes[0]))
 
 
@@ -65,7 +67,7 @@ HANDLER = HandlerSpec(
     4,
     handle,
     access=(
-        Access(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),
-        Access(Operation.READ, ResourceType.GROUP),
+        RequiredAccess(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),
+        RequiredAccess(Operation.READ, ResourceType.GROUP),
     ),
 )

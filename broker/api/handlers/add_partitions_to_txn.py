@@ -14,10 +14,10 @@ import asyncio
 from collections.abc import Coroutine, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.late_requests import check_not_late
+from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -41,16 +41,16 @@ if TYPE_CHECKING:
 _BATCHED_VERSION = 4
 _PRODUCER_FENCED_VERSION = 2
 _CLIENT_VERSIONS_NOTE: Final = "Versions 0 to 3."
-_WRITE_TRANSACTION: Final = Access(
+_WRITE_TRANSACTION_ACCESS: Final = RequiredAccess(
     Operation.WRITE,
     ResourceType.TRANSACTIONAL_ID,
     checked_by_handler=True,
     note=_CLIENT_VERSIONS_NOTE,
 )
-_WRITE_TOPIC: Final = Access(
+_WRITE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.WRITE, ResourceType.TOPIC, checked_by_handler=True, note=_CLIENT_VERSIONS_NOTE
 )
-_ACT_AS_BROKER: Final = Access(
+_CLUSTER_ACTION_ACCESS: Final = RequiredAccess(
     Operation.CLUSTER_ACTION,
     ResourceType.CLUSTER,
     checked_by_handler=True,
@@ -63,7 +63,9 @@ async def handle(
 ) -> AddPartitionsToTxnResponse:
     version = context.api_version
     if version >= _BATCHED_VERSION:
-        Permission(services.authorizer, context.session, _ACT_AS_BROKER).check(CLUSTER_NAME)
+        PermissionChecker(services.authorizer, context.session, _CLUSTER_ACTION_ACCESS).check(
+            CLUSTER_NAME
+        )
     transactions = _transactions(request, version)
     adding = [_add_partitions(services, context, requested) for requested in transactions]
     return _response(version, [await added for added in paced(adding)])
@@ -96,9 +98,9 @@ def _add_partitions(
     fatal for the producer.
     """
     partitions = _partitions(requested.topics)
-    faults = _authorization_errors(services, context, requested, partitions) or _unknown_partitions(
-        services, partitions
-    )
+    faults = _authorization_errors(
+        services, context, requested, partitions
+    ) or _unknown_partition_errors(services, partitions)
     added = None
     if not faults:
         transactions = services.transactions
@@ -106,7 +108,9 @@ def _add_partitions(
         if (
             context.api_version < _BATCHED_VERSION
         ):  # brokers are exempt from the check for stale connections
-            check_not_late(transactions.connections, context, requested.transactional_id, identity)
+            refuse_if_possibly_stale(
+                transactions.connections, context, requested.transactional_id, identity
+            )
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
         )
@@ -155,10 +159,10 @@ def _authorization_errors(
     """
     if context.api_version >= _BATCHED_VERSION:
         return {}
-    may_write = Permission(services.authorizer, context.session, _WRITE_TRANSACTION)
+    may_write = PermissionChecker(services.authorizer, context.session, _WRITE_TRANSACTION_ACCESS)
     if not may_write.covers(requested.transactional_id):
         return dict.fromkeys(partitions, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-    may_write = Permission(services.authorizer, context.session, _WRITE_TOPIC)
+    may_write = PermissionChecker(services.authorizer, context.session, _WRITE_TOPIC_ACCESS)
     return {
         (name, index): ErrorCode.TOPIC_AUTHORIZATION_FAILED
         for name, index in paced(partitions)
@@ -166,7 +170,7 @@ def _authorization_errors(
     }
 
 
-def _unknown_partitions(
+def _unknown_partition_errors(
     services: BrokerServices, partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, ErrorCode]:
     state = services.metadata.state
@@ -226,5 +230,5 @@ HANDLER = HandlerSpec(
     5,
     handle,
     fail,
-    access=(_WRITE_TRANSACTION, _WRITE_TOPIC, _ACT_AS_BROKER),
+    access=(_WRITE_TRANSACTION_ACCESS, _WRITE_TOPIC_ACCESS, _CLUSTER_ACTION_ACCESS),
 )

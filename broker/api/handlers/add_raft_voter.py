@@ -11,8 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -28,7 +28,7 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: AddRaftVoterRequest
 ) -> AddRaftVoterResponse:
     try:
-        check_cluster(services, request.cluster_id)
+        check_cluster_id(services, request.cluster_id)
         listeners = {
             listener.name.upper(): Address(listener.host, listener.port)
             for listener in paced(request.listeners)
@@ -40,7 +40,7 @@ async def handle(
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, "the request names no listener RAFT of the voter"
             )
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
         await await_controller(
             services.controller.voters.add(
                 request.voter_id,
@@ -56,7 +56,7 @@ async def handle(
     return AddRaftVoterResponse(error_message=None)
 
 
-def check_cluster(services: BrokerServices, cluster_id: str | None) -> None:
+def check_cluster_id(services: BrokerServices, cluster_id: str | None) -> None:
     """Raise INCONSISTENT_CLUSTER_ID if the request is for another cluster."""
     if cluster_id is not None and cluster_id != services.cluster_id:
         raise ProtocolError(
@@ -66,5 +66,9 @@ def check_cluster(services: BrokerServices, cluster_id: str | None) -> None:
 
 
 HANDLER = HandlerSpec(
-    ApiKey.ADD_RAFT_VOTER, 0, 1, handle, access=(Access(Operation.ALTER, ResourceType.CLUSTER),)
+    ApiKey.ADD_RAFT_VOTER,
+    0,
+    1,
+    handle,
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

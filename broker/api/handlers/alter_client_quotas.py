@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller, duplicate_names
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.quota_types import QUOTA_TYPES
 from ottla.protocol.api import ApiKey
@@ -35,7 +35,7 @@ _DUPLICATE_QUOTA_ERROR: Final = (
 async def handle(
     services: BrokerServices, context: RequestContext, request: AlterClientQuotasRequest
 ) -> wire.AlterClientQuotasResponse:
-    check_count(request.entries, "entities")
+    check_item_count(request.entries, "entities")
     call = services.controller.quotas.alter(
         [
             (
@@ -98,5 +98,5 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.ALTER_CONFIGS, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER_CONFIGS, ResourceType.CLUSTER),),
 )

@@ -11,8 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms
 from broker.control.requests import PartitionResult
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -44,7 +44,7 @@ async def handle(
             else:
                 targets[name] = partition.replicas
     if targets:
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
         try:
             results += await await_controller(
                 services.controller.partitions.reassign(
@@ -84,5 +84,5 @@ HANDLER = HandlerSpec(
     0,
     1,
     handle,
-    access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.shares.state.interfaces import ShareKey
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.api import ApiKey
@@ -28,16 +28,18 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _NO_OFFSET: Final = -1
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
+_READ_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.READ, ResourceType.TOPIC, checked_by_handler=True
+)
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: AlterShareGroupOffsetsRequest
 ) -> AlterShareGroupOffsetsResponse:
-    may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
+    may_read = PermissionChecker(services.authorizer, context.session, _READ_TOPIC_ACCESS)
     # The id and the partition count of each topic, by name.
     topics_by_name = services.groups.topics_view().topics
-    start_offsets: dict[ShareKey, int | None] = {}
+    start_offsets: dict[SharePartitionKey, int | None] = {}
     topics = []
     for requested in request.topics:
         name = requested.topic_name
@@ -56,7 +58,7 @@ async def handle(
             elif offset < _NO_OFFSET:
                 code, message = ErrorCode.INVALID_REQUEST, "the start offset must be at least -1"
             else:
-                key = ShareKey(request.group_id, topic_id, index)
+                key = SharePartitionKey(request.group_id, topic_id, index)
                 start_offsets[key] = None if offset == _NO_OFFSET else offset
             partitions.append(AlterShareGroupOffsetsResponsePartition(index, int(code), message))
         topics.append(AlterShareGroupOffsetsResponseTopic(name, topic_id, partitions))
@@ -77,5 +79,5 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP), _READ_TOPIC),
+    access=(RequiredAccess(Operation.READ, ResourceType.GROUP), _READ_TOPIC_ACCESS),
 )

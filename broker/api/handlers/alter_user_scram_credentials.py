@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.protocol.api import ApiKey
@@ -36,8 +36,8 @@ _MECHANISMS: Final = frozenset(ScramMechanism)
 async def handle(
     services: BrokerServices, context: RequestContext, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    check_count(request.upsertions, "credentials")
-    check_count(request.deletions, "credentials")
+    check_item_count(request.upsertions, "credentials")
+    check_item_count(request.deletions, "credentials")
     call = services.controller.users.alter(
         [
             *(
@@ -92,5 +92,5 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

@@ -28,9 +28,9 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import Handler, HandlerSpec, RequestContext
 from controller.decisions.features import (
+    CONSTANT_FEATURE_LEVELS,
     DEPENDENT_FEATURES,
     FEATURES,
-    IMPLIED_LEVELS,
     dependent_levels,
     finalized_levels,
 )
@@ -58,7 +58,7 @@ _SUPPORTED_FEATURES: Final = (
     ),
     *(
         SupportedFeatureKey(name, 0, level)
-        for name, level in {**DEPENDENT_FEATURES, **IMPLIED_LEVELS}.items()
+        for name, level in {**DEPENDENT_FEATURES, **CONSTANT_FEATURE_LEVELS}.items()
     ),
 )
 """The range of levels that this release supports for each feature."""
@@ -92,7 +92,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         levels = {
             **finalized_levels(stored_features),
             **dependent_levels(stored_features),
-            **IMPLIED_LEVELS,
+            **CONSTANT_FEATURE_LEVELS,
         }
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions

@@ -13,12 +13,12 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import authorized_operations
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.groups.consumer.requests import (
     ConsumerGroupDescription,
-    DescribeConsumers,
+    DescribeConsumerGroupRequest,
     DescribedConsumer,
 )
 from broker.coordinators.groups.modern.records import TopicPartitions as Partitions
@@ -39,9 +39,9 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-CLASSIC_MEMBER: Final = 0
-CONSUMER_MEMBER: Final = 1
-_DESCRIBE_TOPIC: Final = Access(
+CLASSIC_MEMBER_TYPE: Final = 0
+CONSUMER_MEMBER_TYPE: Final = 1
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -55,7 +55,9 @@ def handle(
     if not services.settings.groups.allows("consumer"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
-    outcomes = submit_each(request.group_ids, lambda i: services.groups.ask(DescribeConsumers(i)))
+    outcomes = submit_each(
+        request.group_ids, lambda i: services.groups.ask(DescribeConsumerGroupRequest(i))
+    )
     return _respond(services, context, request, outcomes)
 
 
@@ -66,7 +68,7 @@ async def _respond(
     outcomes: AsyncIterator[tuple[str, ConsumerGroupDescription | ProtocolError]],
 ) -> ConsumerGroupDescribeResponse:
     groups = []
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     async for group_id, result in outcomes:
         if isinstance(result, ProtocolError):
             groups.append(_error_entry(group_id, result.code, result.message))
@@ -108,7 +110,7 @@ def _member(services: BrokerServices, member: DescribedConsumer) -> Member:
         subscribed_topic_regex=subscriber.regex,
         assignment=_assignment(services, member.assigned),
         target_assignment=_assignment(services, member.target),
-        member_type=CONSUMER_MEMBER if subscriber.classic is None else CLASSIC_MEMBER,
+        member_type=CONSUMER_MEMBER_TYPE if subscriber.classic is None else CLASSIC_MEMBER_TYPE,
     )
 
 
@@ -153,6 +155,6 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC_ACCESS),
     always_runs_in_time_slices=True,
 )

@@ -10,10 +10,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat, ConsumerHeartbeatResult
-from broker.coordinators.groups.modern.group import JOIN_EPOCH
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _CLIENT_MEMBER_ID_VERSION: Final = 1
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -47,13 +47,14 @@ def handle(
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     member_id = request.member_id
     broker_creates_id = (
-        context.api_version < _CLIENT_MEMBER_ID_VERSION and request.member_epoch == JOIN_EPOCH
+        context.api_version < _CLIENT_MEMBER_ID_VERSION
+        and request.member_epoch == JOIN_MEMBER_EPOCH
     )
     if not member_id and broker_creates_id:
         member_id = services.groups.new_member_id(context.client_id or "")
     owned = request.topic_partitions
     topics = request.subscribed_topic_names
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     for name in paced(topics or ()):
         may_describe.check(name)
     heartbeat = ConsumerHeartbeat(
@@ -109,7 +110,7 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(Operation.READ, ResourceType.GROUP),
-        _DESCRIBE_TOPIC,
+        RequiredAccess(Operation.READ, ResourceType.GROUP),
+        _DESCRIBE_TOPIC_ACCESS,
     ),
 )

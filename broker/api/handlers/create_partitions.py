@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout, duplicate_names
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms, duplicate_names
 from broker.control.requests import NewPartitions
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_partitions_request import CreatePartitionsRequest
@@ -32,7 +32,7 @@ _STRICT_QUOTA_VERSION: Final = 3
 async def handle(
     services: BrokerServices, context: RequestContext, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
-    check_count(request.topics, "topics")
+    check_item_count(request.topics, "topics")
     duplicates = duplicate_names(topic.name for topic in request.topics)
     results = [
         _result(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
@@ -67,7 +67,7 @@ async def handle(
             )
         )
     if new_partitions:
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
         try:
             outcomes = await await_controller(
                 services.controller.create_partitions(
@@ -106,6 +106,6 @@ HANDLER = HandlerSpec(
     3,
     handle,
     fail,
-    access=(Access(Operation.ALTER, ResourceType.TOPIC),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.TOPIC),),
     throttles_in_response=True,
 )

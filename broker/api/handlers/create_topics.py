@@ -15,16 +15,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from broker.api.configs.entries import SOURCE_TOPIC, ConfigView
+from broker.api.configs.entries import SOURCE_TOPIC, BrokerConfigView
 from broker.api.configs.tiering import check_tiering
-from broker.api.handlers.deleted_topics import undeletion_of
+from broker.api.handlers.deleted_topics import authorize_undelete_request
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.control.commands import await_controller, bounded_timeout, duplicate_names
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.control.commands import await_controller, clamp_client_timeout_ms, duplicate_names
 from broker.control.requests import NewTopic, TopicResult
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 _STRICT_QUOTA_VERSION: Final = 6
 _RESERVED_TOPIC: Final = "__cluster_metadata"
-_DESCRIBE_CONFIGS: Final = Access(
+_DESCRIBE_CONFIGS_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE_CONFIGS,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -54,7 +54,7 @@ _DESCRIBE_CONFIGS: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: CreateTopicsRequest
 ) -> CreateTopicsResponse:
-    check_count(request.topics, "topics")
+    check_item_count(request.topics, "topics")
     duplicates = duplicate_names(topic.name for topic in request.topics)
     results = {
         name: _error_result(
@@ -77,14 +77,14 @@ async def handle(
             # Refuse tiered storage if this broker cannot provide it for the topic.
             check_tiering(services, topic.name, new_topic.configs, replace_all=True)
             if UNDELETE in new_topic.configs:
-                new_topic = undeletion_of(services, context.session, new_topic)
+                new_topic = authorize_undelete_request(services, context.session, new_topic)
             quota.charge(topic.name, _partition_count(new_topic, services.settings.controller))
             topics.append(new_topic)
             requested[topic.name] = topic
         except ProtocolError as error:
             results[topic.name] = _error_result(topic.name, error.code, error.message)
     if topics:
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
         try:
             outcomes = await await_controller(
                 services.controller.create_topics(
@@ -95,8 +95,10 @@ async def handle(
         except ProtocolError as error:
             results |= {name: _error_result(name, error.code, error.message) for name in requested}
         else:
-            may_describe = Permission(services.authorizer, context.session, _DESCRIBE_CONFIGS)
-            sources = _sources_of_defaults(services)
+            may_describe = PermissionChecker(
+                services.authorizer, context.session, _DESCRIBE_CONFIGS_ACCESS
+            )
+            sources = _default_config_sources(services)
             results |= {
                 result.name: _result(result, requested.get(result.name), may_describe, sources)
                 for result in paced(outcomes)
@@ -151,9 +153,9 @@ def _partition_count(topic: NewTopic, settings: ControllerSettings) -> int:
     return settings.num_partitions if topic.partition_count == -1 else topic.partition_count
 
 
-def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
+def _default_config_sources(services: BrokerServices) -> dict[str, int]:
     """Return the source that DescribeConfigs reports for each setting that a topic does not set."""
-    view = ConfigView(services.node_id, services.settings, services.metadata.state)
+    view = BrokerConfigView(services.node_id, services.settings, services.metadata.state)
     return {
         name: view.resource_entry(config, {}, SOURCE_TOPIC).config_source
         for name, config in TOPIC_CONFIGS.items()
@@ -163,7 +165,7 @@ def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
 def _result(
     result: TopicResult,
     requested: CreatableTopic | None,
-    may_describe: Permission,
+    may_describe: PermissionChecker,
     sources: Mapping[str, int],
 ) -> CreatableTopicResult:
     """Return one topic's entry.
@@ -210,8 +212,8 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operation.CREATE),
-        _DESCRIBE_CONFIGS,
+        RequiredAccess(Operation.CREATE, ResourceType.TOPIC, or_cluster_operation=Operation.CREATE),
+        _DESCRIBE_CONFIGS_ACCESS,
     ),
     throttles_in_response=True,
     always_runs_in_time_slices=True,

@@ -22,13 +22,13 @@ CHECK_INTERVAL_SECONDS_MAX: Final = 5.0
 """The longest time between two checks. A check also removes the queues that are empty."""
 
 
-class Expiring(Protocol):
+class ExpirableRequest(Protocol):
     def expire(self) -> None:
         """Handle the end of the request's time-out. Must not raise."""
         ...
 
 
-class Deadlines:
+class RequestDeadlines:
     """The deadlines of waiting requests.
 
     The deadlines use the time of the running event loop, which counts whole milliseconds in uvloop.
@@ -37,7 +37,9 @@ class Deadlines:
     __slots__ = ("_by_timeout", "_due_s", "_timer")
 
     def __init__(self) -> None:
-        self._by_timeout: defaultdict[int, OrderedDict[Expiring, float]] = defaultdict(OrderedDict)
+        self._by_timeout: defaultdict[int, OrderedDict[ExpirableRequest, float]] = defaultdict(
+            OrderedDict
+        )
         self._timer: asyncio.TimerHandle | None = None
         # The loop's time at which the timer fires, or infinity if there is no timer.
         self._due_s = math.inf
@@ -45,19 +47,19 @@ class Deadlines:
     def __len__(self) -> int:
         return sum(map(len, self._by_timeout.values()))
 
-    def add(self, request: Expiring, timeout_ms: int) -> None:
+    def add(self, request: ExpirableRequest, timeout_ms: int) -> None:
         """Call the request's `expire` after `timeout_ms`, unless it is discarded before."""
         deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
         self._by_timeout[timeout_ms][request] = deadline_s
         if deadline_s + CHECK_INTERVAL_SECONDS_MIN < self._due_s:
             self._start_timer(deadline_s)
 
-    def discard(self, request: Expiring, timeout_ms: int) -> None:
+    def discard(self, request: ExpirableRequest, timeout_ms: int) -> None:
         """Undo `add`, if the request still waits."""
         if timeout_ms in self._by_timeout:
             self._by_timeout[timeout_ms].pop(request, None)
 
-    def left_ms(self, request: Expiring, timeout_ms: int) -> int:
+    def left_ms(self, request: ExpirableRequest, timeout_ms: int) -> int:
         """Return the time until the request expires, or `timeout_ms` if it is not queued."""
         if request not in self._by_timeout.get(timeout_ms, ()):
             return timeout_ms

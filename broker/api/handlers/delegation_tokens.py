@@ -15,12 +15,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
 from broker.api.security.delegation_tokens import DelegationTokens
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.api.security.session import Session
 from broker.control.commands import await_controller
-from controller.decisions.bounds import check_count
+from controller.decisions.bounds import check_item_count
 from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -48,20 +48,20 @@ if TYPE_CHECKING:
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
 _NO_TIMESTAMP: Final = -1
-_CREATE_FOR_OTHERS: Final = Access(
+_CREATE_FOR_OTHERS_ACCESS: Final = RequiredAccess(
     Operation.CREATE_TOKENS,
     ResourceType.USER,
     checked_by_handler=True,
     note="Tokens for other users.",
 )
-_DESCRIBE: Final = Access(
+_DESCRIBE_TOKEN_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.DELEGATION_TOKEN,
     checked_by_handler=True,
     omits_unauthorized=True,
     note="Tokens of other users. One of the two rights is enough.",
 )
-_DESCRIBE_USER_TOKENS: Final = Access(
+_DESCRIBE_USER_TOKENS_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE_TOKENS,
     ResourceType.USER,
     checked_by_handler=True,
@@ -88,20 +88,24 @@ async def create(
         response.token_requester_principal_type = kind
         response.token_requester_principal_name = name
     try:
-        _check_allowed(context)
+        _check_token_requests_allowed(context)
         if owner != requester:
-            Permission(services.authorizer, context.session, _CREATE_FOR_OTHERS).check(owner)
-        check_count(request.renewers, "renewers")
+            PermissionChecker(
+                services.authorizer, context.session, _CREATE_FOR_OTHERS_ACCESS
+            ).check(owner)
+        check_item_count(request.renewers, "renewers")
         renewers = [
             f"{renewer.principal_type}:{renewer.principal_name}" for renewer in request.renewers
         ]
-        _check_users(owner, *renewers)
-        tokens = _require_tokens(services)
+        _check_principal_types(owner, *renewers)
+        tokens = _token_service_or_raise(services)
         creation = services.controller.tokens.create(
             owner,
             requester=requester,
             renewers=renewers,
-            lifetime_ms=_lifetime_ms(context.session, request.max_lifetime_ms, services.clock),
+            lifetime_ms=_capped_token_lifetime_ms(
+                context.session, request.max_lifetime_ms, services.clock
+            ),
             groups=sorted(context.session.groups) if owner == requester else (),
             timeout_ms=CONTROLLER_TIMEOUT_MS,
         )
@@ -130,7 +134,7 @@ async def renew(
     )
 
 
-def fail_renew(
+def renew_error_response(
     request: RenewDelegationTokenRequest, version: int, code: ErrorCode, message: str | None
 ) -> RenewDelegationTokenResponse:
     return RenewDelegationTokenResponse(int(code), _NO_TIMESTAMP)
@@ -149,7 +153,7 @@ async def expire(
     )
 
 
-def fail_expire(
+def expire_error_response(
     request: ExpireDelegationTokenRequest, version: int, code: ErrorCode, message: str | None
 ) -> ExpireDelegationTokenResponse:
     return ExpireDelegationTokenResponse(int(code), _NO_TIMESTAMP)
@@ -163,16 +167,18 @@ def describe(
     A client receives the tokens of which it is the owner, the requester or a renewer, and the
     tokens that ACLs let it describe.
     """
-    _check_allowed(context)
-    tokens = _require_tokens(services)
+    _check_token_requests_allowed(context)
+    tokens = _token_service_or_raise(services)
     owners = None
     if request.owners is not None:
         owners = {
             f"{owner.principal_type}:{owner.principal_name}" for owner in paced(request.owners)
         }
     session = context.session
-    may_describe_token = Permission(services.authorizer, session, _DESCRIBE)
-    may_describe_owner = Permission(services.authorizer, session, _DESCRIBE_USER_TOKENS)
+    may_describe_token = PermissionChecker(services.authorizer, session, _DESCRIBE_TOKEN_ACCESS)
+    may_describe_owner = PermissionChecker(
+        services.authorizer, session, _DESCRIBE_USER_TOKENS_ACCESS
+    )
     described = []
     for token in paced(list(services.metadata.state.delegation_tokens.values())):
         if owners is not None and owners.isdisjoint(token.principals):
@@ -188,7 +194,7 @@ def describe(
     return DescribeDelegationTokenResponse(tokens=described)
 
 
-def _lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:
+def _capped_token_lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:
     """Limit the requested lifetime to the time that the client's own credential has left.
 
     A lifetime of 0 or less means as long as possible.
@@ -222,14 +228,14 @@ async def _acting_principal(
     return session.principal
 
 
-def _check_allowed(context: RequestContext) -> None:
+def _check_token_requests_allowed(context: RequestContext) -> None:
     """Refuse a client that has not authenticated, or has authenticated with a delegation token."""
     session = context.session
     if session.mechanism is None or session.by_token:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
 
 
-def _check_users(*principals: str) -> None:
+def _check_principal_types(*principals: str) -> None:
     """Raise INVALID_PRINCIPAL_TYPE for a principal that no client can authenticate as."""
     for principal in principals:
         kind, _, name = principal.partition(":")
@@ -237,7 +243,7 @@ def _check_users(*principals: str) -> None:
             raise ProtocolError(ErrorCode.INVALID_PRINCIPAL_TYPE)
 
 
-def _require_tokens(services: BrokerServices) -> DelegationTokens:
+def _token_service_or_raise(services: BrokerServices) -> DelegationTokens:
     if services.tokens is None:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
     return services.tokens
@@ -247,8 +253,8 @@ def _token_by_hmac(
     services: BrokerServices, context: RequestContext, hmac: bytes
 ) -> DelegationToken:
     """Return the token that a renewal or expiry request names by its HMAC."""
-    _check_allowed(context)
-    token = _require_tokens(services).find_by_hmac(hmac)
+    _check_token_requests_allowed(context)
+    token = _token_service_or_raise(services).find_by_hmac(hmac)
     if token is None:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_NOT_FOUND)
     return token
@@ -274,15 +280,15 @@ def _description(token: DelegationToken, hmac: bytes, version: int) -> Described
 
 
 HANDLERS = (
-    HandlerSpec(ApiKey.CREATE_DELEGATION_TOKEN, 1, 3, create, access=(_CREATE_FOR_OTHERS,)),
-    HandlerSpec(ApiKey.RENEW_DELEGATION_TOKEN, 1, 2, renew, fail_renew, access=()),
-    HandlerSpec(ApiKey.EXPIRE_DELEGATION_TOKEN, 1, 2, expire, fail_expire, access=()),
+    HandlerSpec(ApiKey.CREATE_DELEGATION_TOKEN, 1, 3, create, access=(_CREATE_FOR_OTHERS_ACCESS,)),
+    HandlerSpec(ApiKey.RENEW_DELEGATION_TOKEN, 1, 2, renew, renew_error_response, access=()),
+    HandlerSpec(ApiKey.EXPIRE_DELEGATION_TOKEN, 1, 2, expire, expire_error_response, access=()),
     HandlerSpec(
         ApiKey.DESCRIBE_DELEGATION_TOKEN,
         1,
         3,
         describe,
-        access=(_DESCRIBE, _DESCRIBE_USER_TOKENS),
+        access=(_DESCRIBE_TOKEN_ACCESS, _DESCRIBE_USER_TOKENS_ACCESS),
         always_runs_in_time_slices=True,
     ),
 )

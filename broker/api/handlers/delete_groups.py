@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -63,6 +63,6 @@ HANDLER = HandlerSpec(
     3,
     handle,
     fail,
-    access=(Access(Operation.DELETE, ResourceType.GROUP),),
+    access=(RequiredAccess(Operation.DELETE, ResourceType.GROUP),),
     always_runs_in_time_slices=True,
 )

@@ -23,12 +23,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms
 from broker.replication.leader.record_deletion import (
-    check_deletion,
     delete_before,
     needs_start_offset_in_metadata,
+    validate_delete_records,
 )
 from controller.decisions.deletion_commands import check_unprotected
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -60,7 +60,7 @@ class _RequestedDeletion:
 
 
 @dataclass(frozen=True, slots=True)
-class _Deletion:
+class _PendingDeletion:
     """The deletion in one partition of the request.
 
     `done` completes when no live replica has records below `log_start`.
@@ -81,7 +81,7 @@ class _Deletion:
 def handle(
     services: BrokerServices, context: RequestContext, request: DeleteRecordsRequest
 ) -> Reply[DeleteRecordsResponse]:
-    waiting: list[_Deletion] = []
+    waiting: list[_PendingDeletion] = []
     tiered: list[_RequestedDeletion] = []
     topics = []
     for topic in request.topics:
@@ -94,10 +94,10 @@ def handle(
                 if partition.internal:
                     raise ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
                 # Refuse topics that are read-only or protected from deletion.
-                services.metadata.state.check_writable(partition.topic_id)
+                services.metadata.state.check_not_mirrored(partition.topic_id)
                 check_unprotected(services.metadata.state, topic.name)
                 deletion = _RequestedDeletion(
-                    partition, check_deletion(partition, requested.offset), result
+                    partition, validate_delete_records(partition, requested.offset), result
                 )
                 if needs_start_offset_in_metadata(partition):
                     tiered.append(deletion)
@@ -107,22 +107,22 @@ def handle(
                 result.error_code = int(error.code)
         topics.append(DeleteRecordsTopicResult(topic.name, results))
     response = DeleteRecordsResponse(topics=topics)
-    timeout_ms = bounded_timeout(request.timeout_ms)
+    timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
     if tiered:
         return _delete_tiered(services, response, waiting, tiered, timeout_ms)
     return _await_response(response, waiting, timeout_ms) if waiting else response
 
 
-def _delete_locally(deletion: _RequestedDeletion) -> _Deletion:
+def _delete_locally(deletion: _RequestedDeletion) -> _PendingDeletion:
     partition = deletion.partition
     done = delete_before(partition, deletion.offset)
-    return _Deletion(done, partition, partition.log_start_offset, deletion.result)
+    return _PendingDeletion(done, partition, partition.log_start_offset, deletion.result)
 
 
 async def _delete_tiered(
     services: BrokerServices,
     response: DeleteRecordsResponse,
-    waiting: list[_Deletion],
+    waiting: list[_PendingDeletion],
     tiered: list[_RequestedDeletion],
     timeout_ms: int,
 ) -> DeleteRecordsResponse:
@@ -152,7 +152,7 @@ async def _delete_tiered(
 
 
 async def _await_response(
-    response: DeleteRecordsResponse, waiting: list[_Deletion], timeout_ms: int
+    response: DeleteRecordsResponse, waiting: list[_PendingDeletion], timeout_ms: int
 ) -> DeleteRecordsResponse:
     """Wait for the deletions, and fill in their results in `response`."""
     await _wait_for_deletions(waiting, timeout_ms)
@@ -181,7 +181,7 @@ def _low_watermark(partition: Partition) -> int:
     return partition.machine.low_watermark_offset
 
 
-async def _wait_for_deletions(deletions: list[_Deletion], timeout_ms: int) -> None:
+async def _wait_for_deletions(deletions: list[_PendingDeletion], timeout_ms: int) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_ms / 1000):
             for deletion in deletions:
@@ -213,5 +213,5 @@ HANDLER = HandlerSpec(
     2,
     handle,
     fail,
-    access=(Access(Operation.DELETE, ResourceType.TOPIC),),
+    access=(RequiredAccess(Operation.DELETE, ResourceType.TOPIC),),
 )

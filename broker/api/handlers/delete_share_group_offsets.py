@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.delete_share_group_offsets_request import (
@@ -24,13 +24,15 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
+_READ_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.READ, ResourceType.TOPIC, checked_by_handler=True
+)
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: DeleteShareGroupOffsetsRequest
 ) -> DeleteShareGroupOffsetsResponse:
-    may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
+    may_read = PermissionChecker(services.authorizer, context.session, _READ_TOPIC_ACCESS)
     # The id and the partition count of each topic, by name.
     topics_by_name = services.groups.topics_view().topics
     names = dict.fromkeys(topic.topic_name for topic in paced(request.topics))
@@ -71,5 +73,5 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(Access(Operation.DELETE, ResourceType.GROUP), _READ_TOPIC),
+    access=(RequiredAccess(Operation.DELETE, ResourceType.GROUP), _READ_TOPIC_ACCESS),
 )

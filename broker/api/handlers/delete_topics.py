@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.control.commands import await_controller, bounded_timeout, duplicate_names
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.control.commands import await_controller, clamp_client_timeout_ms, duplicate_names
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
@@ -35,13 +35,16 @@ if TYPE_CHECKING:
 
 _DELETION_DISABLED_VERSION: Final = 3
 _STRICT_QUOTA_VERSION: Final = 5
-_DELETE: Final = Access(
-    Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE, checked_by_handler=True
+_DELETE_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.DELETE,
+    ResourceType.TOPIC,
+    or_cluster_operation=Operation.DELETE,
+    checked_by_handler=True,
 )
-_DESCRIBE: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    or_cluster=Operation.DELETE,
+    or_cluster_operation=Operation.DELETE,
     checked_by_handler=True,
     note="Enough to learn that a topic does not exist.",
 )
@@ -74,7 +77,7 @@ async def handle(
         else:
             to_delete.append(name)
     if to_delete:
-        timeout_ms = bounded_timeout(request.timeout_ms)
+        timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
         try:
             outcomes = await await_controller(
                 services.controller.delete_topics(to_delete, timeout_ms), timeout_ms
@@ -112,12 +115,12 @@ def _check_access(services: BrokerServices, context: RequestContext, name: str |
     the request is not forwarded. An unknown id then gets UNKNOWN_TOPIC_ID. An unknown name gets
     UNKNOWN_TOPIC_OR_PARTITION if the client may describe it.
     """
-    may_delete = Permission(services.authorizer, context.session, _DELETE)
+    may_delete = PermissionChecker(services.authorizer, context.session, _DELETE_TOPIC_ACCESS)
     if isinstance(name, str) and (deleted := parse_deleted_name(name)) is not None:
         may_delete.check(deleted[0])  # the controller checks that the id had this name
         return
     if isinstance(name, str):
-        Permission(services.authorizer, context.session, _DESCRIBE).check(name)
+        PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS).check(name)
     if (topic := _find_topic(services, name)) is not None:
         may_delete.check(topic.name)
     elif isinstance(name, str):
@@ -162,6 +165,6 @@ HANDLER = HandlerSpec(
     6,
     handle,
     fail,
-    access=(_DELETE, _DESCRIBE),
+    access=(_DELETE_TOPIC_ACCESS, _DESCRIBE_TOPIC_ACCESS),
     throttles_in_response=True,
 )

@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.control.requests import NewTopic, Undelete
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.control.requests import NewTopic, TopicToUndelete
 from controller.decisions.deletion_commands import not_undeletable_error
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_from_text
@@ -26,11 +26,15 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
 
-_DELETE: Final = Access(Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE)
-_READ: Final = Access(Operation.READ, ResourceType.TOPIC)
+_DELETE_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.DELETE, ResourceType.TOPIC, or_cluster_operation=Operation.DELETE
+)
+_READ: Final = RequiredAccess(Operation.READ, ResourceType.TOPIC)
 
 
-def undeletion_of(services: BrokerServices, session: Session, topic: NewTopic) -> NewTopic:
+def authorize_undelete_request(
+    services: BrokerServices, session: Session, topic: NewTopic
+) -> NewTopic:
     """Check the client's rights, and convert a topic with the setting `UNDELETE` to an undeletion.
 
     If this broker's metadata does not list the topic as deleted, the rights on its former name
@@ -55,8 +59,8 @@ def undeletion_of(services: BrokerServices, session: Session, topic: NewTopic) -
     if topic_id not in state.deleted_partitions:
         raise not_undeletable_error(topic_id)
     former_name = state.deleted_topics[topic_id].name
-    Permission(services.authorizer, session, _DELETE).check(former_name)
+    PermissionChecker(services.authorizer, session, _DELETE_TOPIC_ACCESS).check(former_name)
     if former_name != topic.name:
-        Permission(services.authorizer, session, _READ).check(former_name)
+        PermissionChecker(services.authorizer, session, _READ).check(former_name)
     count = len(state.deleted_partitions[topic_id])
-    return NewTopic(topic.name, count, undelete=Undelete(topic_id, former_name))
+    return NewTopic(topic.name, count, undelete=TopicToUndelete(topic_id, former_name))

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from controller.metadata.state import QuotaEntity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.quota_types import IP, QUOTA_TYPES
@@ -110,6 +110,6 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
     always_runs_in_time_slices=True,
 )

@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from broker.api.discovery.endpoints import controller_for_clients
+from broker.api.discovery.endpoints import advertised_controller_id
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import CLUSTER_NAME, DESCRIBE_CLUSTER_OPERATIONS, ResourceType
+from broker.api.security.access import (
+    CLUSTER_NAME,
+    DESCRIBE_CLUSTER_OPERATIONS_ACCESS,
+    ResourceType,
+)
 from broker.api.security.authorizer import authorized_operations
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -60,7 +64,7 @@ def handle(
                 )
     response = DescribeClusterResponse(
         cluster_id=services.cluster_id,
-        controller_id=controller_for_clients(state, context.session.listener_name),
+        controller_id=advertised_controller_id(state, context.session.listener_name),
         brokers=brokers,
     )
     if request.include_cluster_authorized_operations:
@@ -70,4 +74,6 @@ def handle(
     return response
 
 
-HANDLER = HandlerSpec(ApiKey.DESCRIBE_CLUSTER, 0, 2, handle, access=(DESCRIBE_CLUSTER_OPERATIONS,))
+HANDLER = HandlerSpec(
+    ApiKey.DESCRIBE_CLUSTER, 0, 2, handle, access=(DESCRIBE_CLUSTER_OPERATIONS_ACCESS,)
+)

@@ -27,9 +27,9 @@ from broker.api.configs.entries import (
     SOURCE_CLIENT_METRICS,
     SOURCE_GROUP,
     SOURCE_TOPIC,
-    ConfigView,
-    controller_entries,
-    report_entry,
+    BrokerConfigView,
+    controller_version_entries,
+    node_status_entry,
 )
 from broker.api.configs.loggers import describe_loggers
 from broker.api.configs.resources import (
@@ -38,15 +38,15 @@ from broker.api.configs.resources import (
     access_to_configs,
     check_access,
     check_name,
-    kind_of,
+    resource_kind_of,
 )
 from broker.api.handlers.silence import consumer_idle_time_entries
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
-from broker.api.security.visible_topics import VisibleTopics
+from broker.api.security.visible_topics import TopicNameMasker
 from broker.control.commands import await_controller
-from broker.shares.state.interfaces import ShareKey
-from controller.decisions.bounds import check_count
+from broker.shares.state.interfaces import SharePartitionKey
+from controller.decisions.bounds import check_item_count
 from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.configs.config_spec import ConfigType
@@ -111,7 +111,7 @@ class ShareInFlightConfigEntries:
                     f"ask for the records in flight of at most {ENTRIES_PER_REQUEST_MAX} "
                     "partitions in one request",
                 )
-            if (in_flight := self._in_flight(group_id, *partition)) is not None:
+            if (in_flight := self._in_flight_records(group_id, *partition)) is not None:
                 entries.append(
                     DescribeConfigsResourceResult(
                         name=name,
@@ -124,7 +124,7 @@ class ShareInFlightConfigEntries:
                 )
         return entries
 
-    def _in_flight(self, group_id: str, topic: str, index: int) -> InFlight | None:
+    def _in_flight_records(self, group_id: str, topic: str, index: int) -> InFlight | None:
         """Return the group's unfinished deliveries in a partition, or None if the entry is left
         out.
         """
@@ -138,14 +138,14 @@ class ShareInFlightConfigEntries:
         # The service that delivers records to share groups, or None if it has not started.
         leader = services.shares.opened
         loaded = {} if leader is None else leader.partitions.by_group.get(group_id, {})
-        partition = loaded.get(ShareKey(group_id, replica.topic_id, index))
+        partition = loaded.get(SharePartitionKey(group_id, replica.topic_id, index))
         if partition is None or partition.machine is None or not partition.check_still_open():
             return InFlight(acquired=0, delivery_counts=None)
         machine = partition.machine
         return InFlight(machine.locked_records(), machine.unfinished_by_delivery_count())
 
 
-ENTRIES_MAX: Final = 4_000_000
+RESPONSE_CONFIG_ENTRIES_MAX: Final = 4_000_000
 """The number of settings in a response after which further resources get an error.
 
 It is enough for all settings of 100,000 topics.
@@ -164,7 +164,7 @@ _OTTLA_PSEUDO_RESOURCES: Final = (
 SoftwareAndProblemsByVoter: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
 """Each voter's software version by node id. The active controller's entry also has its problems."""
 
-DefaultEntries: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
+DefaultConfigEntryCache: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
 """The entries of settings that have their default value, by kind of resource and name of setting.
 
 All resources of one response share them.
@@ -185,7 +185,7 @@ def handle(
         from broker.api.handlers.calls.old_form import describe_whether_acls_hide_entries
 
         return describe_whether_acls_hide_entries(services, context.session, request.resources[0])
-    if any(_may_be_controller(services, resource) for resource in paced(request.resources)):
+    if any(_may_name_controller_node(services, resource) for resource in paced(request.resources)):
         return _respond_with_controllers(services, context, request)
     response = _respond(services, context, request, {})
     if request.resources == [
@@ -204,11 +204,11 @@ async def _add_host_report(
     (result,), node = response.results, services.settings.identity
     folders = (*node.log_dirs, node.metadata_log_dir) if node.is_controller else node.log_dirs
     if not result.error_code and (host := await host_report(folders, services.settings.controller)):
-        result.configs = [report_entry(HOST_SETTING, host.encode())]
+        result.configs = [node_status_entry(HOST_SETTING, host.encode())]
     return response
 
 
-def _may_be_controller(services: BrokerServices, resource: DescribeConfigsResource) -> bool:
+def _may_name_controller_node(services: BrokerServices, resource: DescribeConfigsResource) -> bool:
     """Whether the resource names a node that is neither this node nor a running broker."""
     name = resource.resource_name
     if (
@@ -243,10 +243,10 @@ def _respond(
     request: DescribeConfigsRequest,
     voters: SoftwareAndProblemsByVoter,
 ) -> DescribeConfigsResponse:
-    view = ConfigView(services.node_id, services.settings, services.metadata.state)
+    view = BrokerConfigView(services.node_id, services.settings, services.metadata.state)
     in_flight = ShareInFlightConfigEntries(services, context.session)
-    defaults: DefaultEntries = {}
-    entries_left = ENTRIES_MAX
+    defaults: DefaultConfigEntryCache = {}
+    entries_left = RESPONSE_CONFIG_ENTRIES_MAX
     results = []
     for resource in request.resources:
         result = DescribeConfigsResult(
@@ -256,7 +256,7 @@ def _respond(
             if entries_left <= 0:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
-                    f"a response has at most {ENTRIES_MAX} settings: ask for fewer resources",
+                    f"a response has at most {RESPONSE_CONFIG_ENTRIES_MAX} settings: ask for fewer resources",
                 )
             if (resource.resource_type, resource.resource_name) in _OTTLA_PSEUDO_RESOURCES:
                 entries = _pseudo_resource_entries(services, context.session, resource)
@@ -269,7 +269,7 @@ def _respond(
                     resource.resource_name,
                 )
                 entries = _describe(services, resource, view, voters, defaults)
-                _hide_topics(entries, services, context.session)
+                _mask_topics_in_problems(entries, services, context.session)
             if resource.resource_type == GROUP_TYPE and resource.configuration_keys:
                 group_id, names = resource.resource_name, resource.configuration_keys
                 entries += in_flight.of_group(group_id, names)
@@ -289,13 +289,15 @@ def _respond(
     return DescribeConfigsResponse(results=results)
 
 
-def _hide_topics(
+def _mask_topics_in_problems(
     entries: list[DescribeConfigsResourceResult], services: BrokerServices, session: Session
 ) -> None:
     """Remove the topics that the user may not see from a report of problems."""
     for entry in entries:
         if entry.name == PROBLEMS_SETTING and entry.value:
-            visible = VisibleTopics(services.authorizer, session, services.metadata.state.topic_ids)
+            visible = TopicNameMasker(
+                services.authorizer, session, services.metadata.state.topic_ids
+            )
             entry.value = visible.report(entry.value)
 
 
@@ -307,8 +309,8 @@ def _pseudo_resource_entries(
     if resource.resource_name == LISTING:
         return old_form.deleted_topic_entries(services, session)
     if resource.resource_name == USERS:
-        return old_form.user_entries(services, session, resource.configuration_keys)
-    return old_form.registry_entries(services)
+        return old_form.user_config_entries(services, session, resource.configuration_keys)
+    return old_form.registry_address_entries(services)
 
 
 def fail(
@@ -326,28 +328,28 @@ def fail(
 def _describe(
     services: BrokerServices,
     resource: DescribeConfigsResource,
-    view: ConfigView,
+    view: BrokerConfigView,
     voters: SoftwareAndProblemsByVoter,
-    defaults: DefaultEntries,
+    defaults: DefaultConfigEntryCache,
 ) -> list[DescribeConfigsResourceResult]:
     """Return the entries of one resource.
 
     Status reports, such as problems and load, are pseudo-settings.
     """
-    kind, name = kind_of(resource.resource_type), resource.resource_name
+    kind, name = resource_kind_of(resource.resource_type), resource.resource_name
     check_name(resource.resource_type, name)
     names = resource.configuration_keys or None  # an empty list means all, like null
-    check_count(names or (), "settings")
+    check_item_count(names or (), "settings")
     if resource.resource_type == BROKER_LOGGER_TYPE:
         return describe_loggers(services.node_id, name, names)
     if kind == "broker":
         if name == ALL_BROKERS:
             return view.cluster_default_entries(names)
-        if name in voters and _may_be_controller(services, resource):
+        if name in voters and _may_name_controller_node(services, resource):
             software, problems = voters[name]
-            entries = controller_entries(software, names)
+            entries = controller_version_entries(software, names)
             if names is not None and PROBLEMS_SETTING in names and problems is not None:
-                entries.append(report_entry(PROBLEMS_SETTING, problems))
+                entries.append(node_status_entry(PROBLEMS_SETTING, problems))
             return entries
         if name != str(services.node_id):
             raise ProtocolError(
@@ -356,9 +358,11 @@ def _describe(
             )
         entries = view.broker_entries(names)
         if names is not None and PROBLEMS_SETTING in names:
-            entries.append(report_entry(PROBLEMS_SETTING, encode_problems(services.problems())))
+            entries.append(
+                node_status_entry(PROBLEMS_SETTING, encode_problems(services.problems()))
+            )
         if names is not None and LOAD_SETTING in names and services.load is not None:
-            entries.append(report_entry(LOAD_SETTING, services.load().encode()))
+            entries.append(node_status_entry(LOAD_SETTING, services.load().encode()))
         return entries
     state = services.metadata.state
     if kind == TOPIC and name not in state.topic_ids:
@@ -381,12 +385,12 @@ def _describe(
     ):
         mirrored_topic = state.mirrored_topics[state.topic_ids[name]]
         entries.append(
-            report_entry(MIRROR_SETTING, f"{mirrored_topic.state} {mirrored_topic.link}")
+            node_status_entry(MIRROR_SETTING, f"{mirrored_topic.state} {mirrored_topic.link}")
         )
     # A topic that was restored from a backup has its retention suspended until it is released.
     is_restored = kind == TOPIC and state.topic_ids[name] in state.restores
     if is_restored and (names is None or RETENTION_SUSPENDED in names):
-        entries.append(report_entry(RETENTION_SUSPENDED, "true"))
+        entries.append(node_status_entry(RETENTION_SUSPENDED, "true"))
     return entries
 
 

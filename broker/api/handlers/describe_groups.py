@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import authorized_operations
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import GroupDescription
@@ -115,6 +115,6 @@ HANDLER = HandlerSpec(
     6,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.GROUP),),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP),),
     always_runs_in_time_slices=True,
 )

@@ -16,7 +16,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_log_dirs_request import DescribeLogDirsRequest
@@ -103,7 +103,7 @@ HANDLER = HandlerSpec(
     5,
     handle,
     access=(
-        Access(
+        RequiredAccess(
             Operation.DESCRIBE,
             ResourceType.CLUSTER,
             note="Versions 1 and 2 return an empty list without an error.",

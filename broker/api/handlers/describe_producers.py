@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_producers_request import DescribeProducersRequest
@@ -85,6 +85,6 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.TOPIC),),
+    access=(RequiredAccess(Operation.READ, ResourceType.TOPIC),),
     always_runs_in_time_slices=True,
 )

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -108,5 +108,9 @@ def _replica_state(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.DESCRIBE_QUORUM, 0, 2, handle, access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),)
+    ApiKey.DESCRIBE_QUORUM,
+    0,
+    2,
+    handle,
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.CLUSTER),),
 )

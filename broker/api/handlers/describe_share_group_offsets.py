@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.replication.remote_ends import OffsetBounds, TopicPartition
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.replication.remote_ends import LogStartAndHighWatermark, TopicPartition
 from broker.shares.state.interfaces import ShareState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -35,9 +35,9 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_LAG_VERSION: Final = 1
+_FIRST_VERSION_WITH_LAG: Final = 1
 _UNKNOWN_OFFSET: Final = -1
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -66,7 +66,7 @@ async def _describe_topics(
     """Return one group's offsets in the requested topics, or in all its topics if none are
     named.
     """
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     indexes_by_topic: dict[str, set[int]] = {}
     for requested in paced(group.topics or ()):
         indexes_by_topic.setdefault(requested.topic_name, set()).update(requested.partitions)
@@ -84,7 +84,11 @@ async def _describe_topics(
     }
     for name, index in states:
         indexes_by_topic.setdefault(name, set()).add(index)
-    bounds = await _log_bounds(services, states) if context.api_version >= _LAG_VERSION else {}
+    bounds = (
+        await _start_offsets_and_watermarks(services, states)
+        if context.api_version >= _FIRST_VERSION_WITH_LAG
+        else {}
+    )
     topics = []
     for name, indexes in indexes_by_topic.items():
         topic = DescribeShareGroupOffsetsResponseTopic(name, NIL_UUID, [])
@@ -102,9 +106,9 @@ async def _describe_topics(
     return topics
 
 
-async def _log_bounds(
+async def _start_offsets_and_watermarks(
     services: BrokerServices, partitions: Iterable[TopicPartition]
-) -> Mapping[TopicPartition, OffsetBounds]:
+) -> Mapping[TopicPartition, LogStartAndHighWatermark]:
     """Return each partition's log start offset and high watermark, as its leader reports them."""
     bounds, remote_partitions = {}, []
     for partition in paced(partitions):
@@ -119,7 +123,7 @@ async def _log_bounds(
 
 
 def _describe_partition(
-    index: int, state: ShareState | None, bounds: OffsetBounds | None
+    index: int, state: ShareState | None, bounds: LogStartAndHighWatermark | None
 ) -> DescribeShareGroupOffsetsResponsePartition:
     partition = DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN_OFFSET)
     if state is not None and state.start_offset is not None:
@@ -156,6 +160,6 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC_ACCESS),
     always_runs_in_time_slices=True,
 )

@@ -17,8 +17,8 @@ from broker.api.handlers.metadata import (
     reachable_brokers,
 )
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 from ottla.protocol.api import ApiKey
@@ -31,17 +31,17 @@ from ottla.protocol.messages.describe_topic_partitions_response import (
     DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 )
-from storage.process.slicing import paced, paced_sorted
+from storage.process.slicing import paced, sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from controller.metadata.state import PartitionMetadata, TopicMetadata
 
-PARTITIONS_MAX: Final = 2_000
+RESPONSE_PARTITIONS_MAX: Final = 2_000
 """The most partitions in one response. Kafka's setting is max.request.partition.size.limit."""
-_METADATA_VERSION: Final = 13
+_ERROR_CODES_METADATA_VERSION: Final = 13
 """The version of Metadata whose partition error codes this API uses."""
-_DESCRIBE: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -52,12 +52,12 @@ _DESCRIBE: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTopicPartitionsRequest
 ) -> DescribeTopicPartitionsResponse:
-    partitions_left = max(min(request.response_partition_limit, PARTITIONS_MAX), 1)
+    partitions_left = max(min(request.response_partition_limit, RESPONSE_PARTITIONS_MAX), 1)
     # `dead` are the brokers that refuse connections, and that the controller has not fenced yet.
     live, dead = reachable_brokers(services, context.session.listener_name)
     response = DescribeTopicPartitionsResponse()
     state = services.metadata.state
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     for name, start in _topics_from_cursor(services, request):
         if not may_describe.covers(name):
             if request.topics:  # a request for all topics omits this topic instead
@@ -103,7 +103,9 @@ def _topics_from_cursor(
     names = {topic.name for topic in paced(request.topics)}
     cursor = request.cursor
     if cursor is None:
-        return ((name, 0) for name in paced_sorted(names or services.metadata.state.topic_ids))
+        return (
+            (name, 0) for name in sorted_with_pauses(names or services.metadata.state.topic_ids)
+        )
     if cursor.partition_index < 0:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"the cursor is at partition {cursor.partition_index}"
@@ -115,7 +117,7 @@ def _topics_from_cursor(
         )
     return (
         (name, cursor.partition_index if name == cursor.topic_name else 0)
-        for name in paced_sorted(names or services.metadata.state.topic_ids)
+        for name in sorted_with_pauses(names or services.metadata.state.topic_ids)
         if name >= cursor.topic_name
     )
 
@@ -141,7 +143,7 @@ def _topic_entry(
 def _describe_partition(
     partition: PartitionMetadata, live: set[int], dead: frozenset[int]
 ) -> DescribeTopicPartitionsResponsePartition:
-    entry = partition_entry(partition, live, dead, _METADATA_VERSION)
+    entry = partition_entry(partition, live, dead, _ERROR_CODES_METADATA_VERSION)
     return DescribeTopicPartitionsResponsePartition(
         error_code=entry.error_code,
         partition_index=entry.partition_index,
@@ -175,6 +177,6 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(_DESCRIBE,),
+    access=(_DESCRIBE_TOPIC_ACCESS,),
     always_runs_in_time_slices=True,
 )

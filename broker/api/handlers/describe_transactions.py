@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.runtime.responses import submit_each
 from broker.coordinators.transactions.records import StoredTransaction
@@ -26,7 +26,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -39,7 +39,7 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTransactionsRequest
 ) -> DescribeTransactionsResponse:
     names = list(dict.fromkeys(paced(request.transactional_ids)))
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     states = []
     async for name, result in submit_each(names, services.transactions.describe):
         if isinstance(result, ProtocolError):
@@ -50,7 +50,7 @@ async def handle(
 
 
 def _describe_transaction(
-    name: str, stored: StoredTransaction, may_describe: Permission
+    name: str, stored: StoredTransaction, may_describe: PermissionChecker
 ) -> TransactionState:
     """Describe a transaction, without the topics that the client may not describe."""
     topics = [
@@ -88,8 +88,8 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(Operation.DESCRIBE, ResourceType.TRANSACTIONAL_ID),
-        _DESCRIBE_TOPIC,
+        RequiredAccess(Operation.DESCRIBE, ResourceType.TRANSACTIONAL_ID),
+        _DESCRIBE_TOPIC_ACCESS,
     ),
     always_runs_in_time_slices=True,
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import duplicate_names
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramMechanism
@@ -22,7 +22,7 @@ from ottla.protocol.messages.describe_user_scram_credentials_response import (
     DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 )
-from storage.process.slicing import paced, paced_sorted
+from storage.process.slicing import paced, sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -37,7 +37,7 @@ def handle(
     duplicates = duplicate_names(names)
     results = {}
     for user in (
-        paced(names) if names else paced_sorted(name for name, _ in state.scram_credentials)
+        paced(names) if names else sorted_with_pauses(name for name, _ in state.scram_credentials)
     ):
         if user in duplicates:
             result = _error_result(
@@ -74,6 +74,6 @@ HANDLER = HandlerSpec(
     0,
     0,
     handle,
-    access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.CLUSTER),),
     always_runs_in_time_slices=True,
 )

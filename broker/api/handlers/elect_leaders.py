@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms
 from broker.control.requests import PartitionResult
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -39,7 +39,7 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: ElectLeadersRequest
 ) -> ElectLeadersResponse:
     names = _requested_partitions(request)
-    timeout_ms = bounded_timeout(request.timeout_ms)
+    timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
     try:
         if request.election_type not in (PREFERRED, UNCLEAN):
             raise ProtocolError(
@@ -93,6 +93,6 @@ HANDLER = HandlerSpec(
     2,
     handle,
     fail,
-    access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
     always_runs_in_time_slices=True,
 )

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.late_requests import check_not_late
+from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.transactions.records import TRANSACTION_VERSION_0, TRANSACTION_VERSION_2
 from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ProtocolError
@@ -32,7 +32,7 @@ async def handle(
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
     try:
         # Refuse a stale request from an older connection of the producer.
-        check_not_late(
+        refuse_if_possibly_stale(
             services.transactions.connections, context, request.transactional_id, identity
         )
         identity = await services.transactions.end(
@@ -50,5 +50,9 @@ async def handle(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.END_TXN, 0, 5, handle, access=(Access(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),)
+    ApiKey.END_TXN,
+    0,
+    5,
+    handle,
+    access=(RequiredAccess(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),),
 )

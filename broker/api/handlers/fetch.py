@@ -47,15 +47,15 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
 from broker.api.fetching.fetched_partitions import FetchedPartition
-from broker.api.fetching.message_sets import MESSAGE_SET_VERSION_MAX, MessageSet, message_set
+from broker.api.fetching.message_sets import MESSAGE_SET_FETCH_VERSION_MAX, MessageSet, message_set
 from broker.api.fetching.poll import DelayedFetch
 from broker.api.fetching.read import PartitionRead, diverging_epoch
 from broker.api.fetching.sessions import FetchContext
 from broker.api.fetching.wire import TopicKey
-from broker.api.handlers.fetch_reader import READ_TOPIC, Reader
+from broker.api.handlers.fetch_reader import READ_TOPIC_ACCESS, FetchReader
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.coordinators.runtime.responses import respond_when_done
-from broker.ports.fair_share import owner_of
+from broker.ports.fair_share import fair_share_owner
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
@@ -67,10 +67,10 @@ from ottla.protocol.messages.fetch_response import (
     NodeEndpoint,
     PartitionData,
 )
-from storage.lookups import NotDownloaded, run_lookup_or_pause, run_lookup_without_waiting
+from storage.lookups import DataNotAvailableYet, run_lookup_or_pause, run_lookup_without_waiting
 from storage.process.memory import budget
 from storage.process.slicing import WorkTooLong, current_work, paced, pause, start, wait
-from storage.segments.checking import PIECE_BYTES, check_slice, needs_check
+from storage.segments.checking import PIECE_BYTES, check_slice, needs_crc_check
 from storage.segments.slices import MemorySlice
 
 if TYPE_CHECKING:
@@ -81,9 +81,9 @@ if TYPE_CHECKING:
 
 _PARTITIONS_PER_READ: Final = 32
 """The number of partitions that are read together, between two chances to pause."""
-_SMALL_SESSION_MAX: Final = 256
+_SMALL_SESSION_PARTITIONS_MAX: Final = 256
 """The most partitions of a session that are read outside a `Work`."""
-_REMOTE_BYTES_MAX: Final = 8 << 20
+_TIERED_RESPONSE_BYTES_MAX: Final = 8 << 20
 """The size limit of a response that contains records from the archive.
 
 Such records are copied into the response in memory.
@@ -96,7 +96,9 @@ Once a check has reached both this size and `_DAMAGE_CHECK_MS_MAX`, the old reco
 partitions wait for the next fetch.
 """
 _IN_MEMORY_RECORD_TYPES: Final = (MessageSet, MemorySlice)
-_NEW_LEADER_CODES = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
+_LEADER_CHANGED_ERROR_CODES = frozenset(
+    {ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH}
+)
 
 
 def handle(
@@ -115,7 +117,7 @@ def handle(
                 for index in topic.partitions
             ],
             now_ms=services.clock.now_ms(),
-            owner=owner_of(context.session.principal, context.session.host),
+            owner=fair_share_owner(context.session.principal, context.session.host),
             fetcher=(context.client_id or "", context.session.host),
         )
     except ProtocolError as error:
@@ -138,7 +140,9 @@ def serve(
     poll = DelayedFetch(
         Fetch(services, context, request, fetched, finish), fetched.session, context.session
     )
-    if context.api_version > MESSAGE_SET_VERSION_MAX:  # the usual fetch needs no `Work` of its own
+    if (
+        context.api_version > MESSAGE_SET_FETCH_VERSION_MAX
+    ):  # the usual fetch needs no `Work` of its own
         try:
             return poll.begin()
         except WorkTooLong:
@@ -187,7 +191,7 @@ class Fetch:
     """Reads the partitions of one request, and creates its response.
 
     `fetched` is the request's fetch session, with whether the response must list all its partitions
-    (`is_full`). A `Reader` is the client's rights and limits. A *read* is the result for one
+    (`is_full`). A `FetchReader` is the client's rights and limits. A *read* is the result for one
     partition.
     """
 
@@ -212,7 +216,7 @@ class Fetch:
         finish: Callable[[FetchResponse], FetchResponse],
     ) -> None:
         self._finish = finish
-        self._reader = Reader(services, context, request)
+        self._reader = FetchReader(services, context, request)
         self._key = self._reader.key
         self._services = services
         self._version = context.api_version
@@ -238,7 +242,7 @@ class Fetch:
         read = PartitionRead(requested)
         may_follow = self._reader.may_follow
         try:
-            partition = self._reader.replica_of(requested)
+            partition = self._reader.authorized_replica(requested)
             partition.serving.check_leader(requested.current_leader_epoch, may_follow=may_follow)
             offset = requested.fetch_offset
             partition.serving.check_can_serve(offset)
@@ -267,7 +271,7 @@ class Fetch:
                 ]
             read.partition = partition
         # The records are temporarily unavailable. That is an error only if `wait_ms` is 0.
-        except NotDownloaded as missing:
+        except DataNotAvailableYet as missing:
             read.partition, read.records, read.backlog_bytes = partition, None, None
             read.error = None if missing.wait_ms else missing
         except ProtocolError as error:
@@ -307,7 +311,7 @@ class Fetch:
             )
 
         log_slice = read(requested.fetch_offset)
-        if log_slice is None or self._version > MESSAGE_SET_VERSION_MAX:
+        if log_slice is None or self._version > MESSAGE_SET_FETCH_VERSION_MAX:
             return log_slice
         try:
             return message_set(log_slice, requested.fetch_offset, self._version, read)
@@ -317,12 +321,12 @@ class Fetch:
     def read_changed(self) -> list[PartitionRead]:
         """Read the changed partitions of the session. Omit those that become idle."""
         session, is_full = self.fetched
-        self._key = self._reader.current_key()  # rights may have changed during the wait
+        self._key = self._reader.current_cache_key()  # rights may have changed during the wait
         # A different reader key means other rights or options, so all partitions are read again.
         candidates = (
             session.partitions if is_full or session.reader != self._key else session.changed
         )
-        if len(candidates) > _SMALL_SESSION_MAX and current_work() is None:
+        if len(candidates) > _SMALL_SESSION_PARTITIONS_MAX and current_work() is None:
             raise WorkTooLong
         changed, reads, read_count, bytes_left = (
             session.partitions_to_read(self._key),
@@ -331,7 +335,7 @@ class Fetch:
             self._reader.bytes_max,
         )
         count = (
-            1 if self._version <= MESSAGE_SET_VERSION_MAX else _PARTITIONS_PER_READ
+            1 if self._version <= MESSAGE_SET_FETCH_VERSION_MAX else _PARTITIONS_PER_READ
         )  # converting records to the old formats takes longer
         while group := changed[read_count : read_count + count]:
             pause(_PARTITIONS_PER_READ)
@@ -407,7 +411,9 @@ class Fetch:
     def check(self, reads: list[PartitionRead]) -> bool:
         """Check old records for damage. Return False if a partition's records became an error."""
         self._confirm_log_ends(reads)
-        unchecked = [read for read in paced(reads) if read.records and needs_check(read.records)]
+        unchecked = [
+            read for read in paced(reads) if read.records and needs_crc_check(read.records)
+        ]
         if not unchecked:
             return True
         if current_work() is None and sum(read.size for read in unchecked) > PIECE_BYTES // 4:
@@ -421,7 +427,7 @@ class Fetch:
                 continue
             checked_bytes += log_slice.size
             try:
-                read.records = _verify_slice(partition, log_slice)
+                read.records = _verify_slice_checksums(partition, log_slice)
             except ProtocolError as error:
                 read.records, read.aborted, read.error, are_intact = None, [], error, False
         return are_intact
@@ -546,7 +552,7 @@ class Fetch:
             self._services.errors.note(ApiKey.FETCH, read.error.code, subject)
             # Versions below 16 cannot carry the new leader's address. If kafka-python receives a
             # leader without its address, it stops fetching from that leader.
-            if read.error.code in _NEW_LEADER_CODES and self._version >= 16:
+            if read.error.code in _LEADER_CHANGED_ERROR_CODES and self._version >= 16:
                 self._add_leader_hint(read.requested, data, endpoints)
         return data
 
@@ -574,7 +580,7 @@ class Fetch:
             )
 
 
-def _verify_slice(partition: Partition, log_slice: LogSlice) -> LogSlice:
+def _verify_slice_checksums(partition: Partition, log_slice: LogSlice) -> LogSlice:
     """Check the slice against its checksums. Raises ProtocolError if it cannot be read."""
     try:
         return check_slice(log_slice)
@@ -585,7 +591,7 @@ def _verify_slice(partition: Partition, log_slice: LogSlice) -> LogSlice:
 def _bytes_left_after(records: LogSlice | MessageSet, bytes_left: int) -> int:
     """Return the bytes that a response has left after these records."""
     if type(records) is MemorySlice:
-        bytes_left = min(bytes_left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
+        bytes_left = min(bytes_left, _TIERED_RESPONSE_BYTES_MAX, budget.response_bytes_max)
     return bytes_left - records.size
 
 
@@ -605,7 +611,7 @@ def _requested_partitions(request: FetchRequest, by_id: bool) -> list[FetchedPar
 
 
 def _has_large_session(services: BrokerServices, request: FetchRequest) -> bool:
-    return services.fetch_sessions.size(request.session_id) > _SMALL_SESSION_MAX
+    return services.fetch_sessions.size(request.session_id) > _SMALL_SESSION_PARTITIONS_MAX
 
 
 HANDLER = HandlerSpec(
@@ -614,7 +620,7 @@ HANDLER = HandlerSpec(
     18,
     handle,
     fail,
-    access=(READ_TOPIC,),
+    access=(READ_TOPIC_ACCESS,),
     sends_file_ranges=True,
     throttles_in_response=True,
     runs_in_time_slices_if=_has_large_session,

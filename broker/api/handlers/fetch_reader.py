@@ -1,4 +1,4 @@
-"""`Reader`: the rights and limits that apply to all partitions of a consumer's Fetch request."""
+"""`FetchReader`: the rights and limits that apply to all partitions of a consumer's Fetch request."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api import resolved
 from broker.api.discovery.endpoints import live_endpoint
-from broker.api.fetching.message_sets import MESSAGE_SET_BYTES_MAX, MESSAGE_SET_VERSION_MAX
-from broker.api.fetching.wire import FOLLOWER_FETCH_VERSION
-from broker.api.quotas.table import Client, QuotaKind
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.fetching.message_sets import MESSAGE_SET_BYTES_MAX, MESSAGE_SET_FETCH_VERSION_MAX
+from broker.api.fetching.wire import FETCH_FROM_FOLLOWER_VERSION
+from broker.api.quotas.table import QuotaClient, QuotaKind
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -24,14 +24,16 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from ottla.protocol.messages.fetch_request import FetchRequest
 
-READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
+READ_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.READ, ResourceType.TOPIC, checked_by_handler=True
+)
 
 
-class Reader:
+class FetchReader:
     """A consumer's rights and limits, from its request, the broker's settings and its quota.
 
-    A connection reuses its `Reader` while the request's options and `resolved.generation` stay the
-    same. That counter increases whenever rights or quotas change.
+    A connection reuses its `FetchReader` while the request's options and `resolved.generation` stay
+    the same. That counter increases whenever rights or quotas change.
     """
 
     def __init__(
@@ -44,17 +46,17 @@ class Reader:
         self.generation = resolved.generation
         # Whether the client's login can expire, which limits the wait for records.
         self.expires = context.session.expires_ms is not None
-        self.key = self.current_key()
+        self.key = self.current_cache_key()
         self.committed_only = options.isolation_level == 1
         # Whether a follower may serve this client (KIP-392).
-        self.may_follow = context.api_version >= FOLLOWER_FETCH_VERSION
+        self.may_follow = context.api_version >= FETCH_FROM_FOLLOWER_VERSION
         settings = services.settings.fetching
         chooses_replicas = self.may_follow and settings.replica_selector_class is not None
         self.rack = options.rack_id if chooses_replicas else ""
         self.bytes_max = min(options.max_bytes, settings.bytes_max)
-        if context.api_version <= MESSAGE_SET_VERSION_MAX:
+        if context.api_version <= MESSAGE_SET_FETCH_VERSION_MAX:
             self.bytes_max = min(self.bytes_max, MESSAGE_SET_BYTES_MAX)
-        self.quota_client: Client | None = None
+        self.quota_client: QuotaClient | None = None
         """The client whose fetch quota applies, or None if there is no such quota."""
         if services.quotas is not None and QuotaKind.FETCH in services.quotas.kinds:
             burst = services.quotas.burst(QuotaKind.FETCH, context.quota_client())
@@ -65,27 +67,27 @@ class Reader:
         self._may_read = (
             None
             if services.authorizer.allows_all
-            else Permission(services.authorizer, context.session, READ_TOPIC)
+            else PermissionChecker(services.authorizer, context.session, READ_TOPIC_ACCESS)
         )
 
-    def current_key(self) -> Hashable:
+    def current_cache_key(self) -> Hashable:
         """Return a value that changes whenever earlier reads for this client become stale."""
         return reader_key(self.services, self._session, self._version, self.options)
 
     def wait_ms(self, now_ms: int) -> int:
         """Return how long the fetch may wait: `max_wait_ms`, but not beyond the login's expiry."""
-        return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
+        return self._session.cap_wait_at_login_expiry(self.options.max_wait_ms, now_ms)
 
     def limits(self) -> tuple[object, ...]:
-        """Return the cached values, which a debugging mode compares with a new `Reader`."""
+        """Return the cached values, which a debugging mode compares with a new `FetchReader`."""
         return self.key, self.expires, self.rack, self.bytes_max, self.quota_client
 
     def may_read(self, topic: str) -> bool:
         return self.services.authorizer.allows(
-            self._session, READ_TOPIC.operation, READ_TOPIC.resource, topic
+            self._session, READ_TOPIC_ACCESS.operation, READ_TOPIC_ACCESS.resource, topic
         )
 
-    def replica_of(self, requested: FetchedPartition) -> Partition:
+    def authorized_replica(self, requested: FetchedPartition) -> Partition:
         """Return the replica of a requested partition.
 
         Raises TOPIC_AUTHORIZATION_FAILED before the client learns anything else about the topic.

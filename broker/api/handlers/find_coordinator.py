@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.discovery.endpoints import live_endpoint
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from controller.decisions.bounds import NAME_BYTES_MAX
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from controller.decisions.bounds import RESOURCE_NAME_BYTES_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
@@ -37,25 +37,25 @@ if TYPE_CHECKING:
 _GROUP_KEY_TYPE: Final = 0
 _TRANSACTION_KEY_TYPE: Final = 1
 _SHARE_KEY_TYPE: Final = 2
-_DESCRIBE_GROUP: Final = Access(
+_DESCRIBE_GROUP_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE, ResourceType.GROUP, checked_by_handler=True, note="Coordinators of groups."
 )
-_DESCRIBE_TRANSACTION: Final = Access(
+_DESCRIBE_TRANSACTION_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TRANSACTIONAL_ID,
     checked_by_handler=True,
     note="Coordinators of transactions.",
 )
-_CLUSTER_ACTION: Final = Access(
+_CLUSTER_ACTION_ACCESS: Final = RequiredAccess(
     Operation.CLUSTER_ACTION,
     ResourceType.CLUSTER,
     checked_by_handler=True,
     note="Coordinators of share partitions.",
 )
 _ACCESS_BY_KEY_TYPE: Final = {
-    _GROUP_KEY_TYPE: _DESCRIBE_GROUP,
-    _TRANSACTION_KEY_TYPE: _DESCRIBE_TRANSACTION,
-    _SHARE_KEY_TYPE: _CLUSTER_ACTION,
+    _GROUP_KEY_TYPE: _DESCRIBE_GROUP_ACCESS,
+    _TRANSACTION_KEY_TYPE: _DESCRIBE_TRANSACTION_ACCESS,
+    _SHARE_KEY_TYPE: _CLUSTER_ACTION_ACCESS,
 }
 _KEY_CHARACTERS_PER_WORK_STEP: Final = 64
 """How many characters of a key count as one step of work for `pause`, which lets other tasks run
@@ -66,7 +66,7 @@ after enough steps. A long key is slow, because it is hashed character by charac
 def handle(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Reply[FindCoordinatorResponse]:
-    coordinator = _coordinator_of(services, request.key_type, context.api_version)
+    coordinator = _coordinator_for_key_type(services, request.key_type, context.api_version)
     if (
         coordinator is not None
         and coordinator.topic.metadata is None
@@ -75,11 +75,11 @@ def handle(
             for key in paced(_keys(request, context.api_version))
         )
     ):
-        return _create_and_find(services, context, request, coordinator)
+        return _create_topic_then_find(services, context, request, coordinator)
     return _find_coordinators(services, context, request)
 
 
-def _coordinator_of(
+def _coordinator_for_key_type(
     services: BrokerServices, key_type: int, version: int
 ) -> GroupCoordinator | TransactionCoordinator | ShareCoordinator | None:
     if key_type == _GROUP_KEY_TYPE:
@@ -89,7 +89,7 @@ def _coordinator_of(
     return services.transactions if key_type == _TRANSACTION_KEY_TYPE else None
 
 
-async def _create_and_find(
+async def _create_topic_then_find(
     services: BrokerServices,
     context: RequestContext,
     request: FindCoordinatorRequest,
@@ -118,8 +118,10 @@ def _find_coordinators(
 
 def _permission(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
-) -> Permission:
-    return Permission(services.authorizer, context.session, _ACCESS_BY_KEY_TYPE[request.key_type])
+) -> PermissionChecker:
+    return PermissionChecker(
+        services.authorizer, context.session, _ACCESS_BY_KEY_TYPE[request.key_type]
+    )
 
 
 def _resource_name(request: FindCoordinatorRequest, key: str) -> str:
@@ -130,15 +132,15 @@ def _resource_name(request: FindCoordinatorRequest, key: str) -> str:
 def _coordinator_entry(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest, key: str
 ) -> Coordinator:
-    coordinator = _coordinator_of(services, request.key_type, context.api_version)
+    coordinator = _coordinator_for_key_type(services, request.key_type, context.api_version)
     if coordinator is None:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"coordinator key type {request.key_type} is not supported"
         )
     _permission(services, context, request).check(_resource_name(request, key))
-    if len(key) > NAME_BYTES_MAX:
+    if len(key) > RESOURCE_NAME_BYTES_MAX:
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, f"a key has at most {NAME_BYTES_MAX} characters"
+            ErrorCode.INVALID_REQUEST, f"a key has at most {RESOURCE_NAME_BYTES_MAX} characters"
         )
     partition = coordinator.partition_of(key)
     if partition is None or partition.leader_id is None:

@@ -32,7 +32,7 @@ _RANDOM: Final = random.SystemRandom()
 def handle(
     services: BrokerServices, context: RequestContext, request: GetTelemetrySubscriptionsRequest
 ) -> GetTelemetrySubscriptionsResponse:
-    receiver = require_receiver(services)
+    receiver = telemetry_receiver_or_raise(services)
     instance_id = request.client_instance_id
     if instance_id == NIL_UUID:
         instance_id = random_uuid(_RANDOM)
@@ -48,7 +48,7 @@ def handle(
     )
 
 
-def require_receiver(services: BrokerServices) -> TelemetryReceiver:
+def telemetry_receiver_or_raise(services: BrokerServices) -> TelemetryReceiver:
     if services.telemetry is None:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_VERSION, "this node accepts no metrics from clients"

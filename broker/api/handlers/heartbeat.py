@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.groups.requests import HeartbeatRequest as Beat
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
@@ -47,5 +47,10 @@ def fail(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.HEARTBEAT, 0, 4, handle, fail, access=(Access(Operation.READ, ResourceType.GROUP),)
+    ApiKey.HEARTBEAT,
+    0,
+    4,
+    handle,
+    fail,
+    access=(RequiredAccess(Operation.READ, ResourceType.GROUP),),
 )

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.configs.changes import Outcome, alter_resources, response_entries
+from broker.api.configs.changes import AlterResourceResult, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
 from broker.api.handlers.calls.old_form import embedded_call, serve_call_via_alter_configs
@@ -61,7 +61,7 @@ def fail(
     request: IncrementalAlterConfigsRequest, version: int, code: ErrorCode, message: str | None
 ) -> IncrementalAlterConfigsResponse:
     """Return a response with the same error for every resource."""
-    outcomes = (Outcome(resource, code, message) for resource in request.resources)
+    outcomes = (AlterResourceResult(resource, code, message) for resource in request.resources)
     return IncrementalAlterConfigsResponse(
         responses=response_entries(outcomes, AlterConfigsResourceResponse)
     )

@@ -12,10 +12,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.late_requests import check_not_late
+from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.transactions.records import NO_EPOCH, NO_PRODUCER_ID
 from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _ALLOCATION_TIMEOUT_MS: Final = 5_000
-_WRITE_IDEMPOTENTLY: Final = Access(
+_WRITE_IDEMPOTENTLY_ACCESS: Final = RequiredAccess(
     Operation.IDEMPOTENT_WRITE,
     ResourceType.CLUSTER,
-    or_any_topic=Operation.WRITE,  # KIP-679
+    or_any_topic_operation=Operation.WRITE,  # KIP-679
     checked_by_handler=True,
     note="Producers without a transactional id.",
 )
@@ -43,7 +43,9 @@ def handle(
         return _error_response(ErrorCode.INVALID_REQUEST)
     if request.transactional_id is not None:
         return _init_transactional(services, context, request)
-    Permission(services.authorizer, context.session, _WRITE_IDEMPOTENTLY).check(CLUSTER_NAME)
+    PermissionChecker(services.authorizer, context.session, _WRITE_IDEMPOTENTLY_ACCESS).check(
+        CLUSTER_NAME
+    )
     # Use an id from the range that this broker has reserved, if one is left.
     producer_id = services.producer_ids.maybe_take()
     if producer_id is not None:
@@ -60,7 +62,9 @@ async def _init_transactional(
     try:
         if expected is not None:
             # Refuse a stale request from an older connection of the producer.
-            check_not_late(services.transactions.connections, context, transactional_id, expected)
+            refuse_if_possibly_stale(
+                services.transactions.connections, context, transactional_id, expected
+            )
         identity = await services.transactions.init_producer_id(
             transactional_id, request.transaction_timeout_ms, expected
         )
@@ -94,11 +98,11 @@ HANDLER = HandlerSpec(
     5,
     handle,
     access=(
-        Access(
+        RequiredAccess(
             Operation.WRITE,
             ResourceType.TRANSACTIONAL_ID,
             note="Producers with a transactional id.",
         ),
-        _WRITE_IDEMPOTENTLY,
+        _WRITE_IDEMPOTENTLY_ACCESS,
     ),
 )

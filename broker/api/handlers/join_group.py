@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.groups.requests import JoinRequest, JoinResult
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
@@ -100,6 +100,6 @@ HANDLER = HandlerSpec(
     9,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP),),
+    access=(RequiredAccess(Operation.READ, ResourceType.GROUP),),
     always_runs_in_time_slices=True,
 )

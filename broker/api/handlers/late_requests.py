@@ -14,7 +14,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 
 if TYPE_CHECKING:
-    from broker.coordinators.transactions.connections import ProducerConnections
+    from broker.coordinators.transactions.connections import NewestProducerConnections
     from broker.coordinators.transactions.requests import ProducerIdentity
 
 _POOLING_PROXY_WARNING: Final = (
@@ -25,8 +25,8 @@ _POOLING_PROXY_WARNING: Final = (
 )
 
 
-def check_not_late(
-    connections: ProducerConnections,
+def refuse_if_possibly_stale(
+    connections: NewestProducerConnections,
     context: RequestContext,
     transactional_id: str,
     identity: ProducerIdentity,

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 OFFSET_STORED: Final = -1000
 """librdkafka's RD_KAFKA_OFFSET_STORED: "ask the coordinator for the offset"."""
 OFFSETS_WAIT_MS: Final = 1_000
-OFFSETS_WAITS_MAX: Final = 60
+TXN_OFFSETS_WAITS_MAX: Final = 60
 
 
 def is_librdkafka(session: Session) -> bool:
@@ -24,7 +24,7 @@ def is_librdkafka(session: Session) -> bool:
     return "rdkafka" in software or software.startswith("confluent-kafka-")
 
 
-class AwaitedOffsets:
+class TxnOffsetsWatchdog:
     """Wakes producers that announced offsets with AddOffsetsToTxn, and never send them.
 
     librdkafka caches the group's coordinator. If that broker has left the metadata meanwhile, the
@@ -49,7 +49,7 @@ class AwaitedOffsets:
         transactional_id: str,
         session: Session,
         has_coordinator: Callable[[], bool],
-        waits_left: int = OFFSETS_WAITS_MAX,
+        waits_left: int = TXN_OFFSETS_WAITS_MAX,
     ) -> None:
         """Close the producer's connection unless its offsets arrive in time.
 

@@ -20,7 +20,7 @@ from broker.api.configs.resources import (
     TOPIC_TYPE,
 )
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
@@ -28,7 +28,7 @@ from ottla.protocol.messages.list_config_resources_response import (
     ConfigResource,
     ListConfigResourcesResponse,
 )
-from storage.process.slicing import paced_sorted
+from storage.process.slicing import sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -56,10 +56,10 @@ def handle(
 def _resource_names(services: BrokerServices, resource_type: int) -> Iterable[str]:
     state = services.metadata.state
     if resource_type == TOPIC_TYPE:
-        return paced_sorted(state.topic_ids)
+        return sorted_with_pauses(state.topic_ids)
     if resource_type in (BROKER_TYPE, BROKER_LOGGER_TYPE):
         return [str(broker_id) for broker_id in sorted(state.brokers)]
-    return paced_sorted(
+    return sorted_with_pauses(
         name for kind, name in state.configs if kind == KINDS_BY_TYPE[resource_type]
     )
 
@@ -69,6 +69,6 @@ HANDLER = HandlerSpec(
     0,
     1,
     handle,
-    access=(Access(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
     always_runs_in_time_slices=True,
 )

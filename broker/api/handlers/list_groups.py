@@ -11,8 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_groups_request import ListGroupsRequest
 from ottla.protocol.messages.list_groups_response import ListedGroup, ListGroupsResponse
@@ -21,10 +21,10 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_DESCRIBE: Final = Access(
+_DESCRIBE_GROUP_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.GROUP,
-    or_cluster=Operation.DESCRIBE,
+    or_cluster_operation=Operation.DESCRIBE,
     checked_by_handler=True,
     omits_unauthorized=True,
 )
@@ -35,7 +35,7 @@ async def handle(
 ) -> ListGroupsResponse:
     states = {state.strip().lower() for state in paced(request.states_filter)}
     types = {kind.lower() for kind in paced(request.types_filter)}
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_GROUP_ACCESS)
     listings = await services.groups.list_groups()
     return ListGroupsResponse(
         groups=[
@@ -49,5 +49,10 @@ async def handle(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.LIST_GROUPS, 0, 5, handle, access=(_DESCRIBE,), always_runs_in_time_slices=True
+    ApiKey.LIST_GROUPS,
+    0,
+    5,
+    handle,
+    access=(_DESCRIBE_GROUP_ACCESS,),
+    always_runs_in_time_slices=True,
 )

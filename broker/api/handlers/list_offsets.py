@@ -32,7 +32,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest
@@ -53,17 +53,17 @@ _WORK_STEPS_PER_SEARCH: Final = 32
 """How many steps of work a search by timestamp counts as for `pause`, which lets other tasks run.
 """
 _DEBUGGING_REPLICA_ID: Final = -2
-_LATEST: Final = -1
-_EARLIEST: Final = -2
+_LATEST_TIMESTAMP: Final = -1
+_EARLIEST_TIMESTAMP: Final = -2
 _MAX_TIMESTAMP: Final = -3
-_EARLIEST_LOCAL: Final = -4
-_LATEST_TIERED: Final = -5
-_EARLIEST_PENDING: Final = -6
+_EARLIEST_LOCAL_TIMESTAMP: Final = -4
+_LATEST_TIERED_TIMESTAMP: Final = -5
+_EARLIEST_PENDING_UPLOAD_TIMESTAMP: Final = -6
 _FIRST_VERSION_BY_TIMESTAMP: Final = {
     _MAX_TIMESTAMP: 7,
-    _EARLIEST_LOCAL: 8,
-    _LATEST_TIERED: 9,
-    _EARLIEST_PENDING: 11,
+    _EARLIEST_LOCAL_TIMESTAMP: 8,
+    _LATEST_TIERED_TIMESTAMP: 9,
+    _EARLIEST_PENDING_UPLOAD_TIMESTAMP: 11,
 }
 
 
@@ -103,7 +103,7 @@ def _partition_result(
     def look_up() -> tuple[int, int, int]:
         partition = services.replicas.partition(topic, requested.partition_index)
         partition.serving.check_leader(requested.current_leader_epoch, may_follow=is_debugging)
-        if is_debugging and requested.timestamp == _LATEST:
+        if is_debugging and requested.timestamp == _LATEST_TIMESTAMP:
             return -1, partition.log_end_offset, partition.leader_epoch
         return _find_offset(
             partition, requested, request.isolation_level == 1, version, attempt_end_offsets
@@ -152,31 +152,31 @@ def _find_offset(
     timestamp = requested.timestamp
     # `tiered` is the log together with its part in the archive, or None for other topics.
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
-    if timestamp == _EARLIEST:
+    if timestamp == _EARLIEST_TIMESTAMP:
         if tiered is not None:
             tiered.check_start_offset_known()
         return _offset_result(log, partition.consumer_view.start_offset)
-    if timestamp == _EARLIEST_LOCAL and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]:
+    if timestamp == _EARLIEST_LOCAL_TIMESTAMP and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]:
         return _offset_result(
             log, max(partition.consumer_view.start_offset, partition.log_start_offset)
         )
     if (
         timestamp >= 0
-        or timestamp == _LATEST
+        or timestamp == _LATEST_TIMESTAMP
         or version >= _FIRST_VERSION_BY_TIMESTAMP.get(timestamp, 128)
     ):
         _check_high_watermark_is_known(partition, version)
     end_offset = (
         partition.consumer_view.last_stable_offset if committed_only else partition.high_watermark
     )
-    if timestamp == _LATEST:
+    if timestamp == _LATEST_TIMESTAMP:
         return -1, end_offset, partition.leader_epoch
     if (
-        timestamp in (_LATEST_TIERED, _EARLIEST_PENDING)
+        timestamp in (_LATEST_TIERED_TIMESTAMP, _EARLIEST_PENDING_UPLOAD_TIMESTAMP)
         and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]
     ):
         archived_end = None if tiered is None else tiered.archived_end_offset()
-        if timestamp == _LATEST_TIERED or tiered is None:
+        if timestamp == _LATEST_TIERED_TIMESTAMP or tiered is None:
             return (-1, -1, -1) if archived_end is None else _offset_result(log, archived_end - 1)
         return _offset_result(log, archived_end or log.log_start_offset)
     attempt_end_offsets.append(end_offset)
@@ -213,5 +213,5 @@ HANDLER = HandlerSpec(
     11,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.TOPIC),),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.TOPIC),),
 )

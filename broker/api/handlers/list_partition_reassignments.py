@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_partition_reassignments_request import (
@@ -69,6 +69,6 @@ HANDLER = HandlerSpec(
     0,
     0,
     handle,
-    access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.CLUSTER),),
     always_runs_in_time_slices=True,
 )

@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.transactions.requests import compile_id_pattern
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ProtocolError
@@ -29,9 +29,11 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_STATES: Final = frozenset({state.shown for state in State} | {"PrepareEpochFence"})
+_TRANSACTION_STATE_NAMES: Final = frozenset(
+    {state.shown for state in State} | {"PrepareEpochFence"}
+)
 """Kafka's names of the transaction states that a filter may contain."""
-_DESCRIBE: Final = Access(
+_DESCRIBE_TRANSACTION_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TRANSACTIONAL_ID,
     checked_by_handler=True,
@@ -42,7 +44,9 @@ _DESCRIBE: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: ListTransactionsRequest
 ) -> ListTransactionsResponse:
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
+    may_describe = PermissionChecker(
+        services.authorizer, context.session, _DESCRIBE_TRANSACTION_ACCESS
+    )
     states, producers = set(request.state_filters), set(request.producer_id_filters)
     try:
         pattern = compile_id_pattern(request.transactional_id_pattern)
@@ -50,7 +54,7 @@ async def handle(
     except ProtocolError as error:
         return ListTransactionsResponse(error_code=int(error.code))
     return ListTransactionsResponse(
-        unknown_state_filters=sorted(states - _STATES),
+        unknown_state_filters=sorted(states - _TRANSACTION_STATE_NAMES),
         transaction_states=[
             TransactionState(listing.transactional_id, listing.producer_id, listing.state)
             for listing in paced(listings)
@@ -64,5 +68,10 @@ async def handle(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.LIST_TRANSACTIONS, 0, 2, handle, access=(_DESCRIBE,), always_runs_in_time_slices=True
+    ApiKey.LIST_TRANSACTIONS,
+    0,
+    2,
+    handle,
+    access=(_DESCRIBE_TRANSACTION_ACCESS,),
+    always_runs_in_time_slices=True,
 )

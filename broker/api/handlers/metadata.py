@@ -28,7 +28,11 @@ from collections.abc import Awaitable, Coroutine, Iterable, Set
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
-from broker.api.discovery.endpoints import controller_for_clients, last_endpoint, live_endpoint
+from broker.api.discovery.endpoints import (
+    advertised_controller_id,
+    live_endpoint,
+    registered_endpoint,
+)
 from broker.api.discovery.referral import (
     close_after_response,
     disconnect_stuck_client,
@@ -43,14 +47,14 @@ from broker.api.handlers.spec import (
 )
 from broker.api.security.access import (
     CLUSTER_NAME,
-    DESCRIBE_CLUSTER_OPERATIONS,
-    Access,
+    DESCRIBE_CLUSTER_OPERATIONS_ACCESS,
     Operation,
+    RequiredAccess,
     ResourceType,
 )
 from broker.api.security.authorizer import authorized_operations
 from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.control.topic_creation import CONCURRENT_CREATIONS_MAX
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -64,7 +68,7 @@ from ottla.protocol.messages.metadata_response import (
     MetadataResponseTopic,
 )
 from ottla.protocol.stepwise import Stepwise
-from storage.process.slicing import paced, paced_sorted, pause
+from storage.process.slicing import paced, pause, sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -74,31 +78,31 @@ if TYPE_CHECKING:
         DescribeTopicPartitionsResponseTopic,
     )
 
-_DESCRIBE: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
     note="A list of all topics omits the others.",
 )
-_CREATE: Final = Access(
+_CREATE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.CREATE,
     ResourceType.TOPIC,
-    or_cluster=Operation.CREATE,
+    or_cluster_operation=Operation.CREATE,
     checked_by_handler=True,
     note="Requests that create the topic.",
 )
 
 
 @dataclass(frozen=True, slots=True)
-class _RequestKey:
+class _ResponseCacheKey:
     """The fields of a request on which its response depends."""
 
     topics: tuple[str | Uuid, ...] | None
     """The names and topic ids in the order of the request, each once, or None for all topics."""
-    topic_operations: bool
+    includes_topic_operations: bool
     """Whether the client asks for its authorized operations on each topic."""
-    cluster_operations: bool
-    needs_names: bool
+    includes_cluster_operations: bool
+    omits_nameless_topics: bool
     """Whether the client is Java's, so that entries without a topic name must be omitted.
 
     On such an entry, Java's consumer throws in a background thread, and never asks for metadata
@@ -110,11 +114,11 @@ class _RequestKey:
 def handle(
     services: BrokerServices, context: RequestContext, request: MetadataRequest
 ) -> Reply[MetadataResponse | EncodedResponse]:
-    requested = _RequestKey(
+    requested = _ResponseCacheKey(
         _requested_topics(request, context.api_version),
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
-        needs_names=context.session.client_software.startswith("apache-kafka-java/"),
+        omits_nameless_topics=context.session.client_software.startswith("apache-kafka-java/"),
     )
     verdict, confirmation = context.verdict, services.confirmation
     # If no controller confirms this broker, close the connection of a client that keeps asking.
@@ -134,21 +138,21 @@ def handle(
     if requested.topics is not None:
         missing = _topics_to_create(services, request, context.api_version, requested.topics)
         if missing:
-            return _create_and_respond(services, context, requested, missing)
+            return _create_topics_and_respond(services, context, requested, missing)
     # Check that the leaders accept connections, so that the response names no dead leader.
     if services.peers is not None:
         check = services.peers.check(
             _possible_leader_ids(services.metadata.state, requested.topics)
         )
         if check is not None:
-            return _check_and_respond(services, context, requested, check)
+            return _probe_leaders_and_respond(services, context, requested, check)
     return _cached_response(services, context, requested)
 
 
 def _ask_another_broker_response(
     services: BrokerServices,
     context: RequestContext,
-    requested: _RequestKey,
+    requested: _ResponseCacheKey,
     verdict: Verdict,
     survey: VerdictSummary,
 ) -> MetadataResponse:
@@ -170,7 +174,7 @@ def _ask_another_broker_response(
 
 
 def _cached_response(
-    services: BrokerServices, context: RequestContext, requested: _RequestKey
+    services: BrokerServices, context: RequestContext, requested: _ResponseCacheKey
 ) -> Reply[MetadataResponse | EncodedResponse]:
     """Return the response. Without ACLs, it is encoded once and shared by all clients."""
     if not services.authorizer.allows_all:
@@ -189,7 +193,7 @@ def _cached_response(
         requested,
         _lingering_and_dead_brokers(services),
     )
-    encoded = services.metadata_responses.shared(services.metadata.offset, key, make)
+    encoded = services.metadata_response_cache.shared(services.metadata.offset, key, make)
     return EncodedResponse(encoded) if isinstance(encoded, bytes) else _await_encoded(encoded)
 
 
@@ -211,10 +215,10 @@ def fail(
     )
 
 
-async def _check_and_respond(
+async def _probe_leaders_and_respond(
     services: BrokerServices,
     context: RequestContext,
-    requested: _RequestKey,
+    requested: _ResponseCacheKey,
     check: Coroutine[object, object, None],
 ) -> MetadataResponse | EncodedResponse:
     await check
@@ -240,14 +244,14 @@ def _possible_leader_ids(
     return {p.leader_id for p in partitions if p.leader_id is not None}
 
 
-async def _create_and_respond(
+async def _create_topics_and_respond(
     services: BrokerServices,
     context: RequestContext,
-    requested: _RequestKey,
+    requested: _ResponseCacheKey,
     missing: list[str],
 ) -> MetadataResponse:
     """Create the `missing` topics that the client may create, and return the response."""
-    creatable = _creatable_topics(services, context, missing)
+    creatable = _topics_authorized_to_create(services, context, missing)
     has_current_acls = True
     if creatable and not services.authorizer.allows_all:
         try:
@@ -255,7 +259,7 @@ async def _create_and_respond(
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError:
             has_current_acls = False
-        creatable = _creatable_topics(services, context, creatable)
+        creatable = _topics_authorized_to_create(services, context, creatable)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     # A topic that is being created is not in this broker's metadata yet. LEADER_NOT_AVAILABLE makes
     # the client retry.
@@ -270,11 +274,11 @@ async def _create_and_respond(
     return _response(services, context, requested, codes)
 
 
-def _creatable_topics(
+def _topics_authorized_to_create(
     services: BrokerServices, context: RequestContext, names: list[str]
 ) -> list[str]:
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
-    may_create = Permission(services.authorizer, context.session, _CREATE)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
+    may_create = PermissionChecker(services.authorizer, context.session, _CREATE_TOPIC_ACCESS)
     return [name for name in paced(names) if may_describe.covers(name) and may_create.covers(name)]
 
 
@@ -328,7 +332,7 @@ def _lingering_and_dead_brokers(services: BrokerServices) -> tuple[frozenset[int
 def _response(
     services: BrokerServices,
     context: RequestContext,
-    requested: _RequestKey,
+    requested: _ResponseCacheKey,
     codes: dict[str, ErrorCode],
 ) -> MetadataResponse:
     """Create the response. `codes` has the errors of topics that do not exist."""
@@ -342,15 +346,15 @@ def _response(
         if endpoint is not None:
             live.add(broker_id)
         elif broker_id in lingering:
-            endpoint = last_endpoint(state, broker_id, listener)
+            endpoint = registered_endpoint(state, broker_id, listener)
         if endpoint is not None:
             rack = state.brokers[broker_id].rack
             brokers.append(MetadataResponseBroker(broker_id, endpoint.host, endpoint.port, rack))
     live -= dead
     topics = []
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     if requested.topics is None:
-        for name in filter(may_describe.covers, paced_sorted(state.topic_ids)):
+        for name in filter(may_describe.covers, sorted_with_pauses(state.topic_ids)):
             if (topic := state.topic_named(name)) is not None:  # None if deleted meanwhile
                 topics.append(_topic_entry(topic, live, dead, context.api_version))
     else:
@@ -364,7 +368,7 @@ def _response(
                 topics.append(_topic_entry(existing_topic, live, dead, context.api_version))
             else:
                 topics.append(_unknown_topic_entry(name_or_id, codes))
-    if requested.needs_names:
+    if requested.omits_nameless_topics:
         topics = [topic for topic in paced(topics) if topic.name is not None]
     response = MetadataResponse(
         brokers=brokers,
@@ -372,9 +376,9 @@ def _response(
         controller_id=_reported_controller_id(services, listener, lingering),
         topics=topics,
     )
-    if requested.topic_operations:
+    if requested.includes_topic_operations:
         add_authorized_operations(services, context, topics)
-    if requested.cluster_operations:
+    if requested.includes_cluster_operations:
         response.cluster_authorized_operations = authorized_operations(
             services.authorizer, context.session, ResourceType.CLUSTER, CLUSTER_NAME
         )
@@ -408,7 +412,7 @@ def _reported_controller_id(
     """
     if live_endpoint(services.metadata.state, services.node_id, listener) is not None:
         return services.node_id
-    other = controller_for_clients(services.metadata.state, listener)
+    other = advertised_controller_id(services.metadata.state, listener)
     # All brokers can be fenced for a moment. Without a controller, librdkafka waits until its
     # request times out.
     return services.node_id if other < 0 and services.node_id in lingering else other
@@ -508,6 +512,6 @@ HANDLER = HandlerSpec(
     13,
     handle,
     fail,
-    access=(_DESCRIBE, _CREATE, DESCRIBE_CLUSTER_OPERATIONS),
+    access=(_DESCRIBE_TOPIC_ACCESS, _CREATE_TOPIC_ACCESS, DESCRIBE_CLUSTER_OPERATIONS_ACCESS),
     always_runs_in_time_slices=True,
 )

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from broker.api.security.session import Session
     from controller.metadata.state import PartitionMetadata
 
-CATCH_UP_MS_MAX: Final = 1_000
+METADATA_CATCH_UP_MS_MAX: Final = 1_000
 WAIT_MS_MIN: Final = 1_000
 WAIT_MS_MAX: Final = 60_000
 """The upper bound for a request's time-out.
@@ -41,7 +41,7 @@ _TIMEOUT_MESSAGE: Final = (
 )
 
 
-def may_be_new(services: BrokerServices, topic: str | bytes, index: int) -> bool:
+def may_be_new_partition(services: BrokerServices, topic: str | bytes, index: int) -> bool:
     """Whether waiting could make this broker serve a partition that it lacks."""
     info = _partition_metadata(services, topic, index)
     if info is None:
@@ -70,7 +70,7 @@ class NewPartitionWait:
         if not self._is_current and _partition_metadata(services, topic, index) is None:
             self._is_current = True
             with contextlib.suppress(ProtocolError):
-                wait(services.controller.catch_up.wait(CATCH_UP_MS_MAX))
+                wait(services.controller.catch_up.wait(METADATA_CATCH_UP_MS_MAX))
         info = _partition_metadata(services, topic, index)
         if info is not None and services.replicas.is_opening_to_lead(info.topic_id, index):
             wait(self._wait_until_open(info))

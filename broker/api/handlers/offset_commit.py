@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
@@ -79,11 +79,11 @@ def handle(
     return respond_when_done(
         services.groups.commit(commit),
         partial(_commit_response, request, codes),
-        partial(_count_and_fail, services, request, version),
+        partial(_count_error_and_respond, services, request, version),
     )
 
 
-def _count_and_fail(
+def _count_error_and_respond(
     services: BrokerServices,
     request: OffsetCommitRequest,
     version: int,
@@ -157,5 +157,8 @@ HANDLER = HandlerSpec(
     10,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP), Access(Operation.READ, ResourceType.TOPIC)),
+    access=(
+        RequiredAccess(Operation.READ, ResourceType.GROUP),
+        RequiredAccess(Operation.READ, ResourceType.TOPIC),
+    ),
 )

@@ -11,8 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -27,13 +27,15 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
+_READ_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.READ, ResourceType.TOPIC, checked_by_handler=True
+)
 
 
 def handle(
     services: BrokerServices, context: RequestContext, request: OffsetDeleteRequest
 ) -> Reply[OffsetDeleteResponse]:
-    may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
+    may_read = PermissionChecker(services.authorizer, context.session, _READ_TOPIC_ACCESS)
     state = services.metadata.state
     partitions_to_delete: list[tuple[str, int]] = []
     codes: list[ErrorCode | None] = []  # one per partition; None if it is to be deleted
@@ -83,7 +85,7 @@ HANDLER = HandlerSpec(
     0,
     handle,
     access=(
-        Access(Operation.DELETE, ResourceType.GROUP),
-        _READ_TOPIC,
+        RequiredAccess(Operation.DELETE, ResourceType.GROUP),
+        _READ_TOPIC_ACCESS,
     ),
 )

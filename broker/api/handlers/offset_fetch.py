@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.librdkafka import OFFSET_STORED, is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.groups.requests import FetchedOffset, FetchRequest
 from broker.coordinators.runtime.responses import respond_when_done, submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -52,7 +52,7 @@ _MULTI_GROUP_VERSION: Final = 8
 _TOPIC_ID_VERSION: Final = 10
 _NO_OFFSET: Final = -1
 _TRANSIENT_CODES: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -66,7 +66,7 @@ def handle(
     version = context.api_version
     groups = _groups(request, version)
     require_stable = request.require_stable
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     for group in groups:
         _resolve_topic_names(services, version, group)
     if len(groups) == 1:
@@ -88,15 +88,15 @@ def handle(
         )
     # Ask the coordinator about each group. `outcomes` yields each with its result or error.
     outcomes = submit_each(groups, partial(_fetch, services))
-    return _respond_to_many(services, version, outcomes, require_stable, may_describe)
+    return _respond_for_all_groups(services, version, outcomes, require_stable, may_describe)
 
 
-async def _respond_to_many(
+async def _respond_for_all_groups(
     services: BrokerServices,
     version: int,
     outcomes: AsyncIterator[tuple[OffsetFetchRequestGroup, list[FetchedOffset] | ProtocolError]],
     require_stable: bool,
-    may_describe: Permission,
+    may_describe: PermissionChecker,
 ) -> OffsetFetchResponse:
     entries = []
     async for group, result in outcomes:
@@ -157,7 +157,7 @@ def _group_entry(
     group: OffsetFetchRequestGroup,
     fetched: list[FetchedOffset],
     require_stable: bool,
-    may_describe: Permission,
+    may_describe: PermissionChecker,
 ) -> OffsetFetchResponseGroup:
     """Return one group's entry.
 
@@ -192,7 +192,7 @@ def _all_topics_entry(
     group: OffsetFetchRequestGroup,
     fetched: list[FetchedOffset],
     partitions: list[OffsetFetchResponsePartitions],
-    may_describe: Permission,
+    may_describe: PermissionChecker,
 ) -> OffsetFetchResponseGroup:
     """Return all topics of the group.
 
@@ -327,8 +327,8 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(Operation.DESCRIBE, ResourceType.GROUP),
-        _DESCRIBE_TOPIC,
+        RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP),
+        _DESCRIBE_TOPIC_ACCESS,
     ),
     always_runs_in_time_slices=True,
 )

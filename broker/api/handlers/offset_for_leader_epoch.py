@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.offset_for_leader_epoch_request import OffsetForLeaderEpochRequest
@@ -68,5 +68,9 @@ HANDLER = HandlerSpec(
     4,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.CLUSTER_ACTION),),
+    access=(
+        RequiredAccess(
+            Operation.DESCRIBE, ResourceType.TOPIC, or_cluster_operation=Operation.CLUSTER_ACTION
+        ),
+    ),
 )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.calls.serving import serve
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.call import PROBE
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
@@ -34,7 +34,7 @@ HANDLER = HandlerSpec(
     0,
     handle,
     access=(
-        Access(
+        RequiredAccess(
             Operation.ALTER,
             ResourceType.CLUSTER,
             checked_by_handler=True,

@@ -24,10 +24,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.produce_batches import WRITE_TOPIC, Batch, Produce, error_result
+from broker.api.handlers.produce_batches import (
+    WRITE_TOPIC_ACCESS,
+    Batch,
+    PendingProduce,
+    error_result,
+)
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import ProduceRequest
@@ -55,7 +60,7 @@ def handle(
         for topic in topics
         for data in paced(topic.partition_data)
     ]
-    produce = Produce(
+    produce = PendingProduce(
         services,
         context.session,
         version,
@@ -66,7 +71,11 @@ def handle(
     )
     produce.unknown_ids = unknown_ids
     # If a batch has to wait, the rest is appended in steps between which other tasks run.
-    return produce.reply() if produce.try_append_without_waiting() else produce.continue_in_slices()
+    return (
+        produce.reply()
+        if produce.try_append_without_waiting()
+        else produce.append_rest_cooperatively()
+    )
 
 
 def fail(
@@ -108,13 +117,13 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(
+        RequiredAccess(
             Operation.WRITE,
             ResourceType.TRANSACTIONAL_ID,
             note="Producers with a transactional id.",
         ),
-        WRITE_TOPIC,
+        WRITE_TOPIC_ACCESS,
     ),
-    borrows_records=True,
+    borrows_receive_buffer=True,
     quota=QuotaKind.PRODUCE,
 )

@@ -29,12 +29,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
-from broker.api.handlers.new_partitions import NewPartitionWait, may_be_new
+from broker.api.handlers.new_partitions import NewPartitionWait, may_be_new_partition
 from broker.api.handlers.spec import CloseConnection, Reply
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.api.security.session import Session, client_text
-from broker.coordinators.transactions.admission import BatchOrigin
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.api.security.session import Session, client_log_label
+from broker.coordinators.transactions.admission import BatchProducerInfo
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
@@ -63,12 +63,12 @@ from storage.process.slicing import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import Appended
+    from broker.replication.interfaces import LeaderAppendResult
     from broker.replication.partition import Partition
     from storage.log.log import Log
 
-WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC)
-BATCHES_AT_ONCE_MAX: Final = STEPS_BEFORE_FIRST_PAUSE
+WRITE_TOPIC_ACCESS: Final = RequiredAccess(Operation.WRITE, ResourceType.TOPIC)
+BATCHES_WITHOUT_PAUSE_MAX: Final = STEPS_BEFORE_FIRST_PAUSE
 """The most batches of a request that are appended without letting other tasks run."""
 _ATTRIBUTES_LOW_BYTE_POSITION: Final = ATTRIBUTES_POSITION + 1
 _TIMEOUT_MESSAGE: Final = "the in-sync replicas did not confirm the batch in time"
@@ -80,11 +80,11 @@ class Batch:
     The batch implements `Waiter`: its partition calls `finish` or `fail` once the outcome is known.
     """
 
-    appended: Appended
+    appended: LeaderAppendResult
     error: PartitionProduceResponse | None = None
     _waiter_id: int | None = None
     """The id of the batch's wait in the partition."""
-    request: Produce | None = None
+    request: PendingProduce | None = None
     """The batch's request, from the append until the outcome is known."""
 
     def __init__(self, topic: str | bytes, index: int, records: Buffer | None) -> None:
@@ -93,7 +93,7 @@ class Batch:
         self.index = index
         self.records = records
 
-    def wait(self, partition: Partition, appended: Appended, acks: int) -> None:
+    def wait(self, partition: Partition, appended: LeaderAppendResult, acks: int) -> None:
         """Ask the partition to call back when the appended batch satisfies `acks`."""
         self.appended, self._partition = appended, partition
         self._waiter_id = partition.requests.notify(
@@ -101,7 +101,7 @@ class Batch:
         )
 
     def wait_after_transactional_append(
-        self, partition: Partition, append: asyncio.Future[Appended]
+        self, partition: Partition, append: asyncio.Future[LeaderAppendResult]
     ) -> None:
         """Continue with `wait` once a transactional batch has been appended, or fail the batch."""
         is_cancelled = append.cancelled()
@@ -119,10 +119,10 @@ class Batch:
         """End the batch's wait, and notify its request."""
         request, self.request = self.request, None
         if request is not None:
-            request.finish_one_wait()
+            request.on_batch_wait_finished()
 
     def fail(self, error: ProtocolError) -> None:
-        cast(Produce, self.request).note_error(self, error)
+        cast(PendingProduce, self.request).note_error(self, error)
         self.finish(None)
 
     def stop_waiting_for_commit(self) -> None:
@@ -131,7 +131,7 @@ class Batch:
             self._partition.requests.forget(self._waiter_id)
 
 
-class Produce:
+class PendingProduce:
     """A Produce request whose rights have been checked. With `acks=0` it has no response.
 
     A `pace` argument counts work, and lets other tasks run from time to time. It is None in the
@@ -144,7 +144,7 @@ class Produce:
 
     If such a topic appears later, its right is checked before the append.
     """
-    _next_batch = 0
+    _next_batch_index = 0
     """The index of the first batch that is neither appended nor refused."""
     _pending_count = 1
     """The number of waiting batches, plus one until `when_done` is called."""
@@ -170,10 +170,10 @@ class Produce:
     def try_append_without_waiting(self) -> bool:
         """Append the batches that need no wait, and return whether all are done.
 
-        If not, `continue_in_slices` has to do the rest. With acks=0, an error raises
+        If not, `append_rest_cooperatively` has to do the rest. With acks=0, an error raises
         CloseConnection.
         """
-        if len(self.batches) > BATCHES_AT_ONCE_MAX:
+        if len(self.batches) > BATCHES_WITHOUT_PAUSE_MAX:
             return False
         try:
             self._append_all(None)
@@ -181,7 +181,7 @@ class Produce:
             return False
         return True
 
-    def continue_in_slices(self) -> Reply[ProduceResponse | None]:
+    def append_rest_cooperatively(self) -> Reply[ProduceResponse | None]:
         """Append the remaining batches inside a `Work`, and return the reply."""
 
         def append_and_reply() -> Reply[ProduceResponse | None]:
@@ -200,15 +200,15 @@ class Produce:
         Without `pace`, raises WorkTooLong at a batch that has to wait, and leaves that batch
         unchanged.
         """
-        for batch in self.batches[self._next_batch :]:
+        for batch in self.batches[self._next_batch_index :]:
             if pace is not None:
                 pace.step(1)
             try:
                 self._append(batch, pace)
             except ProtocolError as error:
-                self._refuse(batch, error)
+                self._refuse_batch(batch, error)
             batch.records = None
-            self._next_batch += 1
+            self._next_batch_index += 1
         if not self.acks and self.has_errors:  # the client learns of errors in no other way
             raise CloseConnection(_first_error_message(self.batches))
 
@@ -217,7 +217,7 @@ class Produce:
         try:
             partition = self._partition(batch)
         except ProtocolError:
-            if not may_be_new(self._services, batch.topic, batch.index):
+            if not may_be_new_partition(self._services, batch.topic, batch.index):
                 raise
             partition = self._wait_for_partition(batch, pace)
         records = batch.records
@@ -252,7 +252,9 @@ class Produce:
         if topic is None:  # the replica of a deleted topic may still be open
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
         if batch.topic in self.unknown_ids:
-            Permission(self._services.authorizer, self._session, WRITE_TOPIC).check(topic.name)
+            PermissionChecker(self._services.authorizer, self._session, WRITE_TOPIC_ACCESS).check(
+                topic.name
+            )
         return self._services.replicas.partition_by_id(batch.topic, batch.index)
 
     def _wait_for_partition(self, batch: Batch, pace: Pace | None) -> Partition:
@@ -285,8 +287,12 @@ class Produce:
                 "this topic is internal; only the cluster's coordinators write to it",
             )
         if services.metadata.state.mirrored_topics:
-            services.metadata.state.check_writable(partition.topic_id)
-        prepared = None if log is None else self._prepare(partition, log, records, pace)
+            services.metadata.state.check_not_mirrored(partition.topic_id)
+        prepared = (
+            None
+            if log is None
+            else self._decode_and_validate_records(partition, log, records, pace)
+        )
         # A batch must not overtake an earlier batch of its producer that was refused.
         if services.refused_batches.refusals:
             services.refused_batches.check(topic, partition, records, services.clock.now_ms())
@@ -295,7 +301,7 @@ class Produce:
             limit.check(partition, records)
         return prepared
 
-    def _prepare(
+    def _decode_and_validate_records(
         self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
     ) -> PreparedBatch | None:
         """Decode and validate the records, if the topic's settings require that."""
@@ -313,14 +319,16 @@ class Produce:
             return prepared
         prepared = validator.prepare(topic, records, prepared, log.config, timestamp_ms, pace)
         if isinstance(prepared.outcome, RecordsRefused):
-            client = client_text(self._session.client_id, self._session.host, self._session.port)
+            client = client_log_label(
+                self._session.client_id, self._session.host, self._session.port
+            )
             reason, now_ms = str(prepared.outcome.message), self._services.clock.now_ms()
             validator.refusals.note(topic, client, reason, now_ms)
         return prepared
 
     def _append_to_transaction(
         self, partition: Partition, records: memoryview, prepared: PreparedBatch | None
-    ) -> Appended | asyncio.Future[Appended]:
+    ) -> LeaderAppendResult | asyncio.Future[LeaderAppendResult]:
         """Append a transactional batch.
 
         Returns a future if the batch must wait for its admission.
@@ -332,7 +340,7 @@ class Produce:
             header = read_header(records)
         except DecodeError as error:
             raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, str(error)) from error
-        origin = BatchOrigin(
+        origin = BatchProducerInfo(
             self._transactional_id,
             header.producer_id,
             header.producer_epoch,
@@ -342,7 +350,7 @@ class Produce:
         admissions = self._services.admissions
         return admissions.append(partition, records, origin, header.base_sequence, prepared)
 
-    def _refuse(self, batch: Batch, error: ProtocolError) -> None:
+    def _refuse_batch(self, batch: Batch, error: ProtocolError) -> None:
         """Fail a batch that was not appended, and remember it so that later batches cannot overtake
         it.
         """
@@ -363,7 +371,7 @@ class Produce:
 
     # ---- the wait
 
-    def when_done(self, on_done: Callable[[Produce], None]) -> None:
+    def when_done(self, on_done: Callable[[PendingProduce], None]) -> None:
         """Call `on_done` as soon as no batch waits.
 
         The call happens at once, or later while a replica is in the middle of applying a change of
@@ -372,9 +380,9 @@ class Produce:
         self._on_done = on_done
         if self._pending_count > 1:
             self._services.deadlines.add(self, self._timeout_ms)
-        self.finish_one_wait()
+        self.on_batch_wait_finished()
 
-    def finish_one_wait(self) -> None:
+    def on_batch_wait_finished(self) -> None:
         """Count one finished wait. After the last one, call the callback of `when_done`."""
         self._pending_count -= 1
         if not self._pending_count:
@@ -458,13 +466,13 @@ async def _await_appends(
     return await reply if isinstance(reply, Awaitable) else reply
 
 
-def _respond(future: DirectFuture[ProduceResponse], request: Produce) -> None:
+def _respond(future: DirectFuture[ProduceResponse], request: PendingProduce) -> None:
     """Complete `future` with the response.
 
     The caller may be a replica that is applying a change of its state, and must not pause. A large
     response is therefore created in a later callback.
     """
-    if len(request.batches) <= BATCHES_AT_ONCE_MAX:
+    if len(request.batches) <= BATCHES_WITHOUT_PAUSE_MAX:
         future.finish(request.response())
     else:
         future.get_loop().call_soon(detach, lambda: future.finish(request.response(PAUSING_PACE)))
@@ -476,7 +484,7 @@ def _topic_response(topic: str | bytes) -> TopicProduceResponse:
     return TopicProduceResponse(topic_id=topic)
 
 
-def _result(index: int, appended: Appended) -> PartitionProduceResponse:
+def _result(index: int, appended: LeaderAppendResult) -> PartitionProduceResponse:
     return PartitionProduceResponse(
         index,
         base_offset=appended.base_offset,

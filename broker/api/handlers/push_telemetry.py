@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.get_telemetry_subscriptions import require_receiver, telemetry_client
+from broker.api.handlers.get_telemetry_subscriptions import (
+    telemetry_client,
+    telemetry_receiver_or_raise,
+)
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.push_telemetry_request import PushTelemetryRequest
@@ -21,7 +24,7 @@ if TYPE_CHECKING:
 async def handle(
     services: BrokerServices, context: RequestContext, request: PushTelemetryRequest
 ) -> PushTelemetryResponse:
-    await require_receiver(services).push(
+    await telemetry_receiver_or_raise(services).push(
         request.client_instance_id,
         telemetry_client(context),
         request.subscription_id,

@@ -58,7 +58,7 @@ class RefusedBatches:
         self, topic: str | bytes, index: int, batch: Buffer | None, code: ErrorCode, now_ms: int
     ) -> None:
         """Remember a batch that was not appended, if its producer will send it again."""
-        if code not in RETRIABLE or (header := _sequenced_header(batch)) is None:
+        if code not in RETRIABLE or (header := _idempotent_batch_header(batch)) is None:
             return
         self._expire(now_ms)
         key = _key(topic, index, header)
@@ -72,13 +72,13 @@ class RefusedBatches:
     def check(self, topic: str | bytes, partition: Partition, batch: Buffer, now_ms: int) -> None:
         """Raise the error of an earlier batch that `batch` would overtake."""
         self._expire(now_ms)
-        if (header := _sequenced_header(batch)) is None:
+        if (header := _idempotent_batch_header(batch)) is None:
             return
         key = _key(topic, partition.index, header)
         if (refusal := self.refusals.get(key)) is None:
             return
         is_later = header.base_sequence > refusal.sequence
-        if is_later and _may_leave_gap(
+        if is_later and _may_lack_earlier_batch(
             partition.usable_log.producers.get(header.producer_id), header
         ):
             raise ProtocolError(
@@ -92,7 +92,7 @@ class RefusedBatches:
             self.refusals.popitem(last=False)
 
 
-def _may_leave_gap(producer: Producer | None, header: BatchHeader) -> bool:
+def _may_lack_earlier_batch(producer: Producer | None, header: BatchHeader) -> bool:
     """Whether the log may lack a batch before this one."""
     if producer is None or producer.producer_epoch < header.producer_epoch:
         return True
@@ -105,7 +105,7 @@ def _key(topic: str | bytes, index: int, header: BatchHeader) -> tuple[int, ...]
     return hash(topic), index, header.producer_id, header.producer_epoch
 
 
-def _sequenced_header(batch: Buffer | None) -> BatchHeader | None:
+def _idempotent_batch_header(batch: Buffer | None) -> BatchHeader | None:
     """Return the batch's header, or None if it is malformed or lacks a producer id or a
     sequence.
     """

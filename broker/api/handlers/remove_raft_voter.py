@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.add_raft_voter import check_cluster
+from broker.api.handlers.add_raft_voter import check_cluster_id
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -29,7 +29,7 @@ async def handle(
 ) -> RemoveRaftVoterResponse:
     directory_id = request.voter_directory_id
     try:
-        check_cluster(services, request.cluster_id)
+        check_cluster_id(services, request.cluster_id)
         await await_controller(
             services.controller.voters.remove(
                 request.voter_id,
@@ -44,5 +44,9 @@ async def handle(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.REMOVE_RAFT_VOTER, 0, 0, handle, access=(Access(Operation.ALTER, ResourceType.CLUSTER),)
+    ApiKey.REMOVE_RAFT_VOTER,
+    0,
+    0,
+    handle,
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

@@ -63,7 +63,7 @@ def handshake(
 
 def authenticate(
     services: BrokerServices, context: RequestContext, request: SaslAuthenticateRequest
-) -> Reply[SaslAuthenticateResponse | _BareToken | None]:
+) -> Reply[SaslAuthenticateResponse | _HeaderlessSaslToken | None]:
     sasl = context.session.sasl
     if sasl is None:
         return SaslAuthenticateResponse(
@@ -72,7 +72,7 @@ def authenticate(
         )
     exchange = sasl.exchange()
     if exchange is not None:
-        step = _process_bare_token if sasl.has_bare_tokens else _process_token
+        step = _process_headerless_token if sasl.has_bare_tokens else _process_token
         return step(sasl, exchange, request.auth_bytes, services, context.session.host)
     response = SaslAuthenticateResponse(
         int(ErrorCode.ILLEGAL_SASL_STATE), "SaslAuthenticate has to follow SaslHandshake"
@@ -80,7 +80,7 @@ def authenticate(
     return _delay_failure(sasl, response) if sasl.state is State.FAILED else response
 
 
-class _BareToken(EncodedResponse):
+class _HeaderlessSaslToken(EncodedResponse):
     """A SASL token for the client, sent as a frame without a response header."""
 
     def encode_into(self, out: bytearray, version: int) -> None:
@@ -88,12 +88,12 @@ class _BareToken(EncodedResponse):
         out += self.body
 
 
-async def _process_bare_token(
+async def _process_headerless_token(
     sasl: Authentication, exchange: Exchange, token: bytes, services: BrokerServices, host: str
-) -> _BareToken | None:
+) -> _HeaderlessSaslToken | None:
     """Process a token that came without a request header. A failure gets no response."""
     response = await _process_token(sasl, exchange, token, services, host)
-    return None if response.error_code else _BareToken(response.auth_bytes)
+    return None if response.error_code else _HeaderlessSaslToken(response.auth_bytes)
 
 
 async def _process_token(

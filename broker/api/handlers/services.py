@@ -10,24 +10,24 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from broker.api.discovery.departures import Departures
+from broker.api.discovery.departures import DepartedBrokerTracker
 from broker.api.discovery.metadata_responses import MetadataResponseCache
 from broker.api.fetching.sessions import FetchSessionCache
-from broker.api.handlers.deadlines import Deadlines
-from broker.api.handlers.librdkafka import AwaitedOffsets
+from broker.api.handlers.deadlines import RequestDeadlines
+from broker.api.handlers.librdkafka import TxnOffsetsWatchdog
 from broker.api.handlers.refused_batches import RefusedBatches
 from broker.api.security.authorizer import AllowAll, Authorizer
-from broker.api.security.cut_off_effects import CutOffEffects
+from broker.api.security.cut_off_effects import BlockedUserDisconnects
 from broker.api.security.guesses import PasswordGuessLimiter
-from broker.control.topic_creation import TopicCreation
-from broker.coordinators.transactions.transaction_coordinator import ProducerIds
+from broker.control.topic_creation import AutoTopicCreator
+from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
 from ottla.core.health.load import BrokerLoad
 from ottla.core.health.problems import Problem
 from storage.process.measures import ErrorCounts
-from storage.process.slicing import SharedTurns
+from storage.process.slicing import SharedLoopTimeBudget
 
 if TYPE_CHECKING:
-    from broker.api.discovery.peer_check import PeerCheck
+    from broker.api.discovery.peer_check import LeaderLivenessCheck
     from broker.api.fetching.settings import FetchSettings
     from broker.api.handlers.lazy_mirror import LazyMirror
     from broker.api.quotas.client_quotas import ClientQuotas
@@ -41,14 +41,14 @@ if TYPE_CHECKING:
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
     from broker.coordinators.groups.settings import GroupSettings
     from broker.coordinators.transactions.admission import TransactionVerifier
-    from broker.coordinators.transactions.interfaces import TransactionGate
+    from broker.coordinators.transactions.interfaces import PartitionVerificationChannel
     from broker.coordinators.transactions.marker_writer import MarkerWriter
-    from broker.coordinators.transactions.producer_limit import ProducerLimit
+    from broker.coordinators.transactions.producer_limit import ProducerStateLimit
     from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
     from broker.repair.service import RepairService
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteOffsetCache
-    from broker.schemas.follower import SchemaFollower
+    from broker.schemas.follower import SchemasTopicReplayer
     from broker.settings.node import IdentitySettings
     from broker.shares.lazy import LazyShareGroups, LazyShareLeader
     from broker.shares.state.interfaces import ShareStates
@@ -89,7 +89,7 @@ class BrokerServices:
     replicas: ReplicaManager
     groups: GroupCoordinator
     transactions: TransactionCoordinator
-    transaction_gate: TransactionGate
+    transaction_gate: PartitionVerificationChannel
     """Asks a transaction's coordinator to add or verify partitions."""
     markers: MarkerWriter
     """Writes the commit and abort markers of transactions."""
@@ -104,18 +104,18 @@ class BrokerServices:
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
     )
     errors: ErrorCounts = field(default_factory=ErrorCounts)
-    deadlines: Deadlines = field(default_factory=Deadlines)
+    deadlines: RequestDeadlines = field(default_factory=RequestDeadlines)
     """Expires waiting requests with one shared timer."""
     refused_batches: RefusedBatches = field(default_factory=RefusedBatches)
     """Keeps a producer's next batch from overtaking one that was refused."""
-    awaited_offsets: AwaitedOffsets = field(default_factory=AwaitedOffsets)
+    txn_offsets_watchdog: TxnOffsetsWatchdog = field(default_factory=TxnOffsetsWatchdog)
     """Disconnects librdkafka producers that hang after AddOffsetsToTxn."""
     authorizer: Authorizer = field(default_factory=AllowAll)
-    cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
+    closed_by_user_block: BlockedUserDisconnects = field(default_factory=BlockedUserDisconnects)
     """The connections and sessions that were closed when an administrator blocked a user."""
     guesses: PasswordGuessLimiter = field(default_factory=PasswordGuessLimiter)
     """Delays the logins of clients that guess passwords."""
-    departures: Departures = field(default_factory=Departures)
+    departures: DepartedBrokerTracker = field(default_factory=DepartedBrokerTracker)
     """The brokers that were fenced or died a moment ago, for Metadata responses."""
     confirmation: Confirmation | None = None
     """Tracks whether the cluster confirms that no other broker has taken over this broker's
@@ -123,9 +123,9 @@ class BrokerServices:
     """
     quotas: ClientQuotas | None = None
     """The quotas of clients, or None if no client has a quota."""
-    producer_limit: ProducerLimit | None = None
+    producer_limit: ProducerStateLimit | None = None
     """The limit on the producer state, or None if there is no limit."""
-    peers: PeerCheck | None = None
+    peers: LeaderLivenessCheck | None = None
     """Checks that leaders accept connections before a response names them. None skips the check."""
     remote_ends: RemoteOffsetCache | None = None
     """Asks other brokers where their logs end. None if no other broker can be asked."""
@@ -150,15 +150,15 @@ class BrokerServices:
     """Replaces damaged ranges of logs with intact copies."""
     scrubber: Scrubber | None = None
     """Reads all logs periodically to find damage."""
-    schemas: Callable[[], SchemaFollower] | None = None
+    schemas: Callable[[], SchemasTopicReplayer] | None = None
     """Returns the schema registry's state, and loads it at the first call.
 
     The HTTP gateway sets this attribute.
     """
-    metadata_responses: MetadataResponseCache = field(default_factory=MetadataResponseCache)
-    metadata_request_pacer: SharedTurns = field(default_factory=SharedTurns)
+    metadata_response_cache: MetadataResponseCache = field(default_factory=MetadataResponseCache)
+    metadata_request_pacer: SharedLoopTimeBudget = field(default_factory=SharedLoopTimeBudget)
     """Spreads Metadata requests that resume together over several iterations of the event loop."""
-    producer_ids: ProducerIds = field(default_factory=ProducerIds)
+    producer_ids: ProducerIdBlock = field(default_factory=ProducerIdBlock)
     """The range of producer ids that this broker has reserved."""
-    topic_creation: TopicCreation = field(default_factory=TopicCreation)
+    topic_creation: AutoTopicCreator = field(default_factory=AutoTopicCreator)
     """Creates the topics that clients need on demand."""

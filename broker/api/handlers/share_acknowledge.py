@@ -10,7 +10,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.share_requests import ACCESS, note_error, share_leader, share_request
+from broker.api.handlers.share_requests import (
+    ACCESS,
+    count_error_and_find_leader,
+    parse_share_request,
+    share_leader,
+)
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.coordinators.runtime.responses import respond_when_done
 from broker.shares.delivery.sessions import PartitionResults
@@ -36,7 +41,7 @@ def handle(
 ) -> Reply[ShareAcknowledgeResponse]:
     try:
         leader = share_leader(services, context)
-        converted = share_request(services, context, request)
+        converted = parse_share_request(services, context, request)
         results = leader.serve(converted)
     except ProtocolError as error:
         return _error_response(error.code, error.message)
@@ -63,7 +68,7 @@ def _response(
         topics.setdefault(key.topic_id, []).append(data)
         if error := result.acknowledge_error:
             data.error_code, data.error_message = int(error.code), error.message
-            hint = note_error(services, context, key, error)
+            hint = count_error_and_find_leader(services, context, key, error)
             if hint is not None and (endpoint := hint.endpoint) is not None:
                 data.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
                 endpoints[hint.leader_id] = NodeEndpoint(

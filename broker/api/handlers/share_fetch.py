@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.share_requests import (
     ACCESS,
     check_partition_count,
-    note_error,
+    count_error_and_find_leader,
+    parse_share_request,
     share_leader,
-    share_request,
 )
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
@@ -26,7 +26,7 @@ from broker.coordinators.runtime.responses import respond_when_done
 from broker.shares.delivery.leader import ShareLeader
 from broker.shares.delivery.reading import ResponseBudget
 from broker.shares.delivery.sessions import PartitionResults
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey
@@ -60,15 +60,15 @@ def handle(
     try:
         # The service that delivers records from the partitions that this broker leads.
         leader = share_leader(services, context)
-        fetch = share_request(services, context, request)
+        fetch = parse_share_request(services, context, request)
         group_id = fetch.member.group_id
         fetch.budget = _fetch_budget(services, context, request)
         fetch.min_bytes, now_ms = request.min_bytes, services.clock.now_ms()
-        fetch.max_wait_ms = context.session.limit_wait_ms(request.max_wait_ms, now_ms)
+        fetch.max_wait_ms = context.session.cap_wait_at_login_expiry(request.max_wait_ms, now_ms)
         if forgotten := request.forgotten_topics_data:
             check_partition_count(sum(len(topic.partitions) for topic in forgotten))
             fetch.forgotten = [
-                ShareKey(group_id, topic.topic_id, index)
+                SharePartitionKey(group_id, topic.topic_id, index)
                 for topic in forgotten
                 for index in topic.partitions
             ]
@@ -79,13 +79,13 @@ def handle(
             return asyncio.sleep(min(request.max_wait_ms, _REFUSAL_DELAY_MS_MAX) / 1000, response)
         return response
     if context.verdict is not None:
-        results = asyncio.ensure_future(_delay_refusals(results, request.max_wait_ms))
+        results = asyncio.ensure_future(_delay_error_only_response(results, request.max_wait_ms))
     return respond_when_done(
         results, partial(_response, services, context, leader, group_id), _error_response
     )
 
 
-async def _delay_refusals(
+async def _delay_error_only_response(
     pending: asyncio.Future[PartitionResults], wait_ms_max: int
 ) -> PartitionResults:
     """Delay a response that has errors and no records, since clients retry without a pause."""
@@ -154,11 +154,11 @@ def _response(
         hint = None
         if error := result.fetch_error:
             data.error_code, data.error_message = int(error.code), error.message
-            hint = note_error(services, context, key, error)
+            hint = count_error_and_find_leader(services, context, key, error)
         if error := result.acknowledge_error:
             data.acknowledge_error_code = int(error.code)
             data.acknowledge_error_message = error.message
-            hint = note_error(services, context, key, error) or hint
+            hint = count_error_and_find_leader(services, context, key, error) or hint
         if hint is not None and (endpoint := hint.endpoint) is not None:
             data.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
             endpoints[hint.leader_id] = NodeEndpoint(

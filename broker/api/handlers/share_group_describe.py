@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import authorized_operations
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.runtime.partitions import by_topic
 from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
@@ -32,7 +32,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -43,7 +43,7 @@ _DESCRIBE_TOPIC: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: ShareGroupDescribeRequest
 ) -> ShareGroupDescribeResponse:
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     groups = []
     for group_id in paced(dict.fromkeys(paced(request.group_ids))):
         try:
@@ -118,6 +118,6 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC_ACCESS),
     always_runs_in_time_slices=True,
 )

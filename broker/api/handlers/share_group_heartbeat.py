@@ -6,8 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.runtime.responses import respond_when_done
 from broker.shares.groups import share_groups  # noqa: F401  (for `preload_handlers`)
@@ -25,14 +25,16 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, checked_by_handler=True)
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.DESCRIBE, ResourceType.TOPIC, checked_by_handler=True
+)
 
 
 def handle(
     services: BrokerServices, context: RequestContext, request: ShareGroupHeartbeatRequest
 ) -> Reply[ShareGroupHeartbeatResponse]:
     topics = request.subscribed_topic_names
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     for name in paced(topics or ()):
         may_describe.check(name)
     heartbeat = ShareHeartbeat(
@@ -74,5 +76,5 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP), _DESCRIBE_TOPIC),
+    access=(RequiredAccess(Operation.READ, ResourceType.GROUP), _DESCRIBE_TOPIC_ACCESS),
 )

@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.discovery.endpoints import LeaderHint, leader_hint
 from broker.api.handlers.spec import RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.confirmation.verdict import UNCONFIRMED, Verdict
-from broker.ports.fair_share import owner_of
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE, Verdict
+from broker.ports.fair_share import fair_share_owner
 from broker.shares.delivery.acknowledgements import AcknowledgementBatch
 from broker.shares.delivery.leader import ShareLeader
 from broker.shares.delivery.sessions import SESSION_PARTITIONS_MAX, Member, ShareRequest
-from broker.shares.state.interfaces import ShareKey
-from controller.metadata.rules import level_fault
+from broker.shares.state.interfaces import SharePartitionKey
+from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
@@ -35,20 +35,24 @@ if TYPE_CHECKING:
 MEMBER_ID_CHARACTERS_MAX: Final = 36
 """The maximum length of a member id, which is that of a UUID, as in Kafka."""
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
-ACCESS: Final = (Access(Operation.READ, ResourceType.GROUP), _READ_TOPIC)
+_READ_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.READ, ResourceType.TOPIC, checked_by_handler=True
+)
+ACCESS: Final = (RequiredAccess(Operation.READ, ResourceType.GROUP), _READ_TOPIC_ACCESS)
 
 
 def share_leader(services: BrokerServices, context: RequestContext) -> ShareLeader:
     """Return this broker's `ShareLeader`, and have it notified when the connection closes."""
-    if fault := level_fault(services.metadata.state, Level.SHARE_GROUPS, "share groups need"):
+    if fault := level_too_low_message(
+        services.metadata.state, Level.SHARE_GROUPS, "share groups need"
+    ):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     leader = services.shares.open()
     context.session.on_close = leader.connection_lost
     return leader
 
 
-def share_request(
+def parse_share_request(
     services: BrokerServices,
     context: RequestContext,
     request: ShareFetchRequest | ShareAcknowledgeRequest,
@@ -63,11 +67,11 @@ def share_request(
             f"the member id must have 1 to {MEMBER_ID_CHARACTERS_MAX} characters",
         )
     check_partition_count(sum(len(topic.partitions) for topic in request.topics))
-    partitions: dict[ShareKey, list[AcknowledgementBatch]] = {}
+    partitions: dict[SharePartitionKey, list[AcknowledgementBatch]] = {}
     for topic in request.topics:
         for partition in topic.partitions:
             pause()
-            key = ShareKey(group_id, topic.topic_id, partition.partition_index)
+            key = SharePartitionKey(group_id, topic.topic_id, partition.partition_index)
             partitions.setdefault(key, []).extend(partition.acknowledgement_batches)
     converted = ShareRequest(
         Member(group_id, member_id, session.principal),
@@ -75,15 +79,15 @@ def share_request(
         request.share_session_epoch,
         partitions,
         request.is_renew_ack,
-        owner=owner_of(session.principal, session.host),
+        owner=fair_share_owner(session.principal, session.host),
         identity=(session.host, session.groups),
     )
     if not services.authorizer.allows_all:
-        may_read = Permission(services.authorizer, session, _READ_TOPIC)
+        may_read = PermissionChecker(services.authorizer, session, _READ_TOPIC_ACCESS)
         converted.check_topic = partial(_check_topic, services, may_read)
     if (verdict := context.verdict) is not None:
         converted.check_leader = partial(_check_leader, services, verdict)
-        converted.identity = (converted.identity, verdict.refusal_causes)
+        converted.identity = (converted.identity, verdict.leadership_change_key)
     return converted
 
 
@@ -95,7 +99,7 @@ def check_partition_count(count: int) -> None:
         )
 
 
-def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid) -> None:
+def _check_topic(services: BrokerServices, may_read: PermissionChecker, topic_id: Uuid) -> None:
     """Raise an error if the topic id is unknown, or the client may not read the topic."""
     topic = services.metadata.state.topics.get(topic_id)
     if topic is None:
@@ -103,18 +107,18 @@ def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid)
     may_read.check(topic.name)
 
 
-def _check_leader(services: BrokerServices, verdict: Verdict, key: ShareKey) -> None:
+def _check_leader(services: BrokerServices, verdict: Verdict, key: SharePartitionKey) -> None:
     """Raise NOT_LEADER_OR_FOLLOWER if another broker may have taken over the partition."""
     state = services.metadata.state
     partition = state.partition(key.topic_id, key.index)
     if partition is None and verdict.confirms_absence:
         return
     if partition is None or not verdict.covers(state, partition, is_read=False):
-        raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
+        raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED_BROKER_MESSAGE)
 
 
-def note_error(
-    services: BrokerServices, context: RequestContext, key: ShareKey, error: ProtocolError
+def count_error_and_find_leader(
+    services: BrokerServices, context: RequestContext, key: SharePartitionKey, error: ProtocolError
 ) -> LeaderHint | None:
     """Count a partition's error.
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from broker.api.configs.entries import report_entry
+from broker.api.configs.entries import node_status_entry
 from broker.api.security.access import Operation, ResourceType
-from ottla.core.health.silence import ClientPartition, ConsumerIdleTimes
+from ottla.core.health.silence import ConsumerIdleTimes, ConsumerPartitionKey
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def consumer_idle_time_entries(
     allows, sessions = services.authorizer.allows, services.fetch_sessions
     by_fetcher = None
     for name in paced(names):
-        client_partition = ClientPartition.named(name)
+        client_partition = ConsumerPartitionKey.named(name)
         if client_partition is None or not (
             allows(session, Operation.DESCRIBE, ResourceType.GROUP, group_id)
             and allows(session, Operation.DESCRIBE, ResourceType.TOPIC, client_partition.topic)
@@ -41,7 +41,7 @@ def consumer_idle_time_entries(
         if (topic_id := services.metadata.state.topic_ids.get(client_partition.topic)) is None:
             continue
         if by_fetcher is None:
-            by_fetcher = sessions.by_fetcher()
+            by_fetcher = sessions.sessions_by_fetcher()
         fetcher = client_partition.client_id, client_partition.host
         keys = (
             (client_partition.topic, client_partition.partition),
@@ -50,14 +50,14 @@ def consumer_idle_time_entries(
         fetch_ms = sessions.silent_ms(
             fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
         )
-        yield report_entry(
+        yield node_status_entry(
             name,
             _measure_consumer_idle_times(services, group_id, client_partition, fetch_ms).encode(),
         )
 
 
 def _measure_consumer_idle_times(
-    services: BrokerServices, group_id: str, client_partition: ClientPartition, fetch_ms: int
+    services: BrokerServices, group_id: str, client_partition: ConsumerPartitionKey, fetch_ms: int
 ) -> ConsumerIdleTimes:
     """Return `fetch_ms` with the ages of the last commit and assignment.
 
@@ -68,7 +68,7 @@ def _measure_consumer_idle_times(
     machine = (
         None
         if coordinator_partition is None
-        else services.groups.runtime.machine_at(coordinator_partition.index)
+        else services.groups.runtime.active_state_machine(coordinator_partition.index)
     )
     if machine is None:
         return ConsumerIdleTimes(fetch_ms, None)

@@ -23,15 +23,15 @@ from dataclasses import dataclass, field
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from broker.api.security.session import Session, client_text
+from broker.api.security.session import Session, client_log_label
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.message import Message
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.api.quotas.table import Client, QuotaKind
-    from broker.api.security.access import Access
+    from broker.api.quotas.table import QuotaClient, QuotaKind
+    from broker.api.security.access import RequiredAccess
     from broker.confirmation.verdict import Verdict
 
 
@@ -55,9 +55,9 @@ class RequestContext:
 
     def client(self) -> str:
         """Return the client as log lines name it."""
-        return client_text(self.client_id, self.session.host, self.session.port)
+        return client_log_label(self.client_id, self.session.host, self.session.port)
 
-    def quota_client(self) -> Client:
+    def quota_client(self) -> QuotaClient:
         """Return the client whose quotas apply to the request."""
         return self.session.quota_client(self.client_id)
 
@@ -90,8 +90,8 @@ ResponseT = TypeVar("ResponseT", bound=Response)
 Reply: TypeAlias = ResponseT | Awaitable[ResponseT]
 """A handler's return type, which names the response of its API: `Reply[FetchResponse]`."""
 HandlerFunction: TypeAlias = Callable[["BrokerServices", RequestContext, Any], Reply[Response]]
-FailureFunction: TypeAlias = Callable[[Any, int, ErrorCode, str | None], Message]
-RefusalFunction: TypeAlias = Callable[[memoryview, int], bytes]
+ErrorResponseFactory: TypeAlias = Callable[[Any, int, ErrorCode, str | None], Message]
+UnsupportedVersionResponder: TypeAlias = Callable[[memoryview, int], bytes]
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,13 +103,13 @@ class HandlerSpec:
     max_version: int
     """The highest supported version, inclusive."""
     handle: HandlerFunction
-    access: tuple[Access, ...] = field(kw_only=True)
+    access: tuple[RequiredAccess, ...] = field(kw_only=True)
     """The rights that a client needs. If empty, every client may send the request."""
-    fail: FailureFunction | None = None
+    fail: ErrorResponseFactory | None = None
     """Creates the response from (request, version, code, message) if `handle` fails as a whole. It
     is not needed if the response has an `error_code` for the whole request. Without either, the
     connection is closed."""
-    refuse: RefusalFunction | None = None
+    refuse: UnsupportedVersionResponder | None = None
     """Creates the *encoded* response from (body, version) if the version is not supported. Without
     it, the connection is closed, as in Kafka. The response header has no tagged fields."""
     sends_file_ranges: bool = False
@@ -117,7 +117,7 @@ class HandlerSpec:
     throttles_in_response: bool = False
     """Whether the quota is charged only when the response is created. The response then contains
     the time for which the client has to pause."""
-    borrows_records: bool = False
+    borrows_receive_buffer: bool = False
     """Whether the request borrows its records from the receive buffer until the handler returns."""
     quota: QuotaKind | None = None
     """The quota against which the size of the request counts."""
@@ -136,9 +136,9 @@ class HandlerSpec:
 class LazyHandler:
     """The table entry of an API whose module is loaded by the first request that needs it.
 
-    This saves a third of the CPU time until a node first responds. To measure it, call `load_all`
-    before the node serves (tests/benchmark/start.py). The entry reports all versions that the codec
-    supports, so the handler must serve them all.
+    This saves a third of the CPU time until a node first responds. To measure it, call
+    `load_all_handlers` before the node serves (tests/benchmark/start.py). The entry reports all
+    versions that the codec supports, so the handler must serve them all.
     """
 
     __slots__ = ("_module", "api_key", "max_version", "min_version")

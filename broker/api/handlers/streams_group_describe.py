@@ -11,22 +11,25 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import authorized_operations
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.groups.streams.assignor import ASSIGNOR_NAME
-from broker.coordinators.groups.streams.configuration import Configuration
-from broker.coordinators.groups.streams.description import unpack
+from broker.coordinators.groups.streams.configuration import ConfiguredTopology
+from broker.coordinators.groups.streams.description import unpack_description
 from broker.coordinators.groups.streams.group import StreamsGroup
-from broker.coordinators.groups.streams.requests import DescribeStreams, check_metadata_version
+from broker.coordinators.groups.streams.requests import (
+    DescribeStreamsGroupRequest,
+    check_metadata_version,
+)
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
+    ACTIVE_ROLE,
     NO_TASKS,
-    STANDBY,
-    ManagedTopic,
+    STANDBY_ROLE,
+    StreamsInternalTopic,
     TaskOffsets,
     Tasks,
-    by_subtopology,
+    task_ids_by_subtopology,
 )
 from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -41,7 +44,7 @@ if TYPE_CHECKING:
 
 DESCRIPTION_NOT_STORED: Final = 1
 DESCRIPTION_AVAILABLE: Final = 3
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
@@ -57,7 +60,7 @@ def handle(
     check_metadata_version(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
     # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
-    outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
+    outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreamsGroupRequest(i)))
     return _respond(services, context, request, outcomes)
 
 
@@ -65,10 +68,10 @@ async def _respond(
     services: BrokerServices,
     context: RequestContext,
     request: StreamsGroupDescribeRequest,
-    outcomes: AsyncIterator[tuple[str, tuple[StreamsGroup, Configuration] | ProtocolError]],
+    outcomes: AsyncIterator[tuple[str, tuple[StreamsGroup, ConfiguredTopology] | ProtocolError]],
 ) -> wire.StreamsGroupDescribeResponse:
     groups = []
-    may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
     async for group_id, outcome in outcomes:
         try:
             if isinstance(outcome, ProtocolError):
@@ -84,7 +87,9 @@ async def _respond(
             described.topology_description_status = DESCRIPTION_NOT_STORED
             if group.description is not None:
                 described.topology_description_status = DESCRIPTION_AVAILABLE
-                described.topology_description = _topology_description(unpack(group.description))
+                described.topology_description = _topology_description(
+                    unpack_description(group.description)
+                )
         if request.include_authorized_operations:
             described.authorized_operations = authorized_operations(
                 services.authorizer, context.session, ResourceType.GROUP, group_id
@@ -93,7 +98,7 @@ async def _respond(
     return wire.StreamsGroupDescribeResponse(groups=groups)
 
 
-def _describe_group(group: StreamsGroup, configuration: Configuration) -> wire.DescribedGroup:
+def _describe_group(group: StreamsGroup, configuration: ConfiguredTopology) -> wire.DescribedGroup:
     parts = [
         wire.Subtopology(
             part.subtopology_id,
@@ -115,7 +120,7 @@ def _describe_group(group: StreamsGroup, configuration: Configuration) -> wire.D
     )
 
 
-def _topic_info(topic: ManagedTopic, configuration: Configuration) -> wire.TopicInfo:
+def _topic_info(topic: StreamsInternalTopic, configuration: ConfiguredTopology) -> wire.TopicInfo:
     """Describe a changelog or repartition topic, with its computed partition count if there is
     one.
     """
@@ -150,8 +155,8 @@ def _task_offsets(offsets: TaskOffsets) -> list[wire.TaskOffset]:
 
 def _assignment(tasks: Tasks) -> wire.Assignment:
     return wire.Assignment(
-        [wire.TaskIds(*ids) for ids in by_subtopology(tasks, ACTIVE)],
-        [wire.TaskIds(*ids) for ids in by_subtopology(tasks, STANDBY)],
+        [wire.TaskIds(*ids) for ids in task_ids_by_subtopology(tasks, ACTIVE_ROLE)],
+        [wire.TaskIds(*ids) for ids in task_ids_by_subtopology(tasks, STANDBY_ROLE)],
     )
 
 
@@ -197,6 +202,6 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
+    access=(RequiredAccess(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC_ACCESS),
     always_runs_in_time_slices=True,
 )

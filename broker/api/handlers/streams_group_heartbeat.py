@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.control.requests import NewTopic
 from broker.coordinators.groups.modern.reconciliation import FAST_HEARTBEAT_INTERVAL_MS_MIN
 from broker.coordinators.groups.streams.configuration import Status, abbreviated_list
@@ -28,13 +28,13 @@ from broker.coordinators.groups.streams.requests import (
     check_metadata_version,
 )
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
-    STANDBY,
+    ACTIVE_ROLE,
+    STANDBY_ROLE,
     TASKS_MAX,
-    ManagedTopic,
+    StreamsInternalTopic,
     TaskOffsets,
     Tasks,
-    by_subtopology,
+    task_ids_by_subtopology,
     tasks_of,
 )
 from broker.coordinators.groups.streams.validation import checked_topology
@@ -50,7 +50,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-TAGS_MAX: Final = 100
+CLIENT_TAGS_MAX: Final = 100
 CREATED_PARTITIONS_MAX: Final = 1_000
 """The most partitions that one heartbeat creates, unless a single topic is larger."""
 _TASK_OFFSET_INTERVAL_MS: Final = 60_000
@@ -60,16 +60,16 @@ _ACCEPTABLE_RECOVERY_LAG: Final = 10_000
 Clients of version 0 use neither value. Later clients use the lag only for warm-up tasks, which
 Ottla never assigns.
 """
-_DESCRIBE_TOPIC: Final = Access(
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     checked_by_handler=True,
     note="All topics of the topology.",
 )
-_CREATE_TOPIC: Final = Access(
+_CREATE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.CREATE,
     ResourceType.TOPIC,
-    or_cluster=Operation.CREATE,
+    or_cluster_operation=Operation.CREATE,
     checked_by_handler=True,
     omits_unauthorized=True,
     note="Missing repartition and changelog topics. Without this right, the group waits for them.",
@@ -84,7 +84,9 @@ def handle(
     check_metadata_version(services.metadata.state)
     heartbeat = _parse_heartbeat(context, request)
     if heartbeat.topology is not None:
-        may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
+        may_describe = PermissionChecker(
+            services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS
+        )
         for name in paced(heartbeat.topology.topics):
             may_describe.check(name)
     return _respond(services, context, request, services.groups.ask(heartbeat))
@@ -95,7 +97,7 @@ def _parse_heartbeat(
 ) -> StreamsHeartbeat:
     endpoint, tags = request.user_endpoint, request.client_tags
     timeout_ms = request.rebalance_timeout_ms
-    _check_count(len(tags or ()), TAGS_MAX, "client tags")
+    _check_member_item_limit(len(tags or ()), CLIENT_TAGS_MAX, "client tags")
     return StreamsHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,
@@ -114,7 +116,7 @@ def _parse_heartbeat(
         task_offsets=_task_offsets(request.task_offsets),
         task_end_offsets=_task_offsets(request.task_end_offsets),
         wants_shutdown=request.shutdown_application,
-        can_describe=context.api_version >= 1,
+        can_send_topology_description=context.api_version >= 1,
     )
 
 
@@ -131,18 +133,18 @@ def _owned_tasks(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
             ErrorCode.INVALID_REQUEST, "send the active, standby and warm-up tasks together"
         )
     count = sum(len(ids.partitions) for ids in (*active, *standby, *warmup))
-    _check_count(count, TASKS_MAX, "tasks")
+    _check_member_item_limit(count, TASKS_MAX, "tasks")
     return tasks_of(active, standby + warmup)
 
 
 def _task_offsets(offsets: list[TaskOffset] | None) -> TaskOffsets | None:
     if offsets is None:
         return None
-    _check_count(len(offsets), TASKS_MAX, "task offsets")
+    _check_member_item_limit(len(offsets), TASKS_MAX, "task offsets")
     return {(task.subtopology_id, task.partition): task.offset for task in offsets}
 
 
-def _check_count(count: int, count_max: int, what: str) -> None:
+def _check_member_item_limit(count: int, count_max: int, what: str) -> None:
     if count > count_max:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"a member may have at most {count_max} {what}"
@@ -173,14 +175,14 @@ async def _respond(
 
 
 def _unauthorized_topics(
-    services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
+    services: BrokerServices, context: RequestContext, missing: Sequence[StreamsInternalTopic]
 ) -> list[str]:
-    may_create = Permission(services.authorizer, context.session, _CREATE_TOPIC)
+    may_create = PermissionChecker(services.authorizer, context.session, _CREATE_TOPIC_ACCESS)
     return [topic.name for topic in missing if not may_create.covers(topic.name)]
 
 
 async def _create_missing_topics(
-    services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
+    services: BrokerServices, context: RequestContext, missing: Sequence[StreamsInternalTopic]
 ) -> str | None:
     """Create the missing topics, up to `CREATED_PARTITIONS_MAX`.
 
@@ -236,12 +238,16 @@ def _response(
             for status, detail in result.statuses.items()
             if version >= 1 or status is not Status.MISSING_CLIENT_TAGS
         ],
-        topology_description_required=result.needs_description,
+        topology_description_required=result.requests_topology_description,
         endpoint_information_epoch=result.endpoint_epoch,
     )
     if (tasks := result.assignment) is not None:
-        response.active_tasks = [wire.TaskIds(*ids) for ids in by_subtopology(tasks, ACTIVE)]
-        response.standby_tasks = [wire.TaskIds(*ids) for ids in by_subtopology(tasks, STANDBY)]
+        response.active_tasks = [
+            wire.TaskIds(*ids) for ids in task_ids_by_subtopology(tasks, ACTIVE_ROLE)
+        ]
+        response.standby_tasks = [
+            wire.TaskIds(*ids) for ids in task_ids_by_subtopology(tasks, STANDBY_ROLE)
+        ]
         response.warmup_tasks = []
     if result.endpoints is not None:
         response.partitions_by_user_endpoint = [
@@ -270,6 +276,10 @@ HANDLER = HandlerSpec(
     1,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP), _DESCRIBE_TOPIC, _CREATE_TOPIC),
+    access=(
+        RequiredAccess(Operation.READ, ResourceType.GROUP),
+        _DESCRIBE_TOPIC_ACCESS,
+        _CREATE_TOPIC_ACCESS,
+    ),
     always_runs_in_time_slices=True,
 )

@@ -10,13 +10,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.groups.streams.description import (
     DESCRIPTION_BYTES_MAX,
     DESCRIPTION_NAMES_MAX,
-    pack,
+    pack_description,
 )
-from broker.coordinators.groups.streams.requests import StoreDescription, check_metadata_version
+from broker.coordinators.groups.streams.requests import (
+    StoreTopologyDescription,
+    check_metadata_version,
+)
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -36,7 +39,7 @@ def handle(
 ) -> Reply[UpdateResponse]:
     check_metadata_version(services.metadata.state)
     failed = partial(fail, request, context.api_version)
-    data = pack(request.topology_description)
+    data = pack_description(request.topology_description)
     response = UpdateResponse()
     if data is None:  # too large; the group records the refusal, so that it stops asking
         response = failed(
@@ -44,7 +47,9 @@ def handle(
             f"a description may have at most {DESCRIPTION_NAMES_MAX} names and "
             f"{DESCRIPTION_BYTES_MAX} bytes",
         )
-    store = StoreDescription(request.group_id, request.member_id, request.topology_epoch, data)
+    store = StoreTopologyDescription(
+        request.group_id, request.member_id, request.topology_epoch, data
+    )
     return respond_when_done(services.groups.ask(store), lambda _: response, failed)
 
 
@@ -58,5 +63,5 @@ HANDLER = HandlerSpec(
     0,
     handle,
     fail,
-    access=(Access(Operation.READ, ResourceType.GROUP),),
+    access=(RequiredAccess(Operation.READ, ResourceType.GROUP),),
 )

@@ -11,7 +11,7 @@ partition was added (KIP-890). Without this check, an offset could stay pending 
 commit or abort marker would reach the partition.
 
 Normally only a transaction's first request is verified. For librdkafka, every request is, because
-the verification tells `AwaitedOffsets` (librdkafka.py) that the offsets have arrived.
+the verification tells `TxnOffsetsWatchdog` (librdkafka.py) that the offsets have arrived.
 """
 
 from __future__ import annotations
@@ -19,14 +19,17 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.late_requests import check_not_late
+from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.runtime.replicated_partition import to_coordinator_error
-from broker.coordinators.transactions.admission import ATTEMPTS_MAX, producer_error_code
+from broker.coordinators.transactions.admission import (
+    VERIFICATION_ATTEMPTS_MAX,
+    producer_error_code,
+)
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -120,12 +123,12 @@ async def _commit(
     coordinator_partition = await groups.wait_partition(request.group_id)
     connections = services.transactions.offset_connections
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
-    check_not_late(connections, context, request.transactional_id, identity)
+    refuse_if_possibly_stale(connections, context, request.transactional_id, identity)
     await _wait_until_in_transaction(
         services, context, request, (TOPIC, coordinator_partition.index)
     )
     # The producer may have repeated the request meanwhile, and begun its next transaction.
-    check_not_late(connections, context, request.transactional_id, identity)
+    refuse_if_possibly_stale(connections, context, request.transactional_id, identity)
     return await groups.commit_in_transaction(commit, request.producer_id, request.producer_epoch)
 
 
@@ -142,7 +145,7 @@ async def _wait_until_in_transaction(
     again. Usually, the marker belongs to the previous transaction.
     """
     version, even_if_open = context.api_version, is_librdkafka(context.session)
-    for _ in range(ATTEMPTS_MAX):
+    for _ in range(VERIFICATION_ATTEMPTS_MAX):
         try:
             partition = services.replicas.partition(*key)
             if not services.admissions.verifies and version < _IMPLICIT_ADD_VERSION:
@@ -227,8 +230,8 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(
-        Access(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),
-        Access(Operation.READ, ResourceType.GROUP),
-        Access(Operation.READ, ResourceType.TOPIC),
+        RequiredAccess(Operation.WRITE, ResourceType.TRANSACTIONAL_ID),
+        RequiredAccess(Operation.READ, ResourceType.GROUP),
+        RequiredAccess(Operation.READ, ResourceType.TOPIC),
     ),
 )

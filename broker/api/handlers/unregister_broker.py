@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.visible_topics import DESCRIBE_TOPIC, VisibleTopics
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.visible_topics import DESCRIBE_TOPIC_ACCESS, TopicNameMasker
 from broker.control.commands import await_controller
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
@@ -34,12 +34,18 @@ async def handle(
         await await_controller(call, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         topics = services.metadata.state.topic_ids
-        visible = VisibleTopics(services.authorizer, context.session, topics, DESCRIBE_TOPIC)
+        visible = TopicNameMasker(
+            services.authorizer, context.session, topics, DESCRIBE_TOPIC_ACCESS
+        )
         message = error.message and visible.text(error.message)
         return UnregisterBrokerResponse(error_code=int(error.code), error_message=message)
     return UnregisterBrokerResponse(error_message=None)
 
 
 HANDLER = HandlerSpec(
-    ApiKey.UNREGISTER_BROKER, 0, 0, handle, access=(Access(Operation.ALTER, ResourceType.CLUSTER),)
+    ApiKey.UNREGISTER_BROKER,
+    0,
+    0,
+    handle,
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

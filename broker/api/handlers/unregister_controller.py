@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
@@ -29,7 +29,9 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: UnregisterControllerRequest
 ) -> UnregisterControllerResponse:
     subject = "unregistering a controller needs"
-    if fault := level_fault(services.metadata.state, Level.UNREGISTERED_CONTROLLERS, subject):
+    if fault := level_too_low_message(
+        services.metadata.state, Level.UNREGISTERED_CONTROLLERS, subject
+    ):
         return UnregisterControllerResponse(
             error_code=int(ErrorCode.UNSUPPORTED_VERSION), error_message=fault
         )
@@ -46,5 +48,5 @@ HANDLER = HandlerSpec(
     0,
     0,
     handle,
-    access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

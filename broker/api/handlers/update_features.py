@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import await_controller, bounded_timeout
-from controller.decisions.bounds import check_count
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.control.commands import await_controller, clamp_client_timeout_ms
+from controller.decisions.bounds import check_item_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.update_features_request import (
@@ -30,17 +30,17 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_UPGRADE: Final = 1
-_DOWNGRADES: Final = (2, 3)  # safe and unsafe; in Ottla, no downgrade loses metadata
+_UPGRADE_TYPE: Final = 1
+_DOWNGRADE_TYPES: Final = (2, 3)  # safe and unsafe; in Ottla, no downgrade loses metadata
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: UpdateFeaturesRequest
 ) -> UpdateFeaturesResponse:
     version = context.api_version
-    timeout_ms = bounded_timeout(request.timeout_ms)
+    timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
     try:
-        check_count(request.feature_updates, "features")
+        check_item_count(request.feature_updates, "features")
         call = services.controller.features.update(
             [
                 (update.feature, update.max_version_level, _is_downgrade(update, version))
@@ -72,11 +72,11 @@ def fail(
 def _is_downgrade(update: FeatureUpdateKey, version: int) -> bool:
     if version == 0:
         return update.allow_downgrade
-    if update.upgrade_type not in (_UPGRADE, *_DOWNGRADES):
+    if update.upgrade_type not in (_UPGRADE_TYPE, *_DOWNGRADE_TYPES):
         raise ProtocolError(
             ErrorCode.INVALID_UPDATE_VERSION, f"upgrade type {update.upgrade_type} is unknown"
         )
-    return update.upgrade_type in _DOWNGRADES
+    return update.upgrade_type in _DOWNGRADE_TYPES
 
 
 HANDLER = HandlerSpec(
@@ -85,5 +85,5 @@ HANDLER = HandlerSpec(
     2,
     handle,
     fail,
-    access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
+    access=(RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),),
 )

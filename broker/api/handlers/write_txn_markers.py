@@ -13,7 +13,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.coordinators.runtime.responses import submit_each
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
@@ -102,5 +102,9 @@ HANDLER = HandlerSpec(
     2,
     handle,
     fail,
-    access=(Access(Operation.CLUSTER_ACTION, ResourceType.CLUSTER, or_cluster=Operation.ALTER),),
+    access=(
+        RequiredAccess(
+            Operation.CLUSTER_ACTION, ResourceType.CLUSTER, or_cluster_operation=Operation.ALTER
+        ),
+    ),
 )

@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, Protocol
 
-from broker.api.network.client_log import ClientLog
+from broker.api.network.client_log import ClientFailureLog
 from broker.api.network.proxy_protocol import (
     Network,
     is_trusted,
@@ -42,7 +42,7 @@ StartTask = Callable[[Coroutine[Any, Any, Any]], "asyncio.Future[Any] | None"]
 """Runs a coroutine as a task of the server. Returns None if the server starts no more tasks."""
 
 
-class Handshake:
+class PendingHandshake:
     """An accepted socket that has no `Connection` yet, because its PROXY header or its TLS
     handshake is unfinished.
     """
@@ -59,7 +59,7 @@ class Handshake:
 class DescriptorLimit(Protocol):
     """The server's limit on file descriptors, which all its listeners share."""
 
-    def descriptor_refusal(self, handshakes: int) -> str | None:
+    def descriptor_shortage_reason(self, handshakes: int) -> str | None:
         """Return why no descriptor is left while `handshakes` handshakes are open, or None if one
         is left.
         """
@@ -72,7 +72,7 @@ class DescriptorLimit(Protocol):
         """
         ...
 
-    def note_handshake(self, handshake: Handshake, address: str | None) -> None:
+    def set_handshake_address(self, handshake: PendingHandshake, address: str | None) -> None:
         """Count a handshake for an address. An `address` of None means that the handshake has
         ended.
         """
@@ -100,7 +100,7 @@ class Acceptor:
         descriptors: DescriptorLimit,
         proxies: tuple[Network, ...],
         start_task: StartTask,
-        client_log: ClientLog,
+        client_log: ClientFailureLog,
     ) -> None:
         self.sockets = tuple(
             socket.socket(fileno=os.dup(listening.fileno())) for listening in bound.sockets
@@ -116,7 +116,7 @@ class Acceptor:
         self._descriptors = descriptors
         self._proxies = proxies
         self._has_handshakes = context is not None or bool(proxies)
-        self._handshakes: ItemsByOwner[Handshake] = ItemsByOwner()
+        self._handshakes: ItemsByOwner[PendingHandshake] = ItemsByOwner()
         self._start_task = start_task
         self._client_log = client_log
         self._accepting: list[asyncio.Future[Any]] = []
@@ -154,7 +154,7 @@ class Acceptor:
                 continue
             has_failed = False
             peer = Address(str(host), int(port))
-            refusal = self._descriptors.descriptor_refusal(len(self._handshakes))
+            refusal = self._descriptors.descriptor_shortage_reason(len(self._handshakes))
             if refusal is not None and not self._descriptors.evict_for(peer.host):
                 client.close()
                 self._warn(peer, f"refused: {refusal}")
@@ -163,7 +163,7 @@ class Acceptor:
                 oldest = next(iter(self._handshakes.items_of_largest_owner()))
                 self._track_handshake(oldest, None)
                 oldest.displace()
-            handshake = Handshake()
+            handshake = PendingHandshake()
             if (task := self._start_task(self._run_handshake(handshake, client, peer))) is None:
                 client.close()
                 return
@@ -174,10 +174,10 @@ class Acceptor:
                 # of connections would use up the descriptors that are reserved for logs.
                 await asyncio.sleep(0)
 
-    def _track_handshake(self, handshake: Handshake, address: str | None) -> None:
+    def _track_handshake(self, handshake: PendingHandshake, address: str | None) -> None:
         """Count the handshake for `address`, or stop counting it if `address` is None."""
         if self._has_handshakes:
-            self._descriptors.note_handshake(handshake, address)
+            self._descriptors.set_handshake_address(handshake, address)
         if address is None:
             self._handshakes.discard(handshake)
         else:
@@ -188,7 +188,7 @@ class Acceptor:
         self._client_log.warning(peer.host, client, what)
 
     async def _run_handshake(
-        self, handshake: Handshake, client: socket.socket, peer: Address
+        self, handshake: PendingHandshake, client: socket.socket, peer: Address
     ) -> None:
         """Read the PROXY header and do the TLS handshake, as far as the listener uses them."""
         loop = asyncio.get_running_loop()
@@ -213,7 +213,7 @@ class Acceptor:
         except DecodeError as error:
             self._warn(peer, f"refused: {error}")
         except (ssl.SSLError, ssl.CertificateError) as error:
-            self._warn(peer, f"the TLS handshake failed: {handshake_fault(error)}")
+            self._warn(peer, f"the TLS handshake failed: {handshake_failure_reason(error)}")
         except OSError as error:
             # Load balancers connect and disconnect to check whether the port is open.
             logger.debug("client at %s left before its connection was ready: %s", peer, error)
@@ -227,7 +227,7 @@ def _close(listening: socket.socket, _: asyncio.Future[Any]) -> None:
     listening.close()
 
 
-_HANDSHAKE_FAULTS: Final = {
+_HANDSHAKE_FAILURE_REASONS: Final = {
     "HTTP_REQUEST": "the client speaks HTTP without TLS",
     "WRONG_VERSION_NUMBER": "the client does not speak TLS; set its security.protocol to SSL or "
     "SASL_SSL",
@@ -241,9 +241,9 @@ _HANDSHAKE_FAULTS: Final = {
 }
 
 
-def handshake_fault(error: Exception) -> str:
+def handshake_failure_reason(error: Exception) -> str:
     """Return why the handshake failed.
 
     Common failures get an explanation for the client's operator, and others get OpenSSL's message.
     """
-    return _HANDSHAKE_FAULTS.get(getattr(error, "reason", None) or "", str(error))
+    return _HANDSHAKE_FAILURE_REASONS.get(getattr(error, "reason", None) or "", str(error))

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.spec import CloseConnection, Reply, RequestContext, Response
 from broker.api.network.exchange import Exchange, Route
 from broker.api.network.needs import is_call_without_controller
-from broker.api.network.refusals import error_response, with_refusals
+from broker.api.network.refusals import add_refusals_to_response, error_response
 from broker.api.security.authorizer import Authorizer
-from broker.api.security.forwarded import catch_up_ms
+from broker.api.security.forwarded import metadata_wait_ms
 from broker.api.security.permissions import is_fully_authorized, split_by_permission
 from ottla.core.identifiers import Uuid
 from ottla.protocol.message import Message
@@ -58,7 +58,7 @@ class AccessControl:
             return self.handle_permitted(self._services, exchange, context)
 
         async def when_current() -> Response:
-            await self._services.controller.catch_up.wait(catch_up_ms(exchange.request))
+            await self._services.controller.catch_up.wait(metadata_wait_ms(exchange.request))
             reply = self.handle_permitted(self._services, exchange, context)
             return await reply if isinstance(reply, Awaitable) else reply
 
@@ -87,8 +87,8 @@ class AccessControl:
             refusals.append(error_response(spec, part, version, code, None))
         if request is None:
             first, *others = refusals
-            return with_refusals(first, others)
-        return with_refusals(reply, refusals)
+            return add_refusals_to_response(first, others)
+        return add_refusals_to_response(reply, refusals)
 
     def _topic_name(self, topic_id: Uuid) -> str | None:
         """Return the name of a topic id, or None if the id is unknown."""

@@ -18,7 +18,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 
-class NodeAccount:
+class NodeInFlightBudget:
     """The requests and bytes in flight on all connections, and the connections that wait for
     capacity.
 
@@ -37,20 +37,20 @@ class NodeAccount:
         """How often a connection found no capacity."""
         # The callbacks that wait for capacity, oldest first.
         self.waiting: deque[Callable[[], None]] = deque()
-        self._owners: WeakValueDictionary[str, OwnerAccount] = WeakValueDictionary()
+        self._owners: WeakValueDictionary[str, OwnerInFlightBudget] = WeakValueDictionary()
 
     def resize(self, bytes_max: int) -> None:
         before, self.bytes_max = self.bytes_max, bytes_max
         if bytes_max > before:
             self.wake()
 
-    def of(self, owner: str) -> OwnerAccount:
+    def of(self, owner: str) -> OwnerInFlightBudget:
         """Return the account of one user or address. The account exists while something refers to
         it.
         """
         account = self._owners.get(owner)
         if account is None:
-            account = self._owners[owner] = OwnerAccount(self)
+            account = self._owners[owner] = OwnerInFlightBudget(self)
         return account
 
     def has_capacity(self) -> bool:
@@ -90,8 +90,8 @@ multiple of the limit.
 """
 
 
-class OwnerAccount:
-    """The part of a `NodeAccount` that one user or address uses.
+class OwnerInFlightBudget:
+    """The part of a `NodeInFlightBudget` that one user or address uses.
 
     An owner's large frames may take at most twice as many bytes as stay free. A client that
     announces large requests and sends them slowly therefore delays only itself.
@@ -99,7 +99,7 @@ class OwnerAccount:
 
     __slots__ = ("__weakref__", "_bytes", "_is_queued", "_node", "_requests", "_waiting")
 
-    def __init__(self, node: NodeAccount) -> None:
+    def __init__(self, node: NodeInFlightBudget) -> None:
         self._node = node
         self._requests = 0
         self._bytes = 0

@@ -16,11 +16,11 @@ from ottla.core.configs.broker_configs import (
 
 logger = logging.getLogger(__name__)
 
-LOOK_UP_SECONDS_MAX: Final = 5.0
-REFRESH_SECONDS: Final = 60.0
+DNS_LOOKUP_SECONDS_MAX: Final = 5.0
+DNS_REFRESH_SECONDS: Final = 60.0
 
 
-class AddressLimits:
+class ConnectionLimitsByAddress:
     """The value of `max.connections.per.ip.overrides`, as a limit for each address.
 
     A host name stands for all its addresses, and each of them has the limit. Names are looked up
@@ -49,7 +49,7 @@ class AddressLimits:
         }
         self._changed.set()
 
-    def limit_of(self, peer: str) -> int | None:
+    def connection_limit_of(self, peer: str) -> int | None:
         """Return the most connections from this address, or None if it has no limit of its own."""
         if not self._by_address and not self._by_name:
             return None
@@ -65,19 +65,19 @@ class AddressLimits:
         """Keep the addresses of the names current until cancelled."""
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_SECONDS if self._by_name else None):
+                async with asyncio.timeout(DNS_REFRESH_SECONDS if self._by_name else None):
                     await self._changed.wait()
             await self.look_up()
 
     async def look_up(self) -> None:
-        """Find the addresses of all names, within LOOK_UP_SECONDS_MAX."""
+        """Find the addresses of all names, within DNS_LOOKUP_SECONDS_MAX."""
         self._changed.clear()
         await asyncio.gather(*map(self._look_up, [*self._by_name]))
 
     async def _look_up(self, name: str) -> None:
         loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(LOOK_UP_SECONDS_MAX):
+            async with asyncio.timeout(DNS_LOOKUP_SECONDS_MAX):
                 address_infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             if name in self._by_name and name not in self._addresses:

@@ -10,7 +10,7 @@ from ottla.core.clock import Clock
 logger = logging.getLogger(__name__)
 
 LOG_INTERVAL_MS: Final = 60_000
-CAUSES_MAX: Final = 1_000
+REMEMBERED_FAILURES_MAX: Final = 1_000
 """How many pairs of address and cause are remembered. Above this limit, the pair whose line was
 logged longest ago is forgotten."""
 
@@ -27,7 +27,7 @@ class _LastLine(NamedTuple):
     suppressed: int
 
 
-class ClientLog:
+class ClientFailureLog:
     """Logs failures, and suppresses their repetitions.
 
     A client that cannot connect retries, librdkafka twenty times per second. Without this limit,
@@ -54,6 +54,6 @@ class ClientLog:
         more = f" (and {suppressed} times more since the last such line)" if suppressed else ""
         logger.warning("%s %s%s", client, what, more)
         self._logged.pop(key, None)
-        if len(self._logged) >= CAUSES_MAX:
+        if len(self._logged) >= REMEMBERED_FAILURES_MAX:
             del self._logged[next(iter(self._logged))]
         self._logged[key] = _LastLine(now_ms, suppressed=0)

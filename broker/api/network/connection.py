@@ -26,7 +26,7 @@ closed, with one log line.
 
     FrameBuffer        the received bytes
     SaslLogin          the authentication and its deadline, on a SASL listener
-    ConnectionAccount  the memory that is reserved in the node's accounts
+    ConnectionMemoryReservation  the memory that is reserved in the node's accounts
     ResponseQueue      the slots
     SendBuffer         the encoded responses
     Mute               the pause for a quota
@@ -48,25 +48,25 @@ from typing import Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.client_times import client_times
-from broker.api.network.connection_account import ConnectionAccount
+from broker.api.network.connection_account import ConnectionMemoryReservation
 from broker.api.network.exchange import Exchange
 from broker.api.network.framing import (
     PLAINTEXT_READ_BYTES_MAX,
     READ_BYTES_PER_LOOP_ITERATION,
     FrameBuffer,
 )
-from broker.api.network.host import Host
+from broker.api.network.host import ConnectionServer
 from broker.api.network.login import SaslLogin, log_in_by_certificate
-from broker.api.network.mute import Mute
+from broker.api.network.mute import ThrottlePause
 from broker.api.network.response_queue import ResponseQueue
 from broker.api.network.send_buffer import SendBuffer
-from broker.api.network.socket_buffers import discard_at_close, queued_bytes
+from broker.api.network.socket_buffers import discard_unsent_at_close, queued_bytes
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
 from broker.ports.addresses import Address
-from broker.ports.fair_share import owner_of
-from broker.tls.peers import end_when_revoked
+from broker.ports.fair_share import fair_share_owner
+from broker.tls.peers import close_when_peer_revoked
 from ottla.core.errors import DecodeError
 from ottla.core.system.operating_system import has_peer_closed
 from storage.process.slicing import TURN_MS, current_work
@@ -81,7 +81,7 @@ is at most 5 minutes.
 """
 
 
-class AdmittingHost(Host, Protocol):
+class ConnectionCountingServer(ConnectionServer, Protocol):
     """The server, which also counts the open connections."""
 
     def admit(self, connection: Connection, address: str) -> str | None:
@@ -106,7 +106,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(
         self,
-        host: AdmittingHost,
+        host: ConnectionCountingServer,
         listener_name: str,
         connection_id: str,
         principal_rules: PrincipalRules | None = None,
@@ -134,18 +134,20 @@ class Connection(asyncio.BufferedProtocol):
                 self._session,
                 self._frames,
                 on_login=self._assign_owner,
-                end_later=self._end_later,
+                end_later=self._drain_and_close_later,
             )
         resume = self._resume
-        self._mute = Mute(self._loop, resume)
-        self._account = ConnectionAccount(host, self._session, self._frames, self._login, resume)
+        self._mute = ThrottlePause(self._loop, resume)
+        self._account = ConnectionMemoryReservation(
+            host, self._session, self._frames, self._login, resume
+        )
         self._send_buffer = SendBuffer(host, self, self._account, self._mute, resume)
         self._responses = ResponseQueue(
             host,
             self._account,
             self._send_buffer,
             on_response=self._on_response,
-            on_failure=self._end_after_error,
+            on_failure=self._drain_and_close_after_error,
         )
         self._transport: asyncio.Transport | None = None
         self._received_bytes = 0  # since the last yield to other connections
@@ -185,7 +187,7 @@ class Connection(asyncio.BufferedProtocol):
         self._is_admitted = True
         self._host.socket_buffers.add(transport)
         # Abort the connection if the client's certificate is revoked later.
-        end_when_revoked(transport, self.abort)
+        close_when_peer_revoked(transport, self.abort)
         self._send_buffer.open(transport, self._on_send_failure)
         if self._principal_rules is not None and not self._is_ending:
             log_in_by_certificate(self._host, self._session, transport, self._principal_rules)
@@ -197,7 +199,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _assign_owner(self) -> None:
         """Count the connection and its requests for its user."""
-        owner = owner_of(self._session.principal, self._session.host)
+        owner = fair_share_owner(self._session.principal, self._session.host)
         self._account.assign(owner)
         self._host.assign(self, owner)
 
@@ -213,9 +215,9 @@ class Connection(asyncio.BufferedProtocol):
             # After a short read, the loop moves on to other connections by itself.
             self._received_bytes = 0
         else:
-            self._count_received(nbytes)
+            self._pause_if_read_budget_spent(nbytes)
 
-    def _count_received(self, nbytes: int) -> None:
+    def _pause_if_read_budget_spent(self, nbytes: int) -> None:
         """Stop reading for one turn after READ_BYTES_PER_LOOP_ITERATION. Otherwise the loop would
         read from a fast peer up to 32 times in a row, and delay other connections.
         """
@@ -308,10 +310,10 @@ class Connection(asyncio.BufferedProtocol):
         if self._transport is not None and self._send_buffer.writer is not None:
             self._log(f"closed: {reason}")
             self._send_buffer.writer.close()
-            discard_at_close(self._transport)
+            discard_unsent_at_close(self._transport)
             self.abort()
 
-    def maybe_expire(self, now_ms: int) -> None:
+    def close_if_credential_expired(self, now_ms: int) -> None:
         """Close the connection if the client's credential has expired.
 
         A connection with an expired certificate is closed here. A SASL client may still
@@ -344,15 +346,15 @@ class Connection(asyncio.BufferedProtocol):
                 self._log(f"closed: {reason}")
             self._account.discard_frames()
             self._set_reading(False)
-        self._maybe_close()
+        self._close_if_idle()
 
-    def _end_later(self, reason: str, delay_ms: int) -> None:
+    def _drain_and_close_later(self, reason: str, delay_ms: int) -> None:
         """Serve no more requests, and close after `delay_ms`, once waiting responses are sent."""
         self._is_ending = True
         self._log(f"closed: {reason}")
         self._account.discard_frames()
         self._set_reading(False)
-        self._loop.call_later(delay_ms / 1000, self._maybe_close)
+        self._loop.call_later(delay_ms / 1000, self._close_if_idle)
 
     def close_after_delay(self, delay_ms: int) -> None:
         """Serve nothing, and close after `delay_ms`."""
@@ -381,7 +383,7 @@ class Connection(asyncio.BufferedProtocol):
         try:
             self._serve_buffered_frames()
         except Exception as error:
-            self._end_after_error(error, "serving a request failed")
+            self._drain_and_close_after_error(error, "serving a request failed")
         self._is_serving = False
         self._session.used_ns += perf_counter_ns() - begun_ns
 
@@ -412,13 +414,15 @@ class Connection(asyncio.BufferedProtocol):
     def _serve_frame(self, start: int, end: int) -> bool:
         """Serve one frame. Return whether the connection may serve the next one."""
         session, login = self._session, self._login
-        if self._responses.slots and not self._responses.may_begin(self._frames.view, start):
+        if self._responses.slots and not self._responses.may_begin_concurrently(
+            self._frames.view, start
+        ):
             self._frames.put_back(start)  # `_run_scheduled_flush` retries this frame
             return False
         if session.expires_ms is None and (login is None or login.is_complete()):
             exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
         elif login is None:  # the client's certificate can expire
-            self.maybe_expire(self._host.clock.now_ms())
+            self.close_if_credential_expired(self._host.clock.now_ms())
             if self._is_ending:
                 return False
             exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
@@ -436,7 +440,7 @@ class Connection(asyncio.BufferedProtocol):
             session.busy.add_done_callback(partial(self._on_work_done, exchange))
         return session.busy is None
 
-    def _end_after_error(self, error: Exception, what: str) -> None:
+    def _drain_and_close_after_error(self, error: Exception, what: str) -> None:
         """Send the responses to the earlier requests, and close."""
         is_expected = isinstance(error, DecodeError | CloseConnection)
         if not is_expected:
@@ -461,12 +465,14 @@ class Connection(asyncio.BufferedProtocol):
         login, slots = self._login, self._responses.slots
         if login and not (login.is_complete() or login.advance(has_waiting_request=bool(slots))):
             return False
-        return not self._send_buffer.is_backed_up and (not slots or self._responses.may_add())
+        return not self._send_buffer.is_backed_up and (
+            not slots or self._responses.has_capacity_for_request()
+        )
 
     def _resume(self) -> None:
         """Continue, because a reason for which the connection stopped may have ended."""
         if self._is_ending:
-            self._maybe_close()
+            self._close_if_idle()
         elif not self._is_reading:
             self._serve()
 
@@ -515,7 +521,7 @@ class Connection(asyncio.BufferedProtocol):
     def _log(self, what: str) -> None:
         self._host.client_log.warning(self._session.host, self._session, what)
 
-    def _maybe_close(self) -> None:
+    def _close_if_idle(self) -> None:
         """Close the connection if no request waits and all responses are sent."""
         if self._transport is not None and self.is_idle and not self._transport.is_closing():
             self._transport.close()

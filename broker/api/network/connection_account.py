@@ -13,15 +13,15 @@ from collections.abc import Callable
 from typing import Final
 
 from broker.api.handlers.spec import CloseConnection
-from broker.api.network.accounts import OwnerAccount
+from broker.api.network.accounts import OwnerInFlightBudget
 from broker.api.network.framing import API_KEY_STRUCT, FrameBuffer
-from broker.api.network.host import Host
+from broker.api.network.host import ConnectionServer
 from broker.api.network.login import SaslLogin
 from broker.api.security.session import Session
 from ottla.protocol.api import ApiKey
 from storage.process.memory import MIB, UNLIMITED, budget
 
-_PRODUCE: Final = API_KEY_STRUCT.pack(ApiKey.PRODUCE)
+_PRODUCE_API_KEY_BYTES: Final = API_KEY_STRUCT.pack(ApiKey.PRODUCE)
 _DECODED_SIZE_FACTOR: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
 """The most memory that is reserved for the decoded objects of one request, in addition to its
@@ -30,7 +30,7 @@ frame.
 """
 
 
-class ConnectionAccount:
+class ConnectionMemoryReservation:
     """Owns the reservation for a connection's large frame, and its wait for the node's capacity.
 
     After such a wait, `resume` is called in a later iteration of the event loop.
@@ -51,7 +51,7 @@ class ConnectionAccount:
 
     def __init__(
         self,
-        host: Host,
+        host: ConnectionServer,
         session: Session,
         frames: FrameBuffer,
         login: SaslLogin | None,
@@ -90,7 +90,9 @@ class ConnectionAccount:
             # too.
             is_unlimited = budget.limit_bytes == UNLIMITED
             reserved_bytes = (
-                buffer_bytes if is_unlimited else self._memory_for(buffer_bytes, is_guest=is_guest)
+                buffer_bytes
+                if is_unlimited
+                else self._memory_for_current_frame(buffer_bytes, is_guest=is_guest)
             )
             if not account.try_reserve_bytes(reserved_bytes):
                 self.wait_for_capacity(account)
@@ -98,20 +100,20 @@ class ConnectionAccount:
             self.large_frame_bytes, self._large_frame_account = reserved_bytes, account
             frames.grow(buffer_bytes)
         elif frames.compact():
-            self._release_large_bytes()
+            self._release_large_frame_bytes()
         return True
 
     def discard_frames(self) -> None:
         """Discard all received bytes, and release their reservation."""
         self._frames.release(is_borrowed=self._session.busy is not None)
-        self._release_large_bytes()
+        self._release_large_frame_bytes()
 
     def request_socket_buffers(self, transport: asyncio.Transport | None) -> None:
         """Ask for large buffers in the kernel, unless the client is a guest."""
         if transport is not None and (self._login is None or not self._login.is_guest):
             self._host.socket_buffers.request_large_buffers(transport)
 
-    def wait_for_capacity(self, account: OwnerAccount) -> None:
+    def wait_for_capacity(self, account: OwnerInFlightBudget) -> None:
         """Have `resume` called once `account` may have capacity again."""
         if not self._is_waiting:
             self._is_waiting = True
@@ -123,18 +125,18 @@ class ConnectionAccount:
         self._is_waiting = False
         self._loop.call_soon(self._resume)
 
-    def _memory_for(self, frame_bytes: int, *, is_guest: bool) -> int:
+    def _memory_for_current_frame(self, frame_bytes: int, *, is_guest: bool) -> int:
         """Return the bytes that the frame in progress will occupy.
 
         Raises CloseConnection if too little memory is free.
         """
         if budget.cap_by_free_memory(frame_bytes) < frame_bytes:
             raise CloseConnection("the broker has too little free memory for so large a request")
-        if is_guest or self._frames.starts_with(_PRODUCE):
+        if is_guest or self._frames.starts_with(_PRODUCE_API_KEY_BYTES):
             return frame_bytes
         return frame_bytes + min(frame_bytes * _DECODED_SIZE_FACTOR, _DECODED_BYTES_MAX)
 
-    def _release_large_bytes(self) -> None:
+    def _release_large_frame_bytes(self) -> None:
         if self.large_frame_bytes:
             count, self.large_frame_bytes = self.large_frame_bytes, 0
             self._large_frame_account.release_bytes(count)

@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from broker.api.network.listener import Server
-    from broker.api.security.cut_off_effects import CutOffEffects
+    from broker.api.security.cut_off_effects import BlockedUserDisconnects
     from broker.api.security.session import Session
     from broker.control.metadata_cache import MetadataCache, MetadataDelta
 
 
-def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEffects) -> None:
+def disconnect_blocked_users(
+    server: Server, metadata: MetadataCache, effects: BlockedUserDisconnects
+) -> None:
     """Close the connections of users whenever the metadata cuts them off.
 
     The connections are closed before the broker confirms the change to the controller.
@@ -27,7 +29,7 @@ def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEff
     def on_change(delta: MetadataDelta) -> None:
         if delta.cut_off:
             key, connected = metadata.state.normalized_principal, server.principals()
-            effects.on_cut_off(delta.cut_off, connected, key)
+            effects.on_users_blocked(delta.cut_off, connected, key)
             keys = {*map(key, delta.cut_off)}
             spellings = {principal for principal in connected if key(principal) in keys}
             delta = replace(delta, cut_off=delta.cut_off | spellings)
@@ -47,7 +49,7 @@ def reason_to_close_connection(session: Session, delta: MetadataDelta) -> str | 
     """
     if session.principal in delta.cut_off:
         return f"an administrator has cut off {session.principal!r}"
-    if delta.cut_off and session.by_token and session.principal in delta.token_owners:
+    if delta.cut_off and session.by_token and session.principal in delta.removed_token_owners:
         return "a cut-off has removed a delegation token of its user"
     name = None if session.sasl is None else session.sasl.claimed_user
     if name in delta.users_with_changed_password or name in delta.tokens:

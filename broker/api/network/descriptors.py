@@ -25,7 +25,7 @@ def reserved_descriptors(limit: int, log_count: int) -> int:
     return max(RESERVE_MIN, min(wanted, left_by_logs // 2))
 
 
-class Descriptors:
+class FileDescriptorBudget:
     """The descriptors of this process. `log_count` returns the number of open logs.
 
     A new descriptor always has the lowest free number. Connections are accepted only while that

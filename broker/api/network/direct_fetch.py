@@ -5,7 +5,7 @@ It decodes only the partitions that changed (fetching/wire.py), and sends their 
 handler's `Fetch` continues with the same session and the rest of the wait.
 
 *Direct* means that a request bypasses the Fetch handler (handlers/fetch.py) and the *generated
-codec*, which is the general message classes. A `Reader` is a client with its rights and fetch
+codec*, which is the general message classes. A `FetchReader` is a client with its rights and fetch
 options. A *turn* is one iteration of the event loop.
 """
 
@@ -22,7 +22,7 @@ from broker.api.fetching import wire
 from broker.api.fetching.fetched_partitions import NO_SESSION, FetchedPartition, FetchSession
 from broker.api.fetching.sessions import FINAL_EPOCH, FetchContext
 from broker.api.handlers import fetch
-from broker.api.handlers.fetch_reader import Reader
+from broker.api.handlers.fetch_reader import FetchReader
 from broker.api.handlers.spec import Response
 from broker.api.network.exchange import Exchange, Route
 from ottla.core import checked
@@ -34,25 +34,24 @@ from storage.process.slicing import TURN_MS
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import Offsets
     from broker.replication.partition import Partition
 
 _REQUEST_BYTES_MAX: Final = 384 * 1024
 """The largest request that is served directly. It fits about 12,000 partitions."""
-_INCREMENTAL_BYTES_MAX: Final = 8 * 1024
+_INCREMENTAL_REQUEST_BYTES_MAX: Final = 8 * 1024
 _CHANGED_PARTITIONS_MAX: Final = 256
-_RECORD_BYTES_MAX: Final = 256 * 1024
+_RESPONSE_RECORD_BYTES_MAX: Final = 256 * 1024
 """The most bytes of records in one direct response. Larger responses are cheaper with sendfile."""
 _TIME_SLICE_NS: Final = TURN_MS * 1_000_000
 
-_Update: TypeAlias = tuple["Partition", "Offsets", bytes]
+_PartitionUpdate: TypeAlias = tuple["Partition", "Offsets", bytes]
 """A replica, its offsets, and the batches that the client lacks, which may be empty. It is a plain
 tuple, because each fetch creates one for each partition.
 """
-_Updates: TypeAlias = dict[FetchedPartition, _Update]
+_UpdatesByPartition: TypeAlias = dict[FetchedPartition, _PartitionUpdate]
 
 
-class DirectRequests:
+class DirectRequestContext:
     """The state that all `DirectProduce` and `DirectFetch` requests share.
 
     `is_permitted` authorizes a request. If a fetch falls back to the handler, `finish`
@@ -75,10 +74,10 @@ class DirectRequests:
         that change during the turn.
         """
         if not self._woken:
-            asyncio.get_running_loop().call_soon(self._resume_woken)
+            asyncio.get_running_loop().call_soon(self._resume_woken_fetches)
         self._woken[woken] = None
 
-    def _resume_woken(self) -> None:
+    def _resume_woken_fetches(self) -> None:
         begun_ns = now_ns = perf_counter_ns()
         while self._woken and now_ns - begun_ns < _TIME_SLICE_NS:
             woken, _ = self._woken.popitem(last=False)
@@ -86,7 +85,7 @@ class DirectRequests:
             before_ns, now_ns = now_ns, perf_counter_ns()
             woken.route.session.used_ns += now_ns - before_ns
         if self._woken:
-            asyncio.get_running_loop().call_soon(self._resume_woken)
+            asyncio.get_running_loop().call_soon(self._resume_woken_fetches)
 
 
 class DirectFetch(Exchange):
@@ -106,21 +105,21 @@ class DirectFetch(Exchange):
     above 1.
     """
 
-    def serve(self, shared: DirectRequests, body: memoryview) -> bool:
+    def serve(self, shared: DirectRequestContext, body: memoryview) -> bool:
         """Serve the request with this body. Returns False if the handler has to serve it."""
         if len(body) > _REQUEST_BYTES_MAX:
             return False
-        codec, services = wire.codec_of(self.route.version), shared.services
+        codec, services = wire.codec_for_version(self.route.version), shared.services
         request = codec.decode(body.tobytes())
         if request is None:
             return False
         options, _, _, _ = request
         reader, now_ms = self.route.reader, services.clock.now_ms()
         if reader is None or reader.options is not options:
-            reader = self.route.reader = Reader(services, self.route.context(0), options)
+            reader = self.route.reader = FetchReader(services, self.route.context(0), options)
         elif checked.is_on:
             # The checked mode verifies caches: compare the cached reader with a new one.
-            computed = Reader(services, self.route.context(0), options)
+            computed = FetchReader(services, self.route.context(0), options)
             checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
         if (fetch_session := self._apply_to_session(request, len(body), now_ms)) is None:
@@ -149,7 +148,7 @@ class DirectFetch(Exchange):
         if session_id == NO_SESSION and session_epoch == FINAL_EPOCH:
             committed_only = self._reader.committed_only
             return sessions.implicit(self.route.session, codec, committed_only, topics, now_ms)
-        if size > _INCREMENTAL_BYTES_MAX:
+        if size > _INCREMENTAL_REQUEST_BYTES_MAX:
             return None
         try:
             fetch_session = sessions.advance(session_id, session_epoch, codec.by_topic_id, now_ms)
@@ -175,11 +174,11 @@ class DirectFetch(Exchange):
         self._is_due = True
         self._shared.schedule(self)
 
-    def end_wait(self) -> None:
+    def expire_fetch_wait(self) -> None:
         if self in self._fetch_session.waiters:
             self.expire()
         else:
-            super().end_wait()
+            super().expire_fetch_wait()
 
     def resume(self) -> None:
         """Continue after `wake` or `expire`."""
@@ -237,7 +236,9 @@ class DirectFetch(Exchange):
             sizes[partition] = len(records)
         return sum(sizes.values()) < self._reader.min_bytes
 
-    def _read(self, partitions: Iterable[FetchedPartition]) -> tuple[_Updates | None, int]:
+    def _read(
+        self, partitions: Iterable[FetchedPartition]
+    ) -> tuple[_UpdatesByPartition | None, int]:
         """Return what is new in these partitions, and the size of their records.
 
         The first value is None if the handler has to serve the fetch.
@@ -247,8 +248,8 @@ class DirectFetch(Exchange):
         is_current = fetch_session.reader == reader.key and reader.generation == resolved.generation
         if not is_current or len(fetch_session.changed) > _CHANGED_PARTITIONS_MAX:
             return None, 0
-        bytes_max = min(reader.bytes_max, _RECORD_BYTES_MAX, budget.response_bytes_max)
-        updates: _Updates = {}
+        bytes_max = min(reader.bytes_max, _RESPONSE_RECORD_BYTES_MAX, budget.response_bytes_max)
+        updates: _UpdatesByPartition = {}
         size = 0
         for partition in partitions:
             # A partition is resolved if its replica and rights were looked up for this reader.
@@ -259,21 +260,23 @@ class DirectFetch(Exchange):
                 return None, 0
             if checked.is_on:
                 checked.compare(partition.key, kept=True, computed=reader.may_read(replica.topic))
-            recent_read = replica.consumer_view.read_recent(
+            recent_read = replica.consumer_view.read_from_batch_cache(
                 partition, reader, min(partition.bytes_max, bytes_max - size)
             )
             # None means that the recent batches in memory cannot serve this read.
             if recent_read is None:
                 return None, 0
             offsets, records = recent_read
-            if records or not (fetch_session.includes_idle or offsets == partition.known):
+            if records or not (
+                fetch_session.responds_with_idle_partitions or offsets == partition.known
+            ):
                 updates[partition] = replica, offsets, records
                 size += len(records)
-            elif fetch_session.includes_idle:
-                fetch_session.note_idle(partition, offsets)
+            elif fetch_session.responds_with_idle_partitions:
+                fetch_session.store_idle_offsets(partition, offsets)
         return updates, size
 
-    def _response(self, updates: _Updates, size: int) -> bytes | FetchResponse:
+    def _response(self, updates: _UpdatesByPartition, size: int) -> bytes | FetchResponse:
         """Return the encoded response.
 
         A client that exceeds its quota gets an empty response with a throttle time instead.
@@ -295,7 +298,7 @@ class DirectFetch(Exchange):
                 replica.traffic.records_out += partition.idle_offset - partition.fetch_offset
         return fetch_session.response(self._codec, encoded)
 
-    def throttled_body(self) -> bytes:
+    def body_with_throttle_time(self) -> bytes:
         throttle = self.throttle_ms.to_bytes(4)
         return throttle + cast(bytes, self.reply)[len(throttle) :]
 
@@ -307,7 +310,7 @@ class DirectFetch(Exchange):
             shared.services,
             self.context(),
             cast(wire.Options, self._reader.options)._replace(max_wait_ms=left_ms),
-            FetchContext(fetch_session, is_full=fetch_session.includes_idle),
+            FetchContext(fetch_session, is_full=fetch_session.responds_with_idle_partitions),
             lambda response: cast(FetchResponse, shared.finish(self, response)),
         )
         self._stop_waiting()
@@ -317,7 +320,7 @@ class DirectFetch(Exchange):
             self.complete(reply)
 
 
-def _resolve_replica(reader: Reader, partition: FetchedPartition) -> Partition | None:
+def _resolve_replica(reader: FetchReader, partition: FetchedPartition) -> Partition | None:
     """Return the replica that may serve the partition to this reader, or None if the handler has to
     decide.
     """
@@ -325,7 +328,7 @@ def _resolve_replica(reader: Reader, partition: FetchedPartition) -> Partition |
         if partition.last_fetched_epoch >= 0:
             return None
         try:
-            partition.subscribe(reader.replica_of(partition))
+            partition.subscribe(reader.authorized_replica(partition))
         except ProtocolError:
             return None
         partition.reader = reader.key

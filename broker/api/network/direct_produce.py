@@ -20,42 +20,49 @@ from collections.abc import Sequence
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
-from broker.api.handlers.produce_batches import BATCHES_AT_ONCE_MAX, Batch, Produce
-from broker.api.kafka_fields import CLASSIC, FAST_DECODE_ERRORS, FLEXIBLE, read_topic_id
+from broker.api.handlers.produce_batches import BATCHES_WITHOUT_PAUSE_MAX, Batch, PendingProduce
+from broker.api.kafka_fields import (
+    CLASSIC_ENCODING,
+    FAST_DECODE_ERRORS,
+    FLEXIBLE_ENCODING,
+    read_topic_id,
+)
 from broker.api.network.exchange import Exchange
 from ottla.protocol.messages.produce_request import ProduceRequest, TopicProduceData
 
 if TYPE_CHECKING:
-    from broker.api.network.direct_fetch import DirectRequests
+    from broker.api.network.direct_fetch import DirectRequestContext
 
 VERSIONS: Final = range(5, 14)
 _FLEXIBLE_VERSION: Final = 9
 _TOPIC_ID_VERSION: Final = 13
 
-_ACKS_AND_TIMEOUT: Final = Struct(">hi")
-_INDEX: Final = Struct(">i")
-_PARTITION_RESULT: Final = Struct(">2xqqq")
-_NO_ERRORS: Final = {
+_ACKS_AND_TIMEOUT_STRUCT: Final = Struct(">hi")
+_PARTITION_INDEX_STRUCT: Final = Struct(">i")
+_PARTITION_RESULT_STRUCT: Final = Struct(">2xqqq")
+_EMPTY_ERROR_FIELDS_BY_VERSION: Final = {
     **dict.fromkeys(range(5, 8), b""),
-    8: CLASSIC.count(0) + CLASSIC.null_text,
-    **dict.fromkeys(range(9, 14), FLEXIBLE.count(0) + FLEXIBLE.null_text),
+    8: CLASSIC_ENCODING.count(0) + CLASSIC_ENCODING.encoded_null_string,
+    **dict.fromkeys(
+        range(9, 14), FLEXIBLE_ENCODING.count(0) + FLEXIBLE_ENCODING.encoded_null_string
+    ),
 }
 """The encoded empty record errors and error message of a partition, by version."""
-_CLASSIC_END: Final = bytes(4)
-_FLEXIBLE_END: Final = bytes(7)
+_CLASSIC_RESPONSE_TRAILER: Final = bytes(4)
+_FLEXIBLE_RESPONSE_TRAILER: Final = bytes(7)
 """The tagged fields of the last partition and topic, the throttle time, and the last tags."""
 
 
 class DirectProduce(Exchange):
     """A Produce that is decoded and encoded without the generated codec."""
 
-    _produce: Produce | None = None
+    _produce: PendingProduce | None = None
     """The append whose acknowledgement this request waits for.
 
     It is None if the request waits for a future instead.
     """
 
-    def serve(self, shared: DirectRequests, body: memoryview) -> bool:
+    def serve(self, shared: DirectRequestContext, body: memoryview) -> bool:
         """Serve the request with this body. Returns False, with nothing changed, if the handler has
         to serve it.
         """
@@ -67,7 +74,7 @@ class DirectProduce(Exchange):
             return False
         if not produce.try_append_without_waiting():
             # Append the rest in steps, between which other tasks of the event loop can run.
-            self.reply = produce.continue_in_slices()
+            self.reply = produce.append_rest_cooperatively()
             self.is_done = self.has_response
         elif produce.acks:
             self._produce = produce
@@ -76,31 +83,33 @@ class DirectProduce(Exchange):
             self.is_done = True
         return True
 
-    def _decode(self, shared: DirectRequests, body: memoryview) -> Produce | None:
+    def _decode(self, shared: DirectRequestContext, body: memoryview) -> PendingProduce | None:
         """Decode and authorize the request.
 
         Returns None if a part of the request is refused, or if the request must wait until this
         broker has confirmed that it still leads (gate.py).
         """
         services, session, version = shared.services, self.route.session, self.route.version
-        fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
-        transactional_id, at = None, len(fields.null_text)
-        if body[:at] != fields.null_text:
+        fields = FLEXIBLE_ENCODING if version >= _FLEXIBLE_VERSION else CLASSIC_ENCODING
+        transactional_id, at = None, len(fields.encoded_null_string)
+        if body[:at] != fields.encoded_null_string:
             transactional_id, at = fields.read_text(body, 0)
-        acks, timeout_ms = _ACKS_AND_TIMEOUT.unpack_from(body, at)
+        acks, timeout_ms = _ACKS_AND_TIMEOUT_STRUCT.unpack_from(body, at)
         batches, self._bytes_before_batches = _decode_batches(
-            body, at + _ACKS_AND_TIMEOUT.size, version
+            body, at + _ACKS_AND_TIMEOUT_STRUCT.size, version
         )
         if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
             return None
         if acks != -1 and services.confirmation and not services.confirmation.is_confirmed():
             return None
         if services.authorizer.allows_all or self._is_permitted(shared, transactional_id, batches):
-            return Produce(services, session, version, transactional_id, acks, timeout_ms, batches)
+            return PendingProduce(
+                services, session, version, transactional_id, acks, timeout_ms, batches
+            )
         return None
 
     def _is_permitted(
-        self, shared: DirectRequests, transactional_id: str | None, batches: Sequence[Batch]
+        self, shared: DirectRequestContext, transactional_id: str | None, batches: Sequence[Batch]
     ) -> bool:
         """Return whether the client may write these batches.
 
@@ -117,7 +126,7 @@ class DirectProduce(Exchange):
                 return False  # the handler waits for the topic's name
         return shared.is_permitted(self.route, request)
 
-    def _respond(self, produce: Produce) -> None:
+    def _respond(self, produce: PendingProduce) -> None:
         """Complete the exchange with the results of its appended batches."""
         self._produce = None
         if produce.has_errors:
@@ -129,14 +138,18 @@ class DirectProduce(Exchange):
             self._bytes_before_batches, produce.batches, strict=True
         ):
             appended = batch.appended
-            result = _PARTITION_RESULT.pack(
+            result = _PARTITION_RESULT_STRUCT.pack(
                 appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
-            parts += (bytes_before_batch, result, _NO_ERRORS[version])
-        parts.append(_FLEXIBLE_END if version >= _FLEXIBLE_VERSION else _CLASSIC_END)
+            parts += (bytes_before_batch, result, _EMPTY_ERROR_FIELDS_BY_VERSION[version])
+        parts.append(
+            _FLEXIBLE_RESPONSE_TRAILER
+            if version >= _FLEXIBLE_VERSION
+            else _CLASSIC_RESPONSE_TRAILER
+        )
         self.complete(b"".join(parts))
 
-    def throttled_body(self) -> bytes:
+    def body_with_throttle_time(self) -> bytes:
         body = cast(bytes, self.reply)
         throttle = self.throttle_ms.to_bytes(4)
         tagged_fields_bytes = 1 if self.route.version >= _FLEXIBLE_VERSION else 0
@@ -157,7 +170,7 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
 
     Raises one of `FAST_DECODE_ERRORS`.
     """
-    fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
+    fields = FLEXIBLE_ENCODING if version >= _FLEXIBLE_VERSION else CLASSIC_ENCODING
     read_topic = read_topic_id if version >= _TOPIC_ID_VERSION else fields.read_text
     batches: list[Batch] = []
     bytes_before_batches, end = [], at
@@ -165,13 +178,13 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
     for _ in range(topic_count):
         topic, at = read_topic(body, at)
         count, at = fields.read_count(body, at)
-        if not 0 < count <= BATCHES_AT_ONCE_MAX - len(batches):
+        if not 0 < count <= BATCHES_WITHOUT_PAUSE_MAX - len(batches):
             raise ValueError("no batches, or too many")
         for _ in range(count):
-            bytes_before_batches.append(body[end : at + _INDEX.size].tobytes())
-            size, start = fields.read_count(body, at + _INDEX.size)
+            bytes_before_batches.append(body[end : at + _PARTITION_INDEX_STRUCT.size].tobytes())
+            size, start = fields.read_count(body, at + _PARTITION_INDEX_STRUCT.size)
             end = start + size
-            (index,) = _INDEX.unpack_from(body, at)
+            (index,) = _PARTITION_INDEX_STRUCT.unpack_from(body, at)
             batches.append(Batch(topic, index, body[start:end]))
             at = _skip_empty_tags(body, end, fields.no_tags)
         at = _skip_empty_tags(body, at, fields.no_tags)

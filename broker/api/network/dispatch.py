@@ -8,9 +8,9 @@ message objects (direct_produce.py, direct_fetch.py). An exception that a handle
 error response or a closed connection, and affects no other connection. An unexpected exception
 leaves one log line.
 
-A small request is served by plain calls. A large one is served in slices (`_SlicedRequest`), and so
-is every request of an API whose work can be large (`HandlerSpec.always_runs_in_time_slices`), or
-that waits until this broker is confirmed (gate.py).
+A small request is served by plain calls. A large one is served in slices (`_CooperativeRequest`),
+and so is every request of an API whose work can be large
+(`HandlerSpec.always_runs_in_time_slices`), or that waits until this broker is confirmed (gate.py).
 
 Serving *in slices* means that the code runs in a `Work`, a greenlet that regularly *pauses* so that
 other tasks of the event loop can run. Meanwhile the session is *busy*, and its connection serves no
@@ -42,17 +42,17 @@ from broker.api.lasting_refusals import coordinator_key
 from broker.api.network import gate
 from broker.api.network.access_control import AccessControl
 from broker.api.network.client_times import client_times
-from broker.api.network.direct_fetch import DirectFetch, DirectRequests
+from broker.api.network.direct_fetch import DirectFetch, DirectRequestContext
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange
-from broker.api.network.framing import SIZE_BYTES
+from broker.api.network.framing import SIZE_PREFIX_BYTES
 from broker.api.network.refusals import error_response
 from broker.api.network.router import CLIENT_ID_POSITION, Router
-from broker.api.network.transfer import ResponsePart, read_cached
+from broker.api.network.transfer import ResponsePart, read_if_in_page_cache
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.session import Session
-from broker.control.commands import run_while_client_waits
+from broker.control.commands import run_with_disconnect_check
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -112,7 +112,9 @@ class Dispatcher:
         self._audit = audit
         self.router = Router(handlers, services, quotas, audit, request_logger=logger)
         self._access = AccessControl(services, audit)
-        self._direct = DirectRequests(services, self._access.is_permitted, self._finish_fetch)
+        self._direct = DirectRequestContext(
+            services, self._access.is_permitted, self._audit_and_encode_fetch
+        )
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
         self.unexpected_errors = 0
@@ -158,11 +160,13 @@ class Dispatcher:
         body = frame[start + route.header_bytes : end]
         if direct and route.direct is not None:
             exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
-            if self._serve_directly(exchange, body):
+            if self._try_serve_on_fast_path(exchange, body):
                 return exchange
         return self._serve_decoded(Exchange(route, correlation_id), body)
 
-    def _serve_directly(self, exchange: DirectProduce | DirectFetch, body: memoryview) -> bool:
+    def _try_serve_on_fast_path(
+        self, exchange: DirectProduce | DirectFetch, body: memoryview
+    ) -> bool:
         """Serve on the fast path. Return False if the request needs the codec and its handler."""
         route = exchange.route
         route.api_entry.requests[route.version] += 1
@@ -175,7 +179,9 @@ class Dispatcher:
             exchange.request = decode_if_short(route.api_entry.request_type, body, 0, route.version)
             exchange.complete(self.failure(exchange, error))
         if route.has_quota:
-            self._charge(exchange, len(body), (perf_counter_ns() - exchange.started_ns) / 1e9)
+            self._charge_quotas(
+                exchange, len(body), (perf_counter_ns() - exchange.started_ns) / 1e9
+            )
         return True
 
     def _serve_decoded(self, exchange: Exchange, body: memoryview) -> Exchange:
@@ -195,7 +201,7 @@ class Dispatcher:
             and not spec.always_runs_in_time_slices
         ):
             exchange.request, _ = entry.request_type.decode_from(body, 0, version)
-        elif spec.borrows_records:  # usually a few large batches
+        elif spec.borrows_receive_buffer:  # usually a few large batches
             exchange.request = decode_if_short(entry.request_type, body, 0, version)
         services = self._services
         if (
@@ -206,17 +212,17 @@ class Dispatcher:
             )
             or gate.must_wait(services, context, exchange.request)
         ):
-            _SlicedRequest(self, exchange, context, len(body)).start(body)
+            _CooperativeRequest(self, exchange, context, len(body)).start(body)
         elif route.has_quota:
             begun_ns = perf_counter_ns()
             exchange.reply = self._handle(exchange, context, services)
-            self._charge(exchange, len(body), (perf_counter_ns() - begun_ns) / 1e9)
+            self._charge_quotas(exchange, len(body), (perf_counter_ns() - begun_ns) / 1e9)
         else:
             exchange.reply = self._handle(exchange, context, services)
         exchange.is_done = exchange.has_response
         return exchange
 
-    def _handle_when_confirmed(
+    def _confirm_leadership_and_handle(
         self, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
         """Call `_handle` inside a `Work`, where the request may wait for the confirmation."""
@@ -243,24 +249,26 @@ class Dispatcher:
                 reply = self._access.handle_permitted(services, exchange, context)
         except Exception as error:
             return self.failure(exchange, error)
-        if entry.is_command and isinstance(reply, Coroutine):
+        if entry.needs_controller and isinstance(reply, Coroutine):
             # Send no command to the controller once the client has disconnected.
-            return run_while_client_waits(context.session.has_client_disconnected, reply)
+            return run_with_disconnect_check(context.session.has_client_disconnected, reply)
         return reply
 
-    def _finish_fetch(self, exchange: Exchange, response: FetchResponse) -> Response:
+    def _audit_and_encode_fetch(self, exchange: Exchange, response: FetchResponse) -> Response:
         """Audit the handler's response to a `DirectFetch`, and encode it if it is large."""
         context = exchange.context()
         if self._audit is not None and self._authorizer is not None:
-            self._audit.note_fetch(self._services, context, exchange.route.api_entry.spec, response)
+            self._audit.note_fetch_refusals(
+                self._services, context, exchange.route.api_entry.spec, response
+            )
         if (
             sum(len(topic.partitions) for topic in response.responses)
             <= _SMALL_RESPONSE_ELEMENTS_MAX
         ):
             return response
-        return _SlicedRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
+        return _CooperativeRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
 
-    def _charge(self, exchange: Exchange, body_bytes: int, used_s: float) -> None:
+    def _charge_quotas(self, exchange: Exchange, body_bytes: int, used_s: float) -> None:
         """Charge a request to its client's quotas, and store the throttle time in the exchange."""
         route, quotas = exchange.route, self._quotas
         if quotas is None or not route.has_quota:
@@ -322,7 +330,7 @@ class Dispatcher:
         if exchange.reply.__class__ is not bytes:
             return self._encode_or_fail(exchange, out)
         header = exchange.route.response_header
-        body = exchange.throttled_body() if exchange.throttle_ms else exchange.reply
+        body = exchange.body_with_throttle_time() if exchange.throttle_ms else exchange.reply
         out += (
             header.pack(header.size - _FRAME_SIZE_STRUCT.size + len(body), exchange.correlation_id)
             + body
@@ -361,16 +369,18 @@ class Dispatcher:
         start = len(out)
         out += exchange.route.response_header.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:
-            _FRAME_SIZE_STRUCT.pack_into(out, start, len(out) - start - SIZE_BYTES + response.size)
+            _FRAME_SIZE_STRUCT.pack_into(
+                out, start, len(out) - start - SIZE_PREFIX_BYTES + response.size
+            )
             if response.rest or response.size > _COPIED_RESPONSE_BYTES_MAX:
                 return [out, response.body, *response.rest]
             out += response.body
             return None
         if not entry.spec.sends_file_ranges:
             response.encode_into(out, version)
-            _FRAME_SIZE_STRUCT.pack_into(out, start, len(out) - start - SIZE_BYTES)
+            _FRAME_SIZE_STRUCT.pack_into(out, start, len(out) - start - SIZE_PREFIX_BYTES)
             return None
-        header_bytes = len(out) - start - SIZE_BYTES
+        header_bytes = len(out) - start - SIZE_PREFIX_BYTES
         rest, size = _append_parts(out, response.encode_parts(version))
         _FRAME_SIZE_STRUCT.pack_into(out, start, header_bytes + size)
         return [out, *rest] if rest else None
@@ -393,7 +403,7 @@ class _ReplyHolder:
         return reply
 
 
-class _SlicedRequest:
+class _CooperativeRequest:
     """A request that is decoded, authorized, handled, encoded and freed in slices.
 
     Each stage begins at once. Only a stage that pauses makes the reply an awaitable.
@@ -432,13 +442,13 @@ class _SlicedRequest:
         exchange = self._exchange
         kind = exchange.route.api_entry.request_type
         exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
-        return self._dispatcher._handle_when_confirmed(exchange, self._context)
+        return self._dispatcher._confirm_leadership_and_handle(exchange, self._context)
 
     def _charge_and_wrap_reply(
         self, work: Work[Reply[Response]], reply: Reply[Response]
     ) -> _ReplyHolder:
         """Charge the request to its quotas, and return a holder with its reply."""
-        self._dispatcher._charge(self._exchange, self._size, work.used_seconds)
+        self._dispatcher._charge_quotas(self._exchange, self._size, work.used_seconds)
         return _ReplyHolder(reply)
 
     async def _resume_work(
@@ -576,7 +586,7 @@ def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[ResponsePa
     for part in parts:
         if not isinstance(part, bytes | bytearray | memoryview):
             size += part.size
-            cached_bytes = read_cached(part)
+            cached_bytes = read_if_in_page_cache(part)
             if cached_bytes is None:
                 rest.append(part)
                 continue

@@ -18,7 +18,7 @@ log in. The number is lowered to a quarter of all connections if that is less.
 _AUTHENTICATED_PER_UNAUTHENTICATED: Final = 3
 
 
-class EvictionPolicy(Generic[T]):
+class ConnectionEvictionPolicy(Generic[T]):
     """Tracks the connections of a broker by owner, and chooses one to close for a new one.
 
     A *guest* has not finished its handshake or its login, and counts for its address. Every other

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.api import resolved
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
-from broker.api.network.accounts import OwnerAccount
+from broker.api.network.accounts import OwnerInFlightBudget
 from broker.api.network.needs import AnyRequest
-from broker.api.network.pending import Failed
+from broker.api.network.pending import CapturedException
 from broker.api.security.permissions import AccessCheck
 from broker.api.security.session import Session
 from ottla.core.errors import InvariantError
@@ -29,11 +29,11 @@ from storage.process.direct_future import DirectFuture
 from storage.process.measures import DurationHistogram
 
 if TYPE_CHECKING:
-    from broker.api.handlers.fetch_reader import Reader
+    from broker.api.handlers.fetch_reader import FetchReader
 
 CLIENT_ID_LENGTH_POSITION: Final = 8
-_CLASSIC_RESPONSE_HEADER: Final = Struct(">ii")
-_FLEXIBLE_RESPONSE_HEADER: Final = Struct(">iix")
+_CLASSIC_RESPONSE_HEADER_STRUCT: Final = Struct(">ii")
+_FLEXIBLE_RESPONSE_HEADER_STRUCT: Final = Struct(">iix")
 
 
 MessageType: TypeAlias = Any
@@ -52,9 +52,9 @@ class ApiEntry:
     spec: HandlerSpec
     request_type: MessageType
     response_type: MessageType
-    flexible_request: tuple[bool, ...]
+    is_flexible_request_by_version: tuple[bool, ...]
     """Whether the request header ends with tagged fields, by version."""
-    flexible_response: tuple[bool, ...]
+    is_flexible_response_by_version: tuple[bool, ...]
     has_error_code: bool
     """Whether the response has an error code for the whole request."""
     access_checks: tuple[tuple[AccessCheck, ...], ...]
@@ -65,7 +65,7 @@ class ApiEntry:
     """Times from the dispatch of a request until its response is encoded."""
     is_forwarded: bool
     """Whether the controller makes the changes that the request asks for."""
-    is_command: bool
+    needs_controller: bool
     """Whether the request needs the controller at all."""
 
 
@@ -105,10 +105,11 @@ class Route:
         # A process-wide counter that changes when rights, quotas or log levels change.
         self._generation = resolved.generation
         is_flexible = (
-            0 <= version < len(api_entry.flexible_response) and api_entry.flexible_response[version]
+            0 <= version < len(api_entry.is_flexible_response_by_version)
+            and api_entry.is_flexible_response_by_version[version]
         )
         self.response_header = (
-            _FLEXIBLE_RESPONSE_HEADER if is_flexible else _CLASSIC_RESPONSE_HEADER
+            _FLEXIBLE_RESPONSE_HEADER_STRUCT if is_flexible else _CLASSIC_RESPONSE_HEADER_STRUCT
         )
         """Packs the response's size and correlation id.
 
@@ -121,7 +122,7 @@ class Route:
         self.has_quota = False
         """Whether the size or the time of a request counts against a quota."""
         self.is_logged = False
-        self.reader: Reader | None = None
+        self.reader: FetchReader | None = None
         """The client's rights and options as computed for its latest Fetch, for reuse by the next.
         """
 
@@ -154,7 +155,7 @@ class Exchange:
     """Whether the metrics have counted the request's error."""
     throttle_ms = 0
     """How long the client has to pause because of its quotas."""
-    account: OwnerAccount | None = None
+    account: OwnerInFlightBudget | None = None
     request_bytes = 0
     """The connection may set `account` and `request_bytes` if the response has to wait."""
     _future: asyncio.Future[ExchangeReply] | None = None
@@ -167,7 +168,7 @@ class Exchange:
     def context(self) -> RequestContext:
         return self.route.context(self.correlation_id)
 
-    def throttled_body(self) -> bytes:
+    def body_with_throttle_time(self) -> bytes:
         """Return `reply` with `throttle_ms` in it. Only an exchange that encodes its own response
         implements this.
         """
@@ -209,10 +210,10 @@ class Exchange:
             self.complete(error)
         else:
             reply = future.result()
-            # A handler's task returns its exception wrapped in `Failed` (pending.py).
-            self.complete(reply.error if reply.__class__ is Failed else reply)
+            # A handler's task returns its exception wrapped in `CapturedException` (pending.py).
+            self.complete(reply.error if reply.__class__ is CapturedException else reply)
 
-    def end_wait(self) -> None:
+    def expire_fetch_wait(self) -> None:
         """Let a Fetch respond as if its `max_wait_ms` had expired."""
         if (expire := self.route.session.expire_fetch) is not None:
             expire()

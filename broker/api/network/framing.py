@@ -19,12 +19,12 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from broker.api.network.buffer_pool import BufferPool
-from broker.api.network.proxy_protocol import UNEXPECTED_HEADER_MESSAGE, is_header
+from broker.api.network.proxy_protocol import UNEXPECTED_HEADER_MESSAGE, starts_proxy_header
 from ottla.core.errors import DecodeError
 from storage.process.buffers import single_use_buffer
 
 _FRAME_SIZE_STRUCT: Final = Struct(">i")
-SIZE_BYTES: Final = 4
+SIZE_PREFIX_BYTES: Final = 4
 API_KEY_STRUCT: Final = Struct(">h")
 """The first field of a frame's content."""
 READ_BYTES_PER_LOOP_ITERATION: Final = 256 * 1024
@@ -91,7 +91,7 @@ class FrameBuffer:
 
         Raises DecodeError if the length is out of bounds, even before the content has arrived.
         """
-        start = self._start + SIZE_BYTES
+        start = self._start + SIZE_PREFIX_BYTES
         if self._end < start:
             return None
         (size,) = _FRAME_SIZE_STRUCT.unpack_from(self.view, self._start)
@@ -110,7 +110,7 @@ class FrameBuffer:
         """Let `next_frame` return its last frame again. `start` is the start of that frame's
         content.
         """
-        self._start = start - SIZE_BYTES
+        self._start = start - SIZE_PREFIX_BYTES
 
     def release_if_served(self) -> bool:
         """If every received byte was served, return the buffer to the pool as its `spare`, and
@@ -128,17 +128,17 @@ class FrameBuffer:
         """Return the size of the buffer that the frame in progress needs; 0 if it needs no larger
         one.
         """
-        if self._is_large or self._end - self._start < SIZE_BYTES:
+        if self._is_large or self._end - self._start < SIZE_PREFIX_BYTES:
             return 0
         (size,) = _FRAME_SIZE_STRUCT.unpack_from(self.view, self._start)
-        total: int = SIZE_BYTES + size
+        total: int = SIZE_PREFIX_BYTES + size
         return total if total > len(self.view) else 0
 
     def starts_with(self, content: bytes) -> bool:
         """Return whether the frame in progress begins with these bytes, as far as it has
         arrived.
         """
-        start = self._start + SIZE_BYTES
+        start = self._start + SIZE_PREFIX_BYTES
         return content.startswith(self.view[start : min(start + len(content), self._end)])
 
     def grow(self, total: int) -> None:
@@ -198,7 +198,7 @@ def _wrong_protocol_message(first: bytes) -> str | None:
         return "the client speaks TLS, but this listener does not; correct its security.protocol"
     if first in (b"GET ", b"HEAD", b"POST", b"PUT ", b"OPTI"):
         return "the client speaks HTTP, but this port is for Kafka's protocol"
-    if is_header(first):
+    if starts_proxy_header(first):
         return UNEXPECTED_HEADER_MESSAGE
     return None
 

@@ -28,13 +28,13 @@ from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network.needs import (
-    CONFIRMATION_NEEDS_OF_WRITES,
-    NEEDS_WITHOUT_WAIT,
+    NON_BLOCKING_CONFIRMATIONS,
+    WRITE_CONFIRMATIONS,
     AnyRequest,
-    ConfirmationNeed,
+    RequiredConfirmation,
     need_of,
 )
-from broker.confirmation.verdict import UNCONFIRMED
+from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -70,8 +70,8 @@ def must_wait(services: BrokerServices, context: RequestContext, request: AnyReq
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
     need = _confirmation_need_of_request(services, context, request)
-    return need is not ConfirmationNeed.NOTHING and (
-        confirmation.is_refusing or need not in NEEDS_WITHOUT_WAIT
+    return need is not RequiredConfirmation.NOTHING and (
+        confirmation.is_refusing or need not in NON_BLOCKING_CONFIRMATIONS
     )
 
 
@@ -85,14 +85,14 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     if confirmation is None or not must_wait(services, context, request):
         return services
     need = _confirmation_need_of_request(services, context, request)
-    is_read = need not in CONFIRMATION_NEEDS_OF_WRITES
-    if need in NEEDS_WITHOUT_WAIT:
+    is_read = need not in WRITE_CONFIRMATIONS
+    if need in NON_BLOCKING_CONFIRMATIONS:
         verdict = confirmation.current_verdict
     else:
         verdict = wait(confirmation.wait(is_read=is_read))
     # Drop the request if its client has disconnected meanwhile, because it would take effect late.
     # Writes to a leader are exempt: a producer with acks=0 may disconnect right after sending.
-    if need is not ConfirmationNeed.LEADER_WRITE and context.session.has_client_disconnected():
+    if need is not RequiredConfirmation.LEADER_WRITE and context.session.has_client_disconnected():
         raise CloseConnection("the client left while this broker was in doubt of its role")
     if verdict is None:
         return services
@@ -103,9 +103,9 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
 
     match need:
         case (
-            ConfirmationNeed.COMMITTED
-            | ConfirmationNeed.LEADER_READ
-            | ConfirmationNeed.LEADER_WRITE
+            RequiredConfirmation.COMMITTED
+            | RequiredConfirmation.LEADER_READ
+            | RequiredConfirmation.LEADER_WRITE
         ):
             # These requests have an error code for each partition, so each is checked separately.
             earliest_only = (
@@ -115,50 +115,53 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             )
             restricted_services = copy.copy(services)
             restricted_services.replicas = cast(
-                Any, _ConfirmedReplicas(services, verdict, need, earliest_only)
+                Any, _ConfirmedLeaderReplicas(services, verdict, need, earliest_only)
             )
             return restricted_services
-        case ConfirmationNeed.COORDINATOR_READ | ConfirmationNeed.COORDINATOR_WRITE:
-            partitions = list(_coordinating_partitions(services, context, request))
+        case RequiredConfirmation.COORDINATOR_READ | RequiredConfirmation.COORDINATOR_WRITE:
+            partitions = list(_coordinator_partitions_of(services, context, request))
             if not all(map(covers, partitions)):
-                raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
+                raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED_BROKER_MESSAGE)
             # Cut off: another broker reports this one as fenced, or most brokers are silent.
             is_confirmed = bool(partitions) or not verdict.is_cut_off
             if not is_confirmed and context.api_key is ApiKey.INIT_PRODUCER_ID:
                 # An idempotent producer needs no coordinator, only an id from the range of producer
                 # ids that this broker has already reserved.
-                is_confirmed = confirmation.survey.serves_partition and services.producer_ids.has_id
-        case ConfirmationNeed.COORDINATOR_ROUTES:
+                is_confirmed = (
+                    confirmation.survey.serves_partition and services.producer_ids.has_unused_id
+                )
+        case RequiredConfirmation.COORDINATOR_ROUTES:
             is_confirmed = verdict.is_metadata_current or all(
-                covers(partition) or (partition and verdict.agrees_with(partition.leader_id))
+                covers(partition) or (partition and verdict.is_up_to_date_with(partition.leader_id))
                 for partition in _find_coordinator_partitions(services, context, request)
             )
-        case ConfirmationNeed.ALL_COORDINATORS:
+        case RequiredConfirmation.ALL_COORDINATORS:
             is_confirmed = verdict.is_metadata_current and all(
                 covers(partition)
                 for topic in filter(None, map(state.topic_named, INTERNAL_TOPICS))
                 for partition in paced(topic.partitions)
                 if partition.leader_id == services.node_id
             )
-        case ConfirmationNeed.MARKERS:
+        case RequiredConfirmation.MARKERS:
             is_confirmed = all(
                 covers(partition)
                 if partition and partition.leader_id == services.node_id
                 else verdict.is_metadata_current
                 for partition in _marker_partitions(state, request)
             )
-        case ConfirmationNeed.METADATA:
+        case RequiredConfirmation.METADATA:
             # `confirms_absence`: a topic that this broker does not know really does not exist.
             is_confirmed = verdict.confirms_absence or (
-                verdict.is_metadata_current and not _may_deny_topic(state, context, request)
+                verdict.is_metadata_current
+                and not _may_report_unknown_topic(state, context, request)
             )
-        case ConfirmationNeed.COMMAND:
+        case RequiredConfirmation.COMMAND:
             is_confirmed = not verdict.is_cut_off
         case (
-            ConfirmationNeed.NOTHING
-            | ConfirmationNeed.ROUTES
-            | ConfirmationNeed.ABSENCE
-            | ConfirmationNeed.SHARES
+            RequiredConfirmation.NOTHING
+            | RequiredConfirmation.ROUTES
+            | RequiredConfirmation.ABSENCE
+            | RequiredConfirmation.SHARES
         ):
             # The handlers of these requests apply the verdict themselves.
             context.verdict, is_confirmed = verdict, True
@@ -167,18 +170,20 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     if is_confirmed:
         return services
     if (code := _ERRORS_BEFORE_CLOSING.get(context.api_key)) is None:
-        raise CloseConnection(UNCONFIRMED)
-    close_after_response(context.session, UNCONFIRMED)
-    raise ProtocolError(code, UNCONFIRMED)
+        raise CloseConnection(UNCONFIRMED_BROKER_MESSAGE)
+    close_after_response(context.session, UNCONFIRMED_BROKER_MESSAGE)
+    raise ProtocolError(code, UNCONFIRMED_BROKER_MESSAGE)
 
 
 def _confirmation_need_of_request(
     services: BrokerServices, context: RequestContext, request: AnyRequest
-) -> ConfirmationNeed:
+) -> RequiredConfirmation:
     return need_of(context.api_key, context.api_version, request, services.metadata.state)
 
 
-def _may_deny_topic(state: ClusterState, context: RequestContext, request: AnyRequest) -> bool:
+def _may_report_unknown_topic(
+    state: ClusterState, context: RequestContext, request: AnyRequest
+) -> bool:
     """Return whether a description of topics or of their settings may report that a topic does not
     exist.
     """
@@ -192,7 +197,7 @@ def _may_deny_topic(state: ClusterState, context: RequestContext, request: AnyRe
     )
 
 
-def _coordinating_partitions(
+def _coordinator_partitions_of(
     services: BrokerServices, context: RequestContext, request: AnyRequest
 ) -> Iterator[PartitionMetadata | None]:
     """Yield the partition that coordinates each group or transaction of the request.
@@ -248,7 +253,7 @@ def _partitions_asking_only_earliest_offset(request: ListOffsetsRequest) -> set[
     return earliest - others
 
 
-class _ConfirmedReplicas:
+class _ConfirmedLeaderReplicas:
     """A view of the ReplicaManager that raises NOT_LEADER_OR_FOLLOWER for partitions that the
     verdict does not cover.
 
@@ -260,7 +265,7 @@ class _ConfirmedReplicas:
         self,
         services: BrokerServices,
         verdict: Verdict,
-        need: ConfirmationNeed,
+        need: RequiredConfirmation,
         starts: Set[_TopicPartition],
     ) -> None:
         self._replicas = services.replicas
@@ -273,7 +278,9 @@ class _ConfirmedReplicas:
         return getattr(self._replicas, name)
 
     def partition(self, topic: str, index: int) -> Partition:
-        need = ConfirmationNeed.COMMITTED if (topic, index) in self._earliest_only else self._need
+        need = (
+            RequiredConfirmation.COMMITTED if (topic, index) in self._earliest_only else self._need
+        )
         self._check(self._metadata.state.topic_ids.get(topic), index, need)
         return self._replicas.partition(topic, index)
 
@@ -281,16 +288,16 @@ class _ConfirmedReplicas:
         self._check(topic_id, index, self._need)
         return self._replicas.partition_by_id(topic_id, index)
 
-    def _check(self, topic_id: Uuid | None, index: int, need: ConfirmationNeed) -> None:
+    def _check(self, topic_id: Uuid | None, index: int, need: RequiredConfirmation) -> None:
         state = self._metadata.state
         partition = None if topic_id is None else state.partition(topic_id, index)
         if partition is None:
             is_confirmed = self._verdict.confirms_absence
-        elif need is ConfirmationNeed.COMMITTED:
+        elif need is RequiredConfirmation.COMMITTED:
             is_confirmed = self._verdict.allows_committed_access(state, partition)
         else:
             is_confirmed = self._verdict.covers(
-                state, partition, is_read=need not in CONFIRMATION_NEEDS_OF_WRITES
+                state, partition, is_read=need not in WRITE_CONFIRMATIONS
             )
         if not is_confirmed:
-            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED_BROKER_MESSAGE)

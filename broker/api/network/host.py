@@ -11,9 +11,9 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from typing import Any, Protocol
 
-from broker.api.network.accounts import NodeAccount
+from broker.api.network.accounts import NodeInFlightBudget
 from broker.api.network.buffer_pool import BufferPool
-from broker.api.network.client_log import ClientLog
+from broker.api.network.client_log import ClientFailureLog
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.socket_buffers import SocketBuffers
@@ -21,7 +21,7 @@ from broker.api.network.unsent import UnsentResponses
 from ottla.core.clock import Clock
 
 
-class Host(Protocol):
+class ConnectionServer(Protocol):
     """The server, with the resources that all its connections share."""
 
     @property
@@ -31,13 +31,13 @@ class Host(Protocol):
     @property
     def pool(self) -> BufferPool: ...
     @property
-    def account(self) -> NodeAccount: ...
+    def account(self) -> NodeInFlightBudget: ...
     @property
     def unsent(self) -> UnsentResponses: ...
     @property
     def socket_buffers(self) -> SocketBuffers: ...
     @property
-    def guests(self) -> NodeAccount:
+    def guests(self) -> NodeInFlightBudget:
         """The account of clients that have not authenticated."""
         ...
 
@@ -46,7 +46,7 @@ class Host(Protocol):
     @property
     def executor(self) -> Executor: ...
     @property
-    def client_log(self) -> ClientLog: ...
+    def client_log(self) -> ClientFailureLog: ...
 
     @property
     def admits(self) -> Callable[[str], bool]:

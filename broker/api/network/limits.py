@@ -67,9 +67,9 @@ class NetworkLimits:
     )
     connections_max: int = run_time_setting(MAX_CONNECTIONS)
     connections_per_address_max: int = run_time_setting(MAX_CONNECTIONS_PER_IP)
-    connections_by_host: str = run_time_setting(MAX_CONNECTIONS_PER_IP_OVERRIDES)
+    per_host_connection_overrides: str = run_time_setting(MAX_CONNECTIONS_PER_IP_OVERRIDES)
     proxies: ProxySettings = field(default_factory=ProxySettings)
-    partial_frame_ms_max: int = 60_000
+    mid_frame_pause_ms_max: int = 60_000
     """The longest pause in the middle of a frame. A peer that pauses there occupies a buffer."""
     connection_requests_max: int = 256
     """The most waiting requests of one connection."""
@@ -106,7 +106,9 @@ class NetworkLimits:
     def __post_init__(self) -> None:
         if self.node_bytes_max <= 0:
             object.__setattr__(self, "node_bytes_max", _DEFAULT_NODE_BYTES_MAX)
-        if (fault := MAX_CONNECTIONS_PER_IP_OVERRIDES.fault(self.connections_by_host)) is not None:
+        if (
+            fault := MAX_CONNECTIONS_PER_IP_OVERRIDES.fault(self.per_host_connection_overrides)
+        ) is not None:
             raise ConfigError(fault)
         if 0 in (self.send_buffer_bytes, self.receive_buffer_bytes):
             raise ConfigError(

@@ -23,17 +23,17 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from broker.api.network.acceptor import Acceptor, Handshake
-from broker.api.network.accounts import NodeAccount
-from broker.api.network.address_limits import AddressLimits
+from broker.api.network.acceptor import Acceptor, PendingHandshake
+from broker.api.network.accounts import NodeInFlightBudget
+from broker.api.network.address_limits import ConnectionLimitsByAddress
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
-from broker.api.network.client_log import ClientLog
+from broker.api.network.client_log import ClientFailureLog
 from broker.api.network.connection import Connection
-from broker.api.network.descriptors import GUARANTEED_CONNECTIONS, Descriptors
+from broker.api.network.descriptors import GUARANTEED_CONNECTIONS, FileDescriptorBudget
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.eviction import EvictionPolicy
+from broker.api.network.eviction import ConnectionEvictionPolicy
 from broker.api.network.limits import NetworkLimits
-from broker.api.network.pending import catch_failure
+from broker.api.network.pending import result_or_captured_exception
 from broker.api.network.proxy_protocol import Network
 from broker.api.network.socket_buffers import SocketBuffers
 from broker.api.network.unsent import UnsentResponses
@@ -41,28 +41,28 @@ from broker.api.security.principal_rules import DEFAULT_RULES, PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
 from broker.ports.addresses import Address
-from broker.ports.listening import bind_fault, hosts_of_listener
+from broker.ports.listening import bind_failure_message, hosts_of_listener
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP, raise_file_limit_step
 from ottla.core.health.steps import Action, manual_step
-from storage.process.memory import SHORTAGE_REPORT_MS, BufferKind, budget
-from storage.process.slicing import for_each
+from storage.process.memory import SHORTAGE_REPORT_DURATION_MS, BufferKind, budget
+from storage.process.slicing import for_each_in_slices
 from storage.process.tasks import start_in_group
 
 logger = logging.getLogger(__name__)
 
 _READ_AHEAD_THREADS: Final = 4
-_SWEEP_MS_MAX: Final = 5_000
+_IDLE_CHECK_INTERVAL_MS_MAX: Final = 5_000
 """The longest time between two checks for idle and expired connections."""
 _DESCRIPTOR_SHORTAGE_REPORT_DURATION_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
 MEMORY_BYTES_PER_CONNECTION: Final = 80 * 1024
 """The memory that an idle connection with TLS uses."""
-_CONNECTIONS_MIN: Final = 256
+_LOW_MEMORY_CONNECTIONS_MIN: Final = 256
 """This many connections are accepted even while memory is short."""
-_SHED_BYTES_MIN: Final = 64 * 1024
+_EVICTABLE_MEMORY_BYTES_MIN: Final = 64 * 1024
 """A connection that uses less memory than this is never closed to free memory."""
 
 
@@ -88,7 +88,7 @@ class Listener:
     """Whether a proxy spreads one client's requests over several connections."""
 
 
-class WaitingRequests(NamedTuple):
+class WaitingRequestTotals(NamedTuple):
     """The number and the total size of the requests that wait for their responses."""
 
     requests: int
@@ -120,32 +120,34 @@ class Server:
         dispatcher: Dispatcher,
         limits: NetworkLimits | None = None,
         clock: Clock | None = None,
-        descriptors: Descriptors | None = None,
+        descriptors: FileDescriptorBudget | None = None,
     ) -> None:
         self.limits = limits or NetworkLimits()
-        self._address_limits = AddressLimits(self.limits.connections_by_host)
-        self._descriptors = descriptors or Descriptors()
+        self._address_limits = ConnectionLimitsByAddress(self.limits.per_host_connection_overrides)
+        self._descriptors = descriptors or FileDescriptorBudget()
         self._last_shortage: _DescriptorShortage | None = None
         self._memory_short_ms: int | None = None
         """When a new connection last found no memory."""
         self.dispatcher = dispatcher
         self.pool = BufferPool(self.limits.pooled_buffers_max)
-        self.account = NodeAccount(self.limits.node_requests_max, self.limits.node_bytes_max)
+        self.account = NodeInFlightBudget(self.limits.node_requests_max, self.limits.node_bytes_max)
         # The executor's threads start with the first read that misses the page cache.
         self.executor = ThreadPoolExecutor(_READ_AHEAD_THREADS, thread_name_prefix="read-ahead")
         # The separate account of the clients that have not authenticated.
-        self.guests = NodeAccount(
+        self.guests = NodeInFlightBudget(
             self.limits.node_requests_max, self.limits.unauthenticated_bytes_max
         )
         self._listeners = tuple(listeners)
         self.clock = clock or SystemClock()
-        self.client_log = ClientLog(self.clock)
+        self.client_log = ClientFailureLog(self.clock)
         self._acceptors: list[Acceptor] = []
         self._connections: set[Connection] = set()
         self._by_address: Counter[str] = Counter()
         # Chooses a connection or a handshake to close when file descriptors run out.
-        self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
-        self._connection_eviction: EvictionPolicy[Connection] = EvictionPolicy()
+        self._eviction: ConnectionEvictionPolicy[Connection | PendingHandshake] = (
+            ConnectionEvictionPolicy()
+        )
+        self._connection_eviction: ConnectionEvictionPolicy[Connection] = ConnectionEvictionPolicy()
         """Like `_eviction`, but without handshakes, which `max.connections` does not count."""
         self._displaced: set[Connection] = set()
         """Evicted connections, until they are closed."""
@@ -169,7 +171,7 @@ class Server:
         """The port of each bound listener, by its name."""
         self.unsent = UnsentResponses(budget)
         self.socket_buffers = SocketBuffers(self.limits, budget, self.clock)
-        self.fit_to_memory()
+        self.fit_buffer_limits_to_memory()
 
     @property
     def accepted(self) -> int:
@@ -187,7 +189,7 @@ class Server:
     def connection_count(self) -> int:
         return len(self._connections)
 
-    def waiting(self) -> WaitingRequests:
+    def waiting(self) -> WaitingRequestTotals:
         """Return the number and the bytes of waiting requests.
 
         Large frames count among the bytes.
@@ -195,9 +197,11 @@ class Server:
         sizes = [
             size
             for connection in self._connections
-            if (size := connection.responses.uncounted_bytes)
+            if (size := connection.responses.unaccounted_request_bytes)
         ]
-        return WaitingRequests(self.account.requests + len(sizes), self.account.bytes + sum(sizes))
+        return WaitingRequestTotals(
+            self.account.requests + len(sizes), self.account.bytes + sum(sizes)
+        )
 
     def sessions(self) -> list[Session]:
         """Return the sessions of all open connections."""
@@ -207,10 +211,10 @@ class Server:
         """Return the principal of each connection."""
         return [connection.session.principal for connection in self._connections]
 
-    def end_waits(self) -> None:
+    def expire_fetch_waits(self) -> None:
         """Let each Fetch that waits for records respond at once."""
         for connection in tuple(self._connections):
-            connection.responses.end_waits()
+            connection.responses.expire_fetch_waits()
 
     def disconnect(self, reason_of: Callable[[Session], str | None]) -> None:
         """Close at once each connection for which `reason_of` returns a reason.
@@ -233,7 +237,7 @@ class Server:
         """Yield the current problems of the client listeners."""
         if (
             self._memory_short_ms is not None
-            and self.clock.now_ms() - self._memory_short_ms < SHORTAGE_REPORT_MS
+            and self.clock.now_ms() - self._memory_short_ms < SHORTAGE_REPORT_DURATION_MS
         ):
             yield Problem.with_steps(
                 ProblemKind.MEMORY_SHORT,
@@ -266,19 +270,21 @@ class Server:
 
     def set_connection_limits(self, limits: NetworkLimits) -> None:
         """Apply these limits to new connections. Open connections stay open."""
-        self._address_limits.configure(limits.connections_by_host)
+        self._address_limits.configure(limits.per_host_connection_overrides)
         self.limits = replace(
             self.limits,
             connections_max=limits.connections_max,
             connections_per_address_max=limits.connections_per_address_max,
-            connections_by_host=limits.connections_by_host,
+            per_host_connection_overrides=limits.per_host_connection_overrides,
         )
 
-    def fit_to_memory(self) -> None:
+    def fit_buffer_limits_to_memory(self) -> None:
         """Adjust the buffers and accounts to the node's memory limit and its free memory."""
         self.pool.limit(budget.item_limit_for(BufferKind.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
         self.account.resize(budget.cap_by_free_memory(self.limits.node_bytes_max))
-        self.unsent.bytes_max = budget.cap_by_free_memory(budget.bytes_for(BufferKind.RESPONSES))
+        self.unsent.bytes_max = budget.cap_by_free_memory(
+            budget.byte_limit_for(BufferKind.RESPONSES)
+        )
 
     async def shed(self, wanted_bytes: int) -> int:
         """Close the connections that occupy most memory, until about `wanted_bytes` are freed.
@@ -289,7 +295,7 @@ class Server:
         freed_bytes = 0
 
         def measure(connection: Connection) -> None:
-            if (size := connection.memory_bytes()) >= _SHED_BYTES_MIN:
+            if (size := connection.memory_bytes()) >= _EVICTABLE_MEMORY_BYTES_MIN:
                 sizes[connection] = size
 
         def close(connection: Connection) -> None:
@@ -298,8 +304,8 @@ class Server:
                 freed_bytes += sizes[connection]
                 connection.shed("memory is short, and this connection is among those that use most")
 
-        await for_each(tuple(self._connections), measure)
-        await for_each(sorted(sizes, key=sizes.__getitem__, reverse=True), close)
+        await for_each_in_slices(tuple(self._connections), measure)
+        await for_each_in_slices(sorted(sizes, key=sizes.__getitem__, reverse=True), close)
         return freed_bytes
 
     async def start(self) -> None:
@@ -324,7 +330,7 @@ class Server:
                     await acceptor.start_serving()
                 while not self._closing.is_set():
                     try:
-                        async with asyncio.timeout(self._sweep_ms() / 1000):
+                        async with asyncio.timeout(self._idle_check_interval_ms() / 1000):
                             await self._closing.wait()
                     except TimeoutError:
                         self._sweep()
@@ -379,7 +385,10 @@ class Server:
         """
         if self._closing.is_set():
             return "the node is shutting down"
-        limit, setting = self._address_limits.limit_of(address), "max.connections.per.ip.overrides"
+        limit, setting = (
+            self._address_limits.connection_limit_of(address),
+            "max.connections.per.ip.overrides",
+        )
         if limit is None:
             limit, setting = self.limits.connections_per_address_max, "max.connections.per.ip"
         if self._by_address[address] >= limit:
@@ -391,13 +400,13 @@ class Server:
             else budget.item_limit_for(BufferKind.CONNECTIONS, MEMORY_BYTES_PER_CONNECTION)
         )
         if count >= self.limits.connections_max:
-            if not self._displace(self._connection_eviction.evict_for(address)):
+            if not self._evict_connection(self._connection_eviction.evict_for(address)):
                 return f"{self.limits.connections_max} connections are open (max.connections)"
-        elif count >= max(memory_connections_max, _CONNECTIONS_MIN):
+        elif count >= max(memory_connections_max, _LOW_MEMORY_CONNECTIONS_MIN):
             self._memory_short_ms = self.clock.now_ms()
             # Pass no address, so that a client on the machine with the most connections can still
             # evict one. An operator may need to connect from that machine.
-            if not self._displace(self._connection_eviction.evict_for("")):
+            if not self._evict_connection(self._connection_eviction.evict_for("")):
                 return "the broker has no memory for more connections"
         return None
 
@@ -407,7 +416,7 @@ class Server:
             self._eviction.add(connection, owner)
             self._connection_eviction.add(connection, owner)
 
-    def note_handshake(self, handshake: Handshake, address: str | None) -> None:
+    def set_handshake_address(self, handshake: PendingHandshake, address: str | None) -> None:
         if address is None:
             self._eviction.discard(handshake)
         else:
@@ -415,20 +424,20 @@ class Server:
 
     def evict_for(self, address: str) -> bool:
         """Close a connection or a handshake to free a descriptor. Return whether one was closed."""
-        return self._displace(self._eviction.evict_for(address))
+        return self._evict_connection(self._eviction.evict_for(address))
 
-    def _displace(self, victim: Connection | Handshake | None) -> bool:
+    def _evict_connection(self, victim: Connection | PendingHandshake | None) -> bool:
         """Close the victim of an eviction. Returns False if there is none."""
         if victim is None:
             return False
         self._eviction.discard(victim)
-        if not isinstance(victim, Handshake):
+        if not isinstance(victim, PendingHandshake):
             self._connection_eviction.discard(victim)
             self._displaced.add(victim)
         victim.displace()
         return True
 
-    def descriptor_refusal(self, handshakes: int) -> str | None:
+    def descriptor_shortage_reason(self, handshakes: int) -> str | None:
         """Return why a connection that was just accepted may not keep its descriptor, or None."""
         if (shortage := self._descriptor_shortage(handshakes)) is not None:
             self.refused += 1
@@ -450,7 +459,7 @@ class Server:
 
     def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:
         """Run a coroutine as a task of the server. Returns None if the server is closing."""
-        task = start_in_group(self._tasks, catch_failure(reply))
+        task = start_in_group(self._tasks, result_or_captured_exception(reply))
         if task is None:
             reply.close()
         else:  # a task that is cancelled before its first step never awaits `reply`
@@ -483,7 +492,7 @@ class Server:
             )
         except OSError as error:
             raise ConfigError(
-                bind_fault(listener.host, listener.port, error, "listeners")
+                bind_failure_message(listener.host, listener.port, error, "listeners")
             ) from error
         first_socket, *_ = server.sockets
         _, port, *_ = first_socket.getsockname()
@@ -509,22 +518,22 @@ class Server:
         for listening in self._acceptors[-1].sockets:
             self.socket_buffers.prepare(listening)
 
-    def _sweep_ms(self) -> float:
+    def _idle_check_interval_ms(self) -> float:
         """Return the time between two calls of `_sweep`."""
-        limits_ms = (self.limits.idle_ms_max, self.limits.partial_frame_ms_max)
+        limits_ms = (self.limits.idle_ms_max, self.limits.mid_frame_pause_ms_max)
         shortest = min(limit_ms for limit_ms in limits_ms if limit_ms >= 0)
-        return min(_SWEEP_MS_MAX, max(shortest / 4, 1))
+        return min(_IDLE_CHECK_INTERVAL_MS_MAX, max(shortest / 4, 1))
 
     def _sweep(self) -> None:
         """Close connections that are idle or expired, or that paused too long in a request."""
         now_ms = self.clock.now_ms()
         for connection in tuple(self._connections):
-            connection.maybe_expire(now_ms)
+            connection.close_if_credential_expired(now_ms)
             since_ms = connection.quiet_since_ms
             if since_ms is None or not connection.is_idle:
                 connection.quiet_since_ms = now_ms
             elif connection.has_partial_frame:
-                if now_ms - since_ms > self.limits.partial_frame_ms_max:
+                if now_ms - since_ms > self.limits.mid_frame_pause_ms_max:
                     connection.end("the rest of a request did not arrive")
             elif 0 <= self.limits.idle_ms_max < now_ms - since_ms:
                 connection.end(None)  # clients expect this, so it needs no log line

@@ -10,7 +10,7 @@ from typing import Final
 
 from broker.api.network.exchange import Exchange
 from broker.api.network.framing import API_KEY_STRUCT, REQUEST_BYTES_MIN, FrameBuffer
-from broker.api.network.host import Host
+from broker.api.network.host import ConnectionServer
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
 from broker.api.security.session import Session
@@ -22,13 +22,13 @@ _SASL_AUTHENTICATE_HEADER: Final = Struct(">hhihi")
 
 Old clients send a bare SASL token, which is wrapped in this header for the dispatcher.
 """
-_CLOSE_DELAY_MS: Final = 100
+_FAILED_LOGIN_CLOSE_DELAY_MS: Final = 100
 """The time between the response to a failed authentication and the end of the connection. Some
 clients discard a response that arrives together with the end."""
 
 
 def log_in_by_certificate(
-    host: Host, session: Session, transport: asyncio.Transport, rules: PrincipalRules
+    host: ConnectionServer, session: Session, transport: asyncio.Transport, rules: PrincipalRules
 ) -> None:
     """Set the session's principal from the client's certificate, which the TLS handshake has
     verified.
@@ -77,7 +77,7 @@ class SaslLogin:
 
     def __init__(
         self,
-        host: Host,
+        host: ConnectionServer,
         listener: SaslListener,
         session: Session,
         frames: FrameBuffer,
@@ -131,7 +131,7 @@ class SaslLogin:
         if has_waiting_request:
             return False  # the connection resumes when it has sent the response
         if sasl.state is State.FAILED:
-            self._end_later(sasl.fault, _CLOSE_DELAY_MS)
+            self._end_later(sasl.fault, _FAILED_LOGIN_CLOSE_DELAY_MS)
             return False
         if sasl.expects_bare_token:
             self.is_guest = True

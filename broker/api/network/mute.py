@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 
-class Mute:
+class ThrottlePause:
     """The pause of one connection. `on_end` is called when it ends."""
 
     __slots__ = ("_loop", "_on_end", "_timer", "_until_s", "is_on")

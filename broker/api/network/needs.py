@@ -27,7 +27,7 @@ AnyRequest: TypeAlias = Any
 """A decoded request of any API. Its API key decides which fields it has."""
 
 
-class ConfirmationNeed(Enum):
+class RequiredConfirmation(Enum):
     """What must be confirmed before this broker serves a request.
 
     Without that confirmation, a broker that has replaced this one could contradict the response.
@@ -78,16 +78,16 @@ class ConfirmationNeed(Enum):
     """
 
 
-NEEDS_WITHOUT_WAIT: Final = frozenset(
-    {ConfirmationNeed.COMMITTED, ConfirmationNeed.COMMAND, ConfirmationNeed.ROUTES}
+NON_BLOCKING_CONFIRMATIONS: Final = frozenset(
+    {RequiredConfirmation.COMMITTED, RequiredConfirmation.COMMAND, RequiredConfirmation.ROUTES}
 )
 """The needs whose requests never wait for a confirmation."""
-CONFIRMATION_NEEDS_OF_WRITES: Final = frozenset(
+WRITE_CONFIRMATIONS: Final = frozenset(
     {
-        ConfirmationNeed.LEADER_WRITE,
-        ConfirmationNeed.COORDINATOR_WRITE,
-        ConfirmationNeed.SHARES,
-        ConfirmationNeed.MARKERS,
+        RequiredConfirmation.LEADER_WRITE,
+        RequiredConfirmation.COORDINATOR_WRITE,
+        RequiredConfirmation.SHARES,
+        RequiredConfirmation.MARKERS,
     }
 )
 """The needs of requests that write. A broker that is allowed to serve only reads refuses these
@@ -95,37 +95,37 @@ requests.
 """
 
 _APIS_BY_CONFIRMATION_NEED: Final = {
-    ConfirmationNeed.NOTHING: """
+    RequiredConfirmation.NOTHING: """
         API_VERSIONS SASL_HANDSHAKE SASL_AUTHENTICATE GET_TELEMETRY_SUBSCRIPTIONS PUSH_TELEMETRY
         DESCRIBE_LOG_DIRS ALTER_REPLICA_LOG_DIRS""",
-    ConfirmationNeed.COMMITTED: "FETCH PRODUCE",
-    ConfirmationNeed.COMMAND: """
+    RequiredConfirmation.COMMITTED: "FETCH PRODUCE",
+    RequiredConfirmation.COMMAND: """
         CREATE_TOPICS DELETE_TOPICS CREATE_PARTITIONS ALTER_CONFIGS INCREMENTAL_ALTER_CONFIGS
         ALTER_CLIENT_QUOTAS ALTER_USER_SCRAM_CREDENTIALS CREATE_ACLS DELETE_ACLS
         CREATE_DELEGATION_TOKEN RENEW_DELEGATION_TOKEN EXPIRE_DELEGATION_TOKEN
         ALTER_PARTITION_REASSIGNMENTS ELECT_LEADERS UNREGISTER_BROKER UPDATE_FEATURES
         DESCRIBE_QUORUM ADD_RAFT_VOTER REMOVE_RAFT_VOTER UNREGISTER_CONTROLLER OTTLA_CALL""",
-    ConfirmationNeed.LEADER_READ: "LIST_OFFSETS OFFSET_FOR_LEADER_EPOCH DESCRIBE_PRODUCERS",
-    ConfirmationNeed.LEADER_WRITE: "DELETE_RECORDS",
-    ConfirmationNeed.COORDINATOR_READ: """
+    RequiredConfirmation.LEADER_READ: "LIST_OFFSETS OFFSET_FOR_LEADER_EPOCH DESCRIBE_PRODUCERS",
+    RequiredConfirmation.LEADER_WRITE: "DELETE_RECORDS",
+    RequiredConfirmation.COORDINATOR_READ: """
         OFFSET_FETCH DESCRIBE_GROUPS CONSUMER_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
         SHARE_GROUP_DESCRIBE DESCRIBE_SHARE_GROUP_OFFSETS DESCRIBE_TRANSACTIONS""",
-    ConfirmationNeed.COORDINATOR_WRITE: """
+    RequiredConfirmation.COORDINATOR_WRITE: """
         JOIN_GROUP SYNC_GROUP HEARTBEAT LEAVE_GROUP OFFSET_COMMIT OFFSET_DELETE DELETE_GROUPS
         CONSUMER_GROUP_HEARTBEAT STREAMS_GROUP_HEARTBEAT STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE
         SHARE_GROUP_HEARTBEAT ALTER_SHARE_GROUP_OFFSETS DELETE_SHARE_GROUP_OFFSETS
         INIT_PRODUCER_ID ADD_PARTITIONS_TO_TXN ADD_OFFSETS_TO_TXN TXN_OFFSET_COMMIT END_TXN""",
-    ConfirmationNeed.ALL_COORDINATORS: "LIST_GROUPS LIST_TRANSACTIONS",
-    ConfirmationNeed.SHARES: "SHARE_FETCH SHARE_ACKNOWLEDGE",
-    ConfirmationNeed.MARKERS: "WRITE_TXN_MARKERS",
-    ConfirmationNeed.COORDINATOR_ROUTES: "FIND_COORDINATOR",
-    ConfirmationNeed.METADATA: """
+    RequiredConfirmation.ALL_COORDINATORS: "LIST_GROUPS LIST_TRANSACTIONS",
+    RequiredConfirmation.SHARES: "SHARE_FETCH SHARE_ACKNOWLEDGE",
+    RequiredConfirmation.MARKERS: "WRITE_TXN_MARKERS",
+    RequiredConfirmation.COORDINATOR_ROUTES: "FIND_COORDINATOR",
+    RequiredConfirmation.METADATA: """
         DESCRIBE_CLUSTER DESCRIBE_TOPIC_PARTITIONS DESCRIBE_CONFIGS
         LIST_CONFIG_RESOURCES DESCRIBE_CLIENT_QUOTAS DESCRIBE_USER_SCRAM_CREDENTIALS DESCRIBE_ACLS
         DESCRIBE_DELEGATION_TOKEN LIST_PARTITION_REASSIGNMENTS""",
-    ConfirmationNeed.ROUTES: "METADATA",
+    RequiredConfirmation.ROUTES: "METADATA",
 }
-CONFIRMATION_NEED_BY_API: Final[Mapping[ApiKey, ConfirmationNeed]] = {
+REQUIRED_CONFIRMATION_BY_API: Final[Mapping[ApiKey, RequiredConfirmation]] = {
     ApiKey[name]: need
     for need, names in _APIS_BY_CONFIRMATION_NEED.items()
     for name in names.split()
@@ -135,21 +135,21 @@ CONFIRMATION_NEED_BY_API: Final[Mapping[ApiKey, ConfirmationNeed]] = {
 
 def need_of(
     api_key: ApiKey, version: int, request: AnyRequest, state: ClusterState
-) -> ConfirmationNeed:
+) -> RequiredConfirmation:
     """Return what must be confirmed before this broker serves the request."""
     match api_key:
         case ApiKey.PRODUCE if request.acks != -1:
-            return ConfirmationNeed.LEADER_WRITE
+            return RequiredConfirmation.LEADER_WRITE
         case ApiKey.METADATA if _may_report_missing_topic(version, request, state):
-            return ConfirmationNeed.ABSENCE
-        case ApiKey.DESCRIBE_CONFIGS if _concerns_only_brokers(request):
+            return RequiredConfirmation.ABSENCE
+        case ApiKey.DESCRIBE_CONFIGS if _names_only_broker_resources(request):
             # `ottla doctor` must be able to ask an isolated broker for its problems.
-            return ConfirmationNeed.NOTHING
+            return RequiredConfirmation.NOTHING
         case ApiKey.OTTLA_CALL:
             return _confirmation_need_of_call(request.name)
         case ApiKey.INCREMENTAL_ALTER_CONFIGS if is_call_without_controller(api_key, request):
-            return ConfirmationNeed.NOTHING
-    return CONFIRMATION_NEED_BY_API[api_key]
+            return RequiredConfirmation.NOTHING
+    return REQUIRED_CONFIRMATION_BY_API[api_key]
 
 
 def _may_report_missing_topic(version: int, request: MetadataRequest, state: ClusterState) -> bool:
@@ -165,29 +165,29 @@ def _may_report_missing_topic(version: int, request: MetadataRequest, state: Clu
     )
 
 
-def _concerns_only_brokers(request: DescribeConfigsRequest) -> bool:
+def _names_only_broker_resources(request: DescribeConfigsRequest) -> bool:
     kinds = (BROKER_TYPE, BROKER_LOGGER_TYPE)
     return all(resource.resource_type in kinds for resource in paced(request.resources))
 
 
-def _confirmation_need_of_call(name: str) -> ConfirmationNeed:
+def _confirmation_need_of_call(name: str) -> RequiredConfirmation:
     from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(name)
     # A call that is not in the table needs nothing.
     if call is None or call.reads_from is Source.BROKER:
-        return ConfirmationNeed.NOTHING
+        return RequiredConfirmation.NOTHING
     return (
-        ConfirmationNeed.METADATA
+        RequiredConfirmation.METADATA
         if call.reads_from is Source.METADATA
-        else ConfirmationNeed.COMMAND
+        else RequiredConfirmation.COMMAND
     )
 
 
 def is_call_without_controller(api_key: ApiKey, request: AnyRequest) -> bool:
     """Return whether this is one of Ottla's own calls that must work without a controller."""
     if api_key is ApiKey.OTTLA_CALL:
-        return _confirmation_need_of_call(request.name) is not ConfirmationNeed.COMMAND
+        return _confirmation_need_of_call(request.name) is not RequiredConfirmation.COMMAND
     return (
         api_key is ApiKey.INCREMENTAL_ALTER_CONFIGS
         and len(request.resources) == 1

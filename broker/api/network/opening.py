@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from broker.api.network.listener import Listener
 from broker.api.network.settings import ClientListener, ClientTlsSettings
 from broker.api.security.sasl.authentication import SaslListener
-from broker.api.security.sasl.credentials import Credentials
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.credentials import CredentialLookup
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.settings.addresses import AddressSettings
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 
 logger = logging.getLogger(__name__)
 
@@ -28,19 +28,19 @@ class OpenedListeners:
     """
 
     listeners: list[Listener]
-    certificates: list[Reloadable[ssl.SSLContext]]
+    certificates: list[ReloadingPemValue[ssl.SSLContext]]
     token_keys: list[TokenKeys]
 
 
 def open_listeners(
-    wanted: Sequence[ClientListener], credentials: Credentials, *, ipv6_loopback: bool = False
+    wanted: Sequence[ClientListener], credentials: CredentialLookup, *, ipv6_loopback: bool = False
 ) -> OpenedListeners:
     """Read the certificates and choose the mechanisms. Raises ConfigError if a file is unusable.
 
     Listeners with the same TLS settings share one certificate.
     """
-    contexts: dict[ClientTlsSettings, Reloadable[ssl.SSLContext]] = {}
-    mechanisms = Mechanisms(credentials)
+    contexts: dict[ClientTlsSettings, ReloadingPemValue[ssl.SSLContext]] = {}
+    mechanisms = SaslMechanismFactory(credentials)
     listeners = []
     for listener in wanted:
         bound = listener.bound
@@ -71,11 +71,11 @@ def open_listeners(
     return OpenedListeners(listeners, list(contexts.values()), mechanisms.token_keys)
 
 
-Resolve = Callable[[str, int], object]
+DnsResolver = Callable[[str, int], object]
 """A function like `socket.getaddrinfo`, which raises OSError if a name does not resolve."""
 
 
-def unresolved_name_warnings(settings: AddressSettings, resolve: Resolve) -> list[str]:
+def unresolved_name_warnings(settings: AddressSettings, resolve: DnsResolver) -> list[str]:
     """Return one sentence for each advertised name that does not resolve on this machine."""
     internal = settings.advertised_internal()
     addresses = {("advertised.internal.listener", "other nodes", internal.host, internal.port)}
@@ -94,7 +94,9 @@ def unresolved_name_warnings(settings: AddressSettings, resolve: Resolve) -> lis
     return sentences
 
 
-def warn_of_unresolved(settings: AddressSettings, resolve: Resolve = socket.getaddrinfo) -> None:
+def warn_of_unresolved_hosts(
+    settings: AddressSettings, resolve: DnsResolver = socket.getaddrinfo
+) -> None:
     """Log each name that does not resolve. A thread does it, since a look-up may take long.
 
     A name that does not resolve on this machine may still resolve for clients elsewhere. The node

@@ -37,7 +37,7 @@ OVERLAPS: Final = frozenset(
 request only with the one before it."""
 
 
-def may_overlap(earlier: int, later: int) -> bool:
+def may_run_concurrently(earlier: int, later: int) -> bool:
     """Return whether a request with the API key `later` may begin while one with
     `earlier` waits.
     """

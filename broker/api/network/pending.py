@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-class Failed:
+class CapturedException:
     """An exception as a task's result.
 
     If the task raised it, it would cancel the whole task group.
@@ -20,9 +20,9 @@ class Failed:
         self.error = error
 
 
-async def catch_failure(reply: Coroutine[Any, Any, T]) -> T | Failed:
-    """Return the result of a handler's coroutine, or its exception as a `Failed`."""
+async def result_or_captured_exception(reply: Coroutine[Any, Any, T]) -> T | CapturedException:
+    """Return the result of a handler's coroutine, or its exception as a `CapturedException`."""
     try:
         return await reply
     except Exception as error:
-        return Failed(error)
+        return CapturedException(error)

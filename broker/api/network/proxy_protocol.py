@@ -26,25 +26,27 @@ from broker.ports.addresses import Address
 from ottla.core.errors import ConfigError, DecodeError
 from storage.process.setting_fields import setting
 
-TRUSTED_PROXIES: Final = "ottla.proxy.protocol.trusted.proxies"
+TRUSTED_PROXIES_SETTING: Final = "ottla.proxy.protocol.trusted.proxies"
 POOLS_CONNECTIONS_SETTING: Final = "ottla.proxy.pools.connections"
 UNEXPECTED_HEADER_MESSAGE: Final = (
     "a load balancer sends the PROXY protocol where none is expected: add its address to "
-    f"{TRUSTED_PROXIES}, or turn the protocol off"
+    f"{TRUSTED_PROXIES_SETTING}, or turn the protocol off"
 )
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 ListenerOverrides: TypeAlias = Mapping[str, Any]
 """The settings that one listener overrides, by their names."""
 
 _TEXT_SIGNATURE: Final = b"PROXY "
-_TEXT_BYTES_MAX: Final = 107
-_TEXT_HEADER: Final = re.compile(r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n")
+_TEXT_HEADER_BYTES_MAX: Final = 107
+_TEXT_HEADER_PATTERN: Final = re.compile(
+    r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n"
+)
 _BINARY_SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"
 _COMMAND_AT, _FAMILY_AT, _LENGTH_AT = 12, 13, 14
 _BINARY_HEADER_FIXED_BYTES: Final = 16
 _PORT_BYTES: Final = 2
 _LOCAL, _PROXY = 0x20, 0x21
-_ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
+_ADDRESS_BYTES_BY_FAMILY: Final = {0x11: 4, 0x21: 16}
 """The size of an address for TCP over IPv4 and over IPv6, by the header's byte for the family."""
 _FAMILIES_WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
 """The address families that carry no client address: unspecified, UDP and UNIX sockets."""
@@ -55,7 +57,7 @@ class ProxySettings:
     """Load balancers and proxies in front of client listeners."""
 
     trusted: tuple[str, ...] = setting(
-        TRUSTED_PROXIES,
+        TRUSTED_PROXIES_SETTING,
         (),
         "Addresses or networks of the load balancers that begin each connection with a header of "
         "the PROXY protocol. They must send it, and others must not.",
@@ -79,10 +81,12 @@ class ProxySettings:
         Raises ConfigError for a wrong entry.
         """
         try:
-            return tuple(map(ipaddress.ip_network, overrides.get(TRUSTED_PROXIES, self.trusted)))
+            return tuple(
+                map(ipaddress.ip_network, overrides.get(TRUSTED_PROXIES_SETTING, self.trusted))
+            )
         except ValueError as error:
             raise ConfigError(
-                f"{TRUSTED_PROXIES}: {error}; write addresses or networks, such as 10.0.0.7 or "
+                f"{TRUSTED_PROXIES_SETTING}: {error}; write addresses or networks, such as 10.0.0.7 or "
                 "10.0.0.0/24"
             ) from None
 
@@ -95,7 +99,7 @@ def is_trusted(host: str, networks: tuple[Network, ...]) -> bool:
 async def read_client_address(proxy: socket.socket) -> Address | None:
     """Read the header and no further byte. Raises DecodeError, or OSError if the proxy leaves."""
     header = b""
-    while count := missing_bytes(header):
+    while count := missing_header_bytes(header):
         try:
             received = proxy.recv(count)
         except BlockingIOError:
@@ -106,7 +110,7 @@ async def read_client_address(proxy: socket.socket) -> Address | None:
     return parse_client_address(header)
 
 
-def is_header(first: bytes) -> bool:
+def starts_proxy_header(first: bytes) -> bool:
     """Return whether the first four bytes of a connection are those of a header."""
     return first in (_TEXT_SIGNATURE[:4], _BINARY_SIGNATURE[:4])
 
@@ -125,23 +129,23 @@ async def reject_unexpected_header(client: socket.socket) -> None:
     finally:
         loop.remove_reader(client.fileno())
     with contextlib.suppress(BlockingIOError):
-        if is_header(client.recv(4, socket.MSG_PEEK)):
+        if starts_proxy_header(client.recv(4, socket.MSG_PEEK)):
             raise DecodeError(UNEXPECTED_HEADER_MESSAGE)
 
 
-def missing_bytes(received: bytes) -> int:
+def missing_header_bytes(received: bytes) -> int:
     """Return how many more bytes the header has at least, or 0 if it is complete. Raises
     DecodeError.
     """
     if _TEXT_SIGNATURE.startswith(received[: len(_TEXT_SIGNATURE)]):
         if received.endswith(b"\r\n"):
             return 0
-        if len(received) >= _TEXT_BYTES_MAX:
-            raise DecodeError(f"its PROXY header has no end within {_TEXT_BYTES_MAX} bytes")
+        if len(received) >= _TEXT_HEADER_BYTES_MAX:
+            raise DecodeError(f"its PROXY header has no end within {_TEXT_HEADER_BYTES_MAX} bytes")
         return max(1, len(_TEXT_SIGNATURE) - len(received))
     if not _BINARY_SIGNATURE.startswith(received[: len(_BINARY_SIGNATURE)]):
         raise DecodeError(
-            f"its address is in {TRUSTED_PROXIES}, but it sent no PROXY header; turn the PROXY "
+            f"its address is in {TRUSTED_PROXIES_SETTING}, but it sent no PROXY header; turn the PROXY "
             "protocol on in the load balancer"
         )
     length = (
@@ -161,13 +165,15 @@ def parse_client_address(header: bytes) -> Address | None:
             else _parse_binary_header(header)
         )
     except ValueError:
-        raise DecodeError(f"its PROXY header is invalid: {header[:_TEXT_BYTES_MAX]!r}") from None
+        raise DecodeError(
+            f"its PROXY header is invalid: {header[:_TEXT_HEADER_BYTES_MAX]!r}"
+        ) from None
 
 
 def _parse_text_header(header: bytes) -> Address | None:
     if header.startswith((b"PROXY UNKNOWN ", b"PROXY UNKNOWN\r")):
         return None
-    if (match := _TEXT_HEADER.fullmatch(header.decode("ascii"))) is None:
+    if (match := _TEXT_HEADER_PATTERN.fullmatch(header.decode("ascii"))) is None:
         raise ValueError
     version, source, destination, source_port, destination_port = match.groups()
     versions = {ipaddress.ip_address(host).version for host in (source, destination)}
@@ -182,7 +188,7 @@ def _parse_binary_header(header: bytes) -> Address | None:
     block = header[_BINARY_HEADER_FIXED_BYTES:]
     if command == _LOCAL or (command == _PROXY and family in _FAMILIES_WITHOUT_CLIENT):
         return None
-    size = _ADDRESS_BYTES.get(family)
+    size = _ADDRESS_BYTES_BY_FAMILY.get(family)
     if command != _PROXY or size is None or len(block) < 2 * (size + _PORT_BYTES):
         raise ValueError
     source = _parse_address(block[:size])

@@ -38,7 +38,9 @@ def error_response(
     return response
 
 
-def with_refusals(reply: Reply[Response], refusals: Sequence[Message]) -> Reply[Response]:
+def add_refusals_to_response(
+    reply: Reply[Response], refusals: Sequence[Message]
+) -> Reply[Response]:
     """Append the list entries of `refusals`, which are error responses of the same API, to the
     handler's response. If `reply` is an awaitable, the result is an awaitable too.
     """

@@ -14,15 +14,15 @@ from typing import Final
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network import order
-from broker.api.network.connection_account import ConnectionAccount
+from broker.api.network.connection_account import ConnectionMemoryReservation
 from broker.api.network.exchange import Exchange, ExchangeReply
 from broker.api.network.framing import API_KEY_STRUCT
-from broker.api.network.host import Host
+from broker.api.network.host import ConnectionServer
 from broker.api.network.send_buffer import SendBuffer
 
 _MEMORY_BYTES_PER_REQUEST: Final = 2 * 1024
 """The estimated size of the objects of a waiting request."""
-_UNCOUNTED_BYTES_MAX: Final = 4 * 1024
+_UNCOUNTED_REQUEST_BYTES_MAX: Final = 4 * 1024
 """A request of up to this size is not counted in any account while it waits alone. The limit of
 connections bounds the memory of such requests.
 """
@@ -48,8 +48,8 @@ class ResponseQueue:
 
     def __init__(
         self,
-        host: Host,
-        account: ConnectionAccount,
+        host: ConnectionServer,
+        account: ConnectionMemoryReservation,
         send_buffer: SendBuffer,
         *,
         on_response: Callable[[Exchange], None],
@@ -65,7 +65,7 @@ class ResponseQueue:
         """The waiting requests, oldest first. Only this class changes them."""
 
     @property
-    def uncounted_bytes(self) -> int:
+    def unaccounted_request_bytes(self) -> int:
         """The size of the waiting request that is in no account, or 0."""
         is_uncounted = self.slots and self.slots[0].account is None
         return self.slots[0].request_bytes if is_uncounted else 0
@@ -75,7 +75,7 @@ class ResponseQueue:
         """The estimated memory of the waiting requests."""
         return self._counted_bytes + len(self.slots) * _MEMORY_BYTES_PER_REQUEST
 
-    def may_add(self) -> bool:
+    def has_capacity_for_request(self) -> bool:
         """Return whether the limits allow one more request. At least one request must already be
         waiting.
         """
@@ -93,7 +93,7 @@ class ResponseQueue:
             return False
         return True
 
-    def may_begin(self, view: memoryview, start: int) -> bool:
+    def may_begin_concurrently(self, view: memoryview, start: int) -> bool:
         """Return whether the request at `start` may overlap the waiting requests.
 
         If it may not, and the last waiting request is a Fetch, that Fetch may be told to respond at
@@ -102,10 +102,10 @@ class ResponseQueue:
         waiting = self.slots[-1]
         earlier = waiting.route.api_entry.spec.api_key
         (later,) = API_KEY_STRUCT.unpack_from(view, start)
-        if order.may_overlap(earlier, later):
+        if order.may_run_concurrently(earlier, later):
             return True
         if order.ends_earlier_long_poll(earlier, later):
-            waiting.end_wait()
+            waiting.expire_fetch_wait()
         return False
 
     def add(self, exchange: Exchange, request_bytes: int) -> None:
@@ -113,12 +113,12 @@ class ResponseQueue:
         if not exchange.is_done and (awaitable := exchange.reply) is not None:
             if not isinstance(awaitable, asyncio.Future):
                 awaitable = self._start(awaitable)
-            elif exchange.route.api_entry.spec.borrows_records:
+            elif exchange.route.api_entry.spec.borrows_receive_buffer:
                 exchange.request = None  # else a waiting produce would keep a large buffer
             exchange.wait_for(awaitable)
         exchange.on_done = self._on_response
         exchange.request_bytes = request_bytes
-        if self.slots or request_bytes > _UNCOUNTED_BYTES_MAX:
+        if self.slots or request_bytes > _UNCOUNTED_REQUEST_BYTES_MAX:
             self._add_to_account(exchange)
         self.slots.append(exchange)
 
@@ -141,11 +141,11 @@ class ResponseQueue:
             self._on_failure(error, "sending a response failed")
         send_buffer.flush()
 
-    def end_waits(self) -> None:
+    def expire_fetch_waits(self) -> None:
         """Let each Fetch that waits for records respond at once."""
         for exchange in tuple(self.slots):
             if not exchange.is_done:
-                exchange.end_wait()
+                exchange.expire_fetch_wait()
 
     def discard(self) -> None:
         """Discard the waiting responses: the peer is gone, or an earlier response has failed."""

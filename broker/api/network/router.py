@@ -35,10 +35,10 @@ from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import ApiEntry, Route
-from broker.api.network.needs import CONFIRMATION_NEED_BY_API, AnyRequest, ConfirmationNeed
+from broker.api.network.needs import REQUIRED_CONFIRMATION_BY_API, AnyRequest, RequiredConfirmation
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
-from broker.api.security.forwarded import FORWARDED
+from broker.api.security.forwarded import FORWARDED_APIS
 from broker.api.security.permissions import access_checks
 from broker.api.security.session import Session
 from ottla.core import checked
@@ -50,12 +50,13 @@ if TYPE_CHECKING:
     from broker.api.audit.audit import Audit
     from broker.api.handlers.services import BrokerServices
 
-_HEADER: Final = Struct(">hhih")
+_REQUEST_HEADER_STRUCT: Final = Struct(">hhih")
 CLIENT_ID_POSITION: Final = 10
-_TAGS_MAX: Final = 64
-_ROUTES_MAX: Final = 16
+_HEADER_TAGGED_FIELDS_MAX: Final = 64
+_CACHED_ROUTES_MAX: Final = 16
 _ROUTED_HEADER_BYTES_MAX: Final = 512
-"""A session keeps at most _ROUTES_MAX routes, and no route for a header that is longer than this.
+"""A session keeps at most _CACHED_ROUTES_MAX routes, and no route for a header that is longer than
+this.
 """
 
 Interceptor: TypeAlias = Callable[
@@ -142,18 +143,18 @@ class Router:
 
         `kind` is the API key and the version as one number. The session caches the route under it.
         """
-        key, version, _, _ = _HEADER.unpack_from(request)
+        key, version, _, _ = _REQUEST_HEADER_STRUCT.unpack_from(request)
         entry = self._entries.get(key) or self._load_entry(key)
         body_position = _read_client_id(session, request)
         if not entry.spec.min_version <= version <= entry.spec.max_version:
             return Route(session, entry, version, request[:body_position])
-        if entry.flexible_request[version]:
+        if entry.is_flexible_request_by_version[version]:
             body_position = _skip_tags(request, body_position, len(request))
         route = Route(session, entry, version, request[:body_position])
         route.is_logged = self._request_logger.isEnabledFor(logging.DEBUG)
-        route.direct = self._direct_exchange_type(route)
+        route.direct = self._fast_path_exchange_type(route)
         route.has_quota = self._has_quota(route)
-        if len(session.routes) >= _ROUTES_MAX:
+        if len(session.routes) >= _CACHED_ROUTES_MAX:
             session.routes.clear()
         if body_position <= _ROUTED_HEADER_BYTES_MAX:
             session.routes[kind] = route
@@ -170,10 +171,10 @@ class Router:
         checked.compare(
             route.session, route.is_logged, self._request_logger.isEnabledFor(logging.DEBUG)
         )
-        checked.compare(route.session, route.direct, self._direct_exchange_type(route))
+        checked.compare(route.session, route.direct, self._fast_path_exchange_type(route))
         checked.compare(route.session, route.has_quota, self._has_quota(route))
 
-    def _direct_exchange_type(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
+    def _fast_path_exchange_type(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
         """Return the fast-path class for this route, or None if its requests must go through the
         handler.
 
@@ -186,7 +187,7 @@ class Router:
         if route.api_entry.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
             return DirectProduce
         if route.api_entry is self._fetch_entry and route.version in wire.VERSIONS:
-            is_audited = self._audit is not None and self._audit.audits_reads(route.session)
+            is_audited = self._audit is not None and self._audit.audits_http_reads_of(route.session)
             return None if is_audited else DirectFetch
         return None
 
@@ -229,10 +230,10 @@ def _new_entry(spec: HandlerSpec) -> ApiEntry:
         spec,
         api.request_type,
         api.response_type,
-        flexible_request=tuple(
+        is_flexible_request_by_version=tuple(
             v >= spec.min_version and request_header_version(key, v) >= 2 for v in versions
         ),
-        flexible_response=tuple(
+        is_flexible_response_by_version=tuple(
             v >= spec.min_version and response_header_version(key, v) >= 1 for v in versions
         ),
         has_error_code=has_error_code,
@@ -241,15 +242,15 @@ def _new_entry(spec: HandlerSpec) -> ApiEntry:
         ),
         requests=[0] * len(versions),
         durations=DurationHistogram(),
-        is_forwarded=key in FORWARDED,
-        is_command=CONFIRMATION_NEED_BY_API[key] is ConfirmationNeed.COMMAND,
+        is_forwarded=key in FORWARDED_APIS,
+        needs_controller=REQUIRED_CONFIRMATION_BY_API[key] is RequiredConfirmation.COMMAND,
     )
 
 
 def _read_client_id(session: Session, request: memoryview) -> int:
     """Note the client id in the session, and return the position after it."""
     length: int
-    _, _, _, length = _HEADER.unpack_from(request)
+    _, _, _, length = _REQUEST_HEADER_STRUCT.unpack_from(request)
     if length < -1:
         raise DecodeError(f"the client id has a negative length: {length}")
     end = CLIENT_ID_POSITION + max(length, 0)
@@ -268,7 +269,7 @@ def _read_client_id(session: Session, request: memoryview) -> int:
 
 def _skip_tags(frame: memoryview, position: int, end: int) -> int:
     count, position = _read_varint(frame, position, end)
-    if count > _TAGS_MAX:
+    if count > _HEADER_TAGGED_FIELDS_MAX:
         raise DecodeError(f"a request header has {count} tagged fields, which are too many")
     for _ in range(count):
         _, position = _read_varint(frame, position, end)

@@ -11,14 +11,14 @@ from collections.abc import Callable
 from time import perf_counter_ns
 from typing import Final
 
-from broker.api.network.connection_account import ConnectionAccount
+from broker.api.network.connection_account import ConnectionMemoryReservation
 from broker.api.network.exchange import Exchange
-from broker.api.network.host import Host
-from broker.api.network.mute import Mute
+from broker.api.network.host import ConnectionServer
+from broker.api.network.mute import ThrottlePause
 from broker.api.network.transfer import ResponseWriter
-from broker.api.network.unsent import Sender
+from broker.api.network.unsent import EvictableConnection
 
-_FLUSH_BYTES: Final = 256 * 1024
+_FLUSH_THRESHOLD_BYTES: Final = 256 * 1024
 """When the encoded responses of a round reach this size, they are passed to the writer."""
 
 
@@ -45,10 +45,10 @@ class SendBuffer:
 
     def __init__(
         self,
-        host: Host,
-        connection: Sender,
-        account: ConnectionAccount,
-        mute: Mute,
+        host: ConnectionServer,
+        connection: EvictableConnection,
+        account: ConnectionMemoryReservation,
+        mute: ThrottlePause,
         resume: Callable[[], None],
     ) -> None:
         self._host = host
@@ -97,7 +97,7 @@ class SendBuffer:
             self._encode(exchange, self._out)
         elif exchange.reply is not None:
             self._append_message(exchange, in_round)
-        if len(self._out) >= _FLUSH_BYTES:
+        if len(self._out) >= _FLUSH_THRESHOLD_BYTES:
             self.flush()
 
     def flush(self) -> None:
@@ -105,7 +105,7 @@ class SendBuffer:
         if self._out and self.writer is not None:
             out, self._out = self._out, bytearray()
             if not self.writer.write(out):
-                self._note_unsent()
+                self._update_backpressure()
 
     def _append_message(self, exchange: Exchange, in_round: bool) -> None:
         """Encode a reply that is not bytes yet.
@@ -124,11 +124,11 @@ class SendBuffer:
             self._out = bytearray()
             if self.writer is not None:
                 self.writer.write_parts(parts)
-                self._note_unsent()
+                self._update_backpressure()
         if not in_round:
             exchange.route.session.used_ns += perf_counter_ns() - begun_ns
 
-    def _note_unsent(self, *, has_sent: bool = False) -> None:
+    def _update_backpressure(self, *, has_sent: bool = False) -> None:
         """Report the unsent bytes to the node.
 
         `has_sent` means that the peer has just received some.
@@ -139,5 +139,5 @@ class SendBuffer:
             self._account.request_socket_buffers(self.transport)
 
     def _on_sent(self) -> None:
-        self._note_unsent(has_sent=True)
+        self._update_backpressure(has_sent=True)
         self._resume()

@@ -13,12 +13,12 @@ from datetime import UTC, datetime
 from cryptography import x509
 
 from broker.tls.certificates import read_pem
-from broker.tls.chains import certificates_in, has_signed, signers
+from broker.tls.chains import certificates_in, is_issuer_of, issuer_chain
 
 logger = logging.getLogger(__name__)
 
 
-class ServedChain:
+class ServerCertificateChain:
     """The chain in the file `certificate`.
 
     If that file has only one certificate, OpenSSL completes the chain from the file `authority`.
@@ -38,7 +38,7 @@ class ServedChain:
             return []
         where = f"ssl.certificate.location: {self._certificate}"
         # The authorities above the node's own certificate. `top` is the highest in the chain.
-        issuers = signers(served)
+        issuers = issuer_chain(served)
         top = [served[0], *issuers][-1]
         intermediates = [signer for signer in issuers if signer.issuer != signer.subject]
         lacks_root = top.issuer != top.subject
@@ -50,14 +50,14 @@ class ServedChain:
                 f"{where} lacks the intermediate authorities that the previous file had; append "
                 f"the certificate of {top.issuer.rfc4514_string()!r}"
             )
-            if any(has_signed(intermediate, top) for intermediate in self._intermediates):
+            if any(is_issuer_of(intermediate, top) for intermediate in self._intermediates):
                 return [f"{message}, or clients that trust only the root cannot connect"]
             logger.warning("%s, unless clients trust that authority itself", message)
         elif lacks_root and (
             lost_authorities := [
                 intermediate
                 for intermediate in self._intermediates
-                if has_signed(intermediate, top)
+                if is_issuer_of(intermediate, top)
             ]
         ):
             logger.warning(

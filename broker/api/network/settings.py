@@ -7,27 +7,27 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from broker.api.network.store_path import StorePath
+from broker.api.network.store_path import KeyStorePath
 from broker.api.network.suites import OUTDATED_PROTOCOLS, PROTOCOLS
 from broker.api.network.tls import server_context
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.settings import SaslSettings
 from broker.ports.addresses import ListenerAddress
 from broker.tls.certificates import (
-    Reloadable,
+    ReloadingPemValue,
     basic_server_context,
     expiry_timestamp,
     has_root_and_intermediate,
     verification_failure,
 )
-from broker.tls.peers import Revocations
+from broker.tls.peers import RevocationListMonitor
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import setting
 
 if TYPE_CHECKING:
-    from broker.api.network.served_chain import ServedChain
+    from broker.api.network.served_chain import ServerCertificateChain
 
-_REMEDIES: Final = {
+_CERTIFICATE_ERROR_REMEDIES: Final = {
     "certificate has expired": "renew it",
     "certificate is not yet valid": "check the clock of this machine, or wait until it is valid",
     "unsuitable certificate purpose": "take one with the extended key usage serverAuth",
@@ -115,18 +115,18 @@ class ClientTlsSettings:
     )
 
     @property
-    def _certificate_path(self) -> StorePath:
+    def _certificate_path(self) -> KeyStorePath:
         """The certificate's path, with the passwords that open it if it is a Java key store."""
         password = self.key_store_password or ""
-        return StorePath(self.certificate or "", password, self.key_password or password)
+        return KeyStorePath(self.certificate or "", password, self.key_password or password)
 
     @property
     def _authority_path(self) -> str | None:
-        return self.authority and StorePath(self.authority, self.trust_store_password or "")
+        return self.authority and KeyStorePath(self.authority, self.trust_store_password or "")
 
     def renewed(
         self, purpose: str = "clients", hosts: Sequence[str] = ()
-    ) -> Reloadable[ssl.SSLContext]:
+    ) -> ReloadingPemValue[ssl.SSLContext]:
         """Return a listener's TLS context, which is renewed when its files change.
 
         Raises ConfigError if a file is unusable. `purpose` names who sees the certificate, for the
@@ -142,11 +142,11 @@ class ClientTlsSettings:
             )
 
         files = (self.certificate, self.key, self.authority)
-        return Reloadable(
+        return ReloadingPemValue(
             purpose,
             [path for path in files if path is not None],
             load,
-            faults=lambda: self._faults(hosts) + chain.faults(),
+            faults=lambda: self._certificate_problems(hosts) + chain.faults(),
             beside=None if revocations is None else revocations.run,
         )
 
@@ -156,7 +156,7 @@ class ClientTlsSettings:
         """
         revocations = self._revocations("clients")
         self.context()
-        warnings = self._faults([host]) + self._chain().faults()
+        warnings = self._certificate_problems([host]) + self._chain().faults()
         if revocations is not None:
             warnings += revocations.list.current().warnings
         if (store := self._certificate_path.read()) is not None and store.has_other_keys:
@@ -173,7 +173,7 @@ class ClientTlsSettings:
             )
         return warnings
 
-    def context(self, revocations: Revocations | None = None) -> ssl.SSLContext:
+    def context(self, revocations: RevocationListMonitor | None = None) -> ssl.SSLContext:
         """Return the context of an SSL listener. Raises ConfigError if a file cannot be used."""
         return server_context(
             certificate=self.certificate and self._certificate_path,
@@ -186,34 +186,38 @@ class ClientTlsSettings:
             revocations=revocations,
         )
 
-    def _chain(self) -> ServedChain:
-        from broker.api.network.served_chain import ServedChain  # loads `cryptography`
+    def _chain(self) -> ServerCertificateChain:
+        from broker.api.network.served_chain import ServerCertificateChain  # loads `cryptography`
 
-        return ServedChain(self._certificate_path, self._authority_path)
+        return ServerCertificateChain(self._certificate_path, self._authority_path)
 
     def _basic_server_context(self) -> ssl.SSLContext:
         return basic_server_context(self._certificate_path, self.key, self.key_password)
 
-    def _faults(self, hosts: Sequence[str]) -> list[str]:
+    def _certificate_problems(self, hosts: Sequence[str]) -> list[str]:
         """Return why clients would refuse the certificate, whoever has signed it."""
         faults: list[str] = []
         for host in dict.fromkeys(hosts):
             fault = verification_failure(self._basic_server_context(), self._certificate_path, host)
             if fault is not None:
-                remedy = _REMEDIES.get(fault, "take a certificate that is valid for this name")
+                remedy = _CERTIFICATE_ERROR_REMEDIES.get(
+                    fault, "take a certificate that is valid for this name"
+                )
                 faults.append(
                     f"ssl.certificate.location: clients connect to {host} and refuse "
                     f"{self.certificate}: {fault}; {remedy}"
                 )
         return faults
 
-    def _revocations(self, purpose: str) -> Revocations | None:
+    def _revocations(self, purpose: str) -> RevocationListMonitor | None:
         """Return the checker of revoked client certificates, or None if the settings do not use
         one.
         """
         if not self.revocation_list or not self._authority_path or self.client_auth == "none":
             return None
-        return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._authority_path)
+        return RevocationListMonitor(
+            purpose, "ssl.crl.location", self.revocation_list, self._authority_path
+        )
 
     def principal_rules(self) -> PrincipalRules:
         """Return the parsed rules. Raises ConfigError, which names the rule, if one is wrong."""

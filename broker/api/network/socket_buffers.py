@@ -21,7 +21,7 @@ from ottla.core.clock import Clock
 from ottla.core.system.operating_system import enable_buffer_autotuning
 from storage.process.memory import BufferKind, MemoryBudget
 
-GROWN_BUFFER_BYTES: Final = 4 * 1024 * 1024
+AUTOTUNED_BUFFER_BYTES: Final = 4 * 1024 * 1024
 """About the size to which Linux grows the buffers of a busy connection."""
 SMALL_BUFFER_BYTES: Final = 100 * 1024
 """Kafka's default for each direction. Linux doubles every size that a program sets."""
@@ -46,7 +46,7 @@ class SocketBuffers:
             socket.SO_RCVBUF: limits.receive_buffer_bytes,
         }
         self._large_bytes = max(
-            GROWN_BUFFER_BYTES if size == AUTOMATIC_BUFFER_SIZE else 2 * size
+            AUTOTUNED_BUFFER_BYTES if size == AUTOMATIC_BUFFER_SIZE else 2 * size
             for size in self._sizes.values()
         )
         self._unused: OrderedDict[asyncio.BaseTransport, None] = OrderedDict()
@@ -117,7 +117,7 @@ class SocketBuffers:
             if size != AUTOMATIC_BUFFER_SIZE:
                 _set_option(transport, option, size)
             elif not can_grow:
-                _set_option(transport, option, GROWN_BUFFER_BYTES // 2)
+                _set_option(transport, option, AUTOTUNED_BUFFER_BYTES // 2)
 
 
 def size_warnings(limits: NetworkLimits) -> list[str]:
@@ -144,7 +144,7 @@ def size_warnings(limits: NetworkLimits) -> list[str]:
     return warnings
 
 
-def discard_at_close(transport: asyncio.BaseTransport) -> None:
+def discard_unsent_at_close(transport: asyncio.BaseTransport) -> None:
     """Make the kernel discard unsent bytes when the connection closes. Otherwise it keeps them for
     minutes.
     """

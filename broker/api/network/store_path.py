@@ -5,14 +5,14 @@ from __future__ import annotations
 import ssl
 from typing import TYPE_CHECKING, Self
 
-from broker.tls.files import TlsPath
+from broker.tls.files import ConvertibleTlsFilePath
 from ottla.core.errors import ConfigError
 
 if TYPE_CHECKING:
     from ottla.client.settings.key_stores import Store
 
 
-class StorePath(TlsPath):
+class KeyStorePath(ConvertibleTlsFilePath):
     """The path of a file that may be a store of JKS or PKCS #12, with the passwords that open it.
 
     Without a `key_password`, the file is a trust store.

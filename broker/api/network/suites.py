@@ -10,18 +10,18 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
-from broker.tls.peers import CheckedContext
+from broker.tls.peers import PeerCheckingSSLContext
 from ottla.core.errors import ConfigError
 
 PROTOCOLS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 OUTDATED_PROTOCOLS: Final = ("TLSv1", "TLSv1.1", "SSLv3", "SSLv2Hello")
 """Protocols that older settings files of Kafka list. They are never offered."""
-ALL_SUITES: Final = "ALL:!aNULL:!eNULL:!PSK:!SRP"
+ALL_SUITES_CIPHER_STRING: Final = "ALL:!aNULL:!eNULL:!PSK:!SRP"
 _SIGNALING_SUITE: Final = "TLS_EMPTY_RENEGOTIATION_INFO_SCSV"
 
 
 def restrict_ciphers(
-    context: CheckedContext, protocols: Sequence[str], suites: Sequence[str]
+    context: PeerCheckingSSLContext, protocols: Sequence[str], suites: Sequence[str]
 ) -> None:
     """Offer only these protocols and suites. Without suites, Python's choice applies. Raises
     ConfigError.
@@ -55,7 +55,7 @@ def restrict_ciphers(
 def _suites_by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
     """Return OpenSSL's names of the suites by protocol, in the given order."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.set_ciphers(ALL_SUITES)
+    context.set_ciphers(ALL_SUITES_CIPHER_STRING)
     protocol_by_suite = {cipher["name"]: cipher["protocol"] for cipher in context.get_ciphers()}
     suites_by_protocol: dict[str, list[str]] = {name: [] for name in PROTOCOLS}
     for suite in (
@@ -83,7 +83,7 @@ def _openssl_name(name: str) -> str:
     return (cipher if exchange == "RSA" else f"{exchange}_{cipher}").replace("_", "-")
 
 
-def _restrict_tls_1_3(context: CheckedContext, names: Sequence[str]) -> None:
+def _restrict_tls_1_3(context: PeerCheckingSSLContext, names: Sequence[str]) -> None:
     """Make the context refuse the suites of TLS 1.3 that are not among `names`.
 
     Python's ssl cannot choose these suites. The server picks the first of its suites that the
@@ -97,4 +97,4 @@ def _restrict_tls_1_3(context: CheckedContext, names: Sequence[str]) -> None:
             f"ssl.cipher.suites: with TLSv1.3, the list must contain {offered[0]}, because "
             "Python's ssl always prefers it"
         )
-    context.refused_suites = frozenset(offered) - frozenset(names)
+    context.excluded_cipher_suites = frozenset(offered) - frozenset(names)

@@ -6,10 +6,10 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
-from broker.api.network.suites import ALL_SUITES, restrict_ciphers
+from broker.api.network.suites import ALL_SUITES_CIPHER_STRING, restrict_ciphers
 from broker.tls.certificates import handshake_in_memory
-from broker.tls.files import load_identity
-from broker.tls.peers import CheckedContext, Revocations
+from broker.tls.files import load_certificate_and_key
+from broker.tls.peers import PeerCheckingSSLContext, RevocationListMonitor
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 
@@ -29,7 +29,7 @@ def server_context(
     client_auth: str = "none",
     protocols: Sequence[str] = (),
     suites: Sequence[str] = (),
-    revocations: Revocations | None = None,
+    revocations: RevocationListMonitor | None = None,
 ) -> ssl.SSLContext:
     """Return the context of an SSL listener.
 
@@ -49,12 +49,12 @@ def server_context(
             f"ssl.client.auth={client_auth} needs the roots of client certificates: "
             "set ssl.ca.location"
         )
-    context = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
+    context = PeerCheckingSSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.revocations = revocations
     restrict_ciphers(context, protocols, suites)
     password = key_password or ""
     try:
-        load_identity(context, certificate, key, password)
+        load_certificate_and_key(context, certificate, key, password)
     except OSError as error:  # includes ssl.SSLError
         names = ("ssl.certificate.location", "ssl.key.location")
         remedy = "ssl.key.password must fit" if password else "set ssl.key.password"
@@ -81,13 +81,13 @@ def _check_suites(
     suites: Sequence[str],
 ) -> None:
     """Raise ConfigError if the certificate's key fits none of the suites."""
-    server = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
-    load_identity(server, certificate, key, password)
+    server = PeerCheckingSSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_certificate_and_key(server, certificate, key, password)
     restrict_ciphers(server, protocols, suites)
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
     client.verify_mode = ssl.CERT_NONE
-    client.set_ciphers(ALL_SUITES)
+    client.set_ciphers(ALL_SUITES_CIPHER_STRING)
     try:
         handshake_in_memory(server, client)
     except ssl.SSLError:

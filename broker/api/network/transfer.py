@@ -37,7 +37,7 @@ from weakref import WeakValueDictionary
 
 from ottla.core.system.operating_system import HAS_SENDFILE, SEND_MORE, send_file
 from storage.process.memory import budget
-from storage.segments.checking import CheckedSlice, SliceCheck, needs_check
+from storage.segments.checking import CheckedSlice, SliceCrcChecker, needs_crc_check
 from storage.segments.slices import LogSlice
 from storage.vfs import is_cached, read_if_cached
 
@@ -80,7 +80,7 @@ class _SliceProgress:
         self.source = source
         self.sent = 0
         self.cached = 0
-        self.check: SliceCheck | None = None
+        self.check: SliceCrcChecker | None = None
 
 
 class ResponseWriter:
@@ -213,7 +213,7 @@ class ResponseWriter:
             part = queue[0]
             if bytes_left <= 0:
                 self._is_waiting = True
-                self._loop.call_soon(self._continue)
+                self._loop.call_soon(self._continue_sending)
             elif isinstance(part, _SliceProgress):
                 bytes_left -= max(
                     self._send_slice_chunk(part), INLINE_SLICE_BYTES_MAX
@@ -222,21 +222,21 @@ class ResponseWriter:
                 queue[0] = memoryview(part)[chunk_bytes:]
                 queue.appendleft(memoryview(part)[:chunk_bytes])
             elif self._uses_sendfile and len(queue) > 1 and isinstance(queue[1], _SliceProgress):
-                self._send_before_slice(part)
+                self._send_bytes_before_slice(part)
             else:
                 queue.popleft()
                 self._queued_bytes -= len(part)
                 bytes_left -= max(len(part), INLINE_SLICE_BYTES_MAX)
                 self._transport.write(part)
 
-    def _continue(self) -> None:
+    def _continue_sending(self) -> None:
         """Continue after the wait that `_is_waiting` marks."""
         self._is_waiting = False
         if not self._closed:
             self._drain()
             self._report_drained()
 
-    def _send_before_slice(self, data: bytes | bytearray | memoryview) -> None:
+    def _send_bytes_before_slice(self, data: bytes | bytearray | memoryview) -> None:
         """Send the bytes that precede a slice directly to the socket."""
         # The flag keeps the kernel from sending the few header bytes in a packet of their own.
         try:
@@ -259,8 +259,8 @@ class ResponseWriter:
         source = sending.source
         unsent_bytes = source.size - sending.sent
         try:
-            if sending.check is not None or needs_check(source):
-                return self._verify_next_piece(sending)
+            if sending.check is not None or needs_crc_check(source):
+                return self._verify_next_slice_piece(sending)
             descriptor = source.fileno()
             position = source.position + sending.sent
             count = sending.cached - sending.sent
@@ -269,7 +269,7 @@ class ResponseWriter:
                 sending.cached += count
                 if isinstance(source, CheckedSlice):
                     if not (source.is_cached or is_cached(descriptor, position, count)):
-                        return self._verify_next_piece(sending)
+                        return self._verify_next_slice_piece(sending)
                 elif not is_cached(descriptor, position, count):
                     self._read_ahead(descriptor, position, count)
                     return 0
@@ -296,12 +296,12 @@ class ResponseWriter:
             self._queue.popleft()
         return sent
 
-    def _verify_next_piece(self, sending: _SliceProgress) -> int:
+    def _verify_next_slice_piece(self, sending: _SliceProgress) -> int:
         """Verify the next piece of a slice, and queue its unsent bytes.
 
         Returns the number of bytes to charge against the limit for one `_drain` call.
         """
-        sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
+        sending.check = sending.check or SliceCrcChecker(cast(LogSlice, sending.source))
         # Work on a copy, so that the check advances only once the whole piece is queued.
         check = copy.copy(sending.check)
         if (batches := check.check_cached_piece()) is not None:
@@ -312,7 +312,7 @@ class ResponseWriter:
             reading.add_done_callback(partial(self._on_piece_verified, sending, check))
         return self._chunk_bytes // 2
 
-    async def _read_and_verify_piece(self, check: SliceCheck) -> memoryview:
+    async def _read_and_verify_piece(self, check: SliceCrcChecker) -> memoryview:
         """Read and check a piece in a thread, with at most CONCURRENT_READS_MAX such reads at a
         time.
 
@@ -323,7 +323,7 @@ class ResponseWriter:
             return await self._loop.run_in_executor(self._executor, check.read_and_check_piece)
 
     def _on_piece_verified(
-        self, sending: _SliceProgress, check: SliceCheck, reading: asyncio.Future[memoryview]
+        self, sending: _SliceProgress, check: SliceCrcChecker, reading: asyncio.Future[memoryview]
     ) -> None:
         error = "the broker stops" if reading.cancelled() else reading.exception()
         if self._closed:
@@ -332,10 +332,10 @@ class ResponseWriter:
             self._fail(f"sending records failed: {error}")
             return
         self._queue_verified_batches(sending, check, reading.result())
-        self._continue()
+        self._continue_sending()
 
     def _queue_verified_batches(
-        self, sending: _SliceProgress, check: SliceCheck, batches: memoryview
+        self, sending: _SliceProgress, check: SliceCrcChecker, batches: memoryview
     ) -> None:
         """Queue the unsent bytes of checked batches.
 
@@ -378,7 +378,7 @@ class ResponseWriter:
 
     def _on_writable(self) -> None:
         self._unwatch_writable()
-        self._continue()
+        self._continue_sending()
 
     def _read_ahead(self, descriptor: int, position: int, count: int) -> None:
         """Load a range of a file into the page cache on a thread, and then continue."""
@@ -391,12 +391,12 @@ class ResponseWriter:
                 os.pread(duplicate, count, position)
             finally:
                 os.close(duplicate)
-                self._loop.call_soon_threadsafe(self._continue)
+                self._loop.call_soon_threadsafe(self._continue_sending)
 
         self._executor.submit(read)
 
 
-def read_cached(source: FileSlice) -> bytes | None:
+def read_if_in_page_cache(source: FileSlice) -> bytes | None:
     """Return the bytes of a slice of up to INLINE_SLICE_BYTES_MAX if they are in the page cache,
     else None.
     """
@@ -404,7 +404,7 @@ def read_cached(source: FileSlice) -> bytes | None:
     if (
         size > INLINE_SLICE_BYTES_MAX
         or budget.response_bytes_max <= INLINE_SLICE_BYTES_MAX
-        or needs_check(source)
+        or needs_crc_check(source)
     ):
         return None
     try:

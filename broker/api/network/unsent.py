@@ -16,13 +16,13 @@ RESPONSE_LIMIT_BYTES_MIN: Final = 16 * 1024
 
 It applies once unsent responses use half of their limit.
 """
-UNCOUNTED_BYTES_PER_CONNECTION: Final = 2 * RESPONSE_LIMIT_BYTES_MIN
+EXEMPT_UNSENT_BYTES: Final = 2 * RESPONSE_LIMIT_BYTES_MIN
 """This many unsent bytes of each connection are not counted, so that many slow clients with small
 responses are not disconnected.
 """
 
 
-class Sender(Protocol):
+class EvictableConnection(Protocol):
     """A connection that can be closed to free the memory of its responses."""
 
     def shed(self, reason: str) -> None:
@@ -39,19 +39,19 @@ class UnsentResponses:
 
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
-        self._bytes_by_sender: dict[Sender, int] = {}
+        self._bytes_by_sender: dict[EvictableConnection, int] = {}
         """The counted bytes of each connection, in the order of their last progress."""
         self.bytes = 0
         self.bytes_max = UNLIMITED
 
-    def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
+    def note(self, sender: EvictableConnection, held_bytes: int, *, has_sent: bool = False) -> None:
         """Record that `sender` has `held_bytes` of unsent responses, and enforce the limit.
 
         `has_sent` means that the client has just received some bytes. If only one connection has
         counted bytes, it is not closed, so a single response may have any size.
         """
         bytes_by_sender = self._bytes_by_sender
-        counted_bytes = max(held_bytes - UNCOUNTED_BYTES_PER_CONNECTION, 0)
+        counted_bytes = max(held_bytes - EXEMPT_UNSENT_BYTES, 0)
         self.bytes += counted_bytes - bytes_by_sender.get(sender, 0)
         if has_sent or not counted_bytes:
             # It has made progress or has nothing left, so it is not the slowest.

@@ -12,8 +12,13 @@ from collections import OrderedDict
 from typing import Final, TypeAlias
 
 from broker.api import resolved
-from broker.api.quotas.rate import WINDOW_MS, WINDOWS, TokenBucket, WindowedRate
-from broker.api.quotas.table import Client, Quota, QuotaKind, QuotaTable
+from broker.api.quotas.rate import (
+    DEFAULT_WINDOW_COUNT,
+    DEFAULT_WINDOW_MS,
+    TokenBucket,
+    WindowedRate,
+)
+from broker.api.quotas.table import Quota, QuotaClient, QuotaKind, QuotaTable
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -48,9 +53,9 @@ class ClientQuotas:
         cache: MetadataCache,
         clock: Clock,
         *,
-        windows: int = WINDOWS,
-        window_ms: int = WINDOW_MS,
-        mutation_burst_seconds: int = WINDOWS,
+        windows: int = DEFAULT_WINDOW_COUNT,
+        window_ms: int = DEFAULT_WINDOW_MS,
+        mutation_burst_seconds: int = DEFAULT_WINDOW_COUNT,
     ) -> None:
         self.kinds: frozenset[QuotaKind] = frozenset()
         """The kinds for which at least one quota exists. Callers measure no other kind."""
@@ -68,7 +73,7 @@ class ClientQuotas:
         self._rates: OrderedDict[_Key, WindowedRate] = OrderedDict()  # least recently used first
         cache.subscribe(self._on_delta)
 
-    def limits(self, kind: QuotaKind, client: Client) -> bool:
+    def limits(self, kind: QuotaKind, client: QuotaClient) -> bool:
         """Return whether the client has a quota of this kind.
 
         Callers may cache the result until `resolved.invalidate` is called, which happens when
@@ -76,7 +81,7 @@ class ClientQuotas:
         """
         return kind in self.kinds and self._table.find(kind, client) is not None
 
-    def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
+    def charge(self, kind: QuotaKind, client: QuotaClient, amount: float) -> int:
         """Count `amount` and return how long the client must pause, in ms."""
         quota = self._table.find(kind, client)
         if quota is None:
@@ -93,7 +98,7 @@ class ClientQuotas:
             self.throttled_ms[kind] += bounded_ms
         return bounded_ms
 
-    def maybe_charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
+    def maybe_charge(self, kind: QuotaKind, client: QuotaClient, amount: float) -> int:
         """If `amount` is within the quota, count it and return 0. Else return the pause, in ms.
 
         An amount that exceeds the whole quota is accepted if the client was idle before. Without
@@ -110,31 +115,31 @@ class ClientQuotas:
         rate.record(amount, now_ms)
         return 0
 
-    def burst(self, kind: QuotaKind, client: Client) -> float | None:
+    def burst(self, kind: QuotaKind, client: QuotaClient) -> float | None:
         """Return the most that the client may use at once without a pause, or None if it has no
         limit.
         """
         quota = self._table.find(kind, client)
         return None if quota is None else self._rate(kind, quota).burst(quota.limit)
 
-    def mutation_throttle_ms(self, client: Client) -> int:
+    def mutation_throttle_ms(self, client: QuotaClient) -> int:
         """Return how long the client must wait to create or delete partitions, or 0 if it need not
         wait.
         """
         bucket = self._bucket(client)
         return 0 if bucket is None else bucket.throttle_ms(self._clock.now_ms())
 
-    def charge_mutations(self, client: Client, partitions: int) -> None:
+    def charge_mutations(self, client: QuotaClient, partitions: int) -> None:
         """Count partitions that are created or deleted. A negative number refunds them."""
         bucket = self._bucket(client)
         if bucket is not None:
             bucket.take(partitions, self._clock.now_ms())
 
-    def throttle_mutations(self, client: Client) -> int:
+    def record_mutation_throttle(self, client: QuotaClient) -> int:
         """Return how long the client must pause, in ms, and count the pause in the metrics."""
         return self._limit_and_count_throttle(QuotaKind.MUTATION, self.mutation_throttle_ms(client))
 
-    def _bucket(self, client: Client) -> TokenBucket | None:
+    def _bucket(self, client: QuotaClient) -> TokenBucket | None:
         """Return the token bucket of the client's mutation quota, or None if it has no such
         quota.
         """
@@ -181,9 +186,9 @@ class ClientQuotas:
                 self._buckets.clear()
 
 
-def client_of(principal: str, client_id: str | None) -> Client:
+def quota_client_of(principal: str, client_id: str | None) -> QuotaClient:
     """Return the client that sent a request; `principal` is ``type:name``."""
-    return Client(principal.partition(":")[2], (client_id or "")[:CLIENT_ID_CHARACTERS_MAX])
+    return QuotaClient(principal.partition(":")[2], (client_id or "")[:CLIENT_ID_CHARACTERS_MAX])
 
 
 class MutationQuota:
@@ -202,7 +207,9 @@ class MutationQuota:
     enforces it for the whole cluster.
     """
 
-    def __init__(self, quotas: ClientQuotas | None, client: Client, *, is_strict: bool) -> None:
+    def __init__(
+        self, quotas: ClientQuotas | None, client: QuotaClient, *, is_strict: bool
+    ) -> None:
         self._quotas = quotas
         self._client = client
         self._is_strict = is_strict
@@ -240,4 +247,4 @@ class MutationQuota:
         """
         if self._quotas is None or (self._is_strict and not self._has_refused):
             return 0
-        return self._quotas.throttle_mutations(self._client)
+        return self._quotas.record_mutation_throttle(self._client)

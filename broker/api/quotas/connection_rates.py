@@ -7,9 +7,9 @@ from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Final, TypeAlias
 
-from broker.api.quotas.rate import WINDOW_MS, WINDOWS, WindowedRate
+from broker.api.quotas.rate import DEFAULT_WINDOW_COUNT, DEFAULT_WINDOW_MS, WindowedRate
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.decisions.quota_commands import CONNECTION_RATE
+from controller.decisions.quota_commands import CONNECTION_RATE_QUOTA_KEY
 from controller.metadata.state import QuotaEntity
 from ottla.core.clock import Clock
 from ottla.core.security.quota_types import IP
@@ -20,7 +20,7 @@ ADDRESSES_MAX: Final = 10_000
 Address: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
-class ConnectionRates:
+class ConnectionRateLimiter:
     """Charges new connections to their addresses.
 
     Each broker measures rates independently, as in Kafka. A connection that exceeds the quota is
@@ -36,8 +36,8 @@ class ConnectionRates:
         cache: MetadataCache,
         clock: Clock,
         *,
-        windows: int = WINDOWS,
-        window_ms: int = WINDOW_MS,
+        windows: int = DEFAULT_WINDOW_COUNT,
+        window_ms: int = DEFAULT_WINDOW_MS,
     ) -> None:
         self._cache = cache
         self._clock = clock
@@ -94,10 +94,10 @@ def limits_by_address(
     limits: dict[Address | None, float] = {}
     for entity, values in quotas.items():
         kind, name = entity[0]
-        if kind == IP and CONNECTION_RATE in values:
+        if kind == IP and CONNECTION_RATE_QUOTA_KEY in values:
             address = None if name is None else parse_address(name)
             if address is not None or name is None:
-                limit = values[CONNECTION_RATE]
+                limit = values[CONNECTION_RATE_QUOTA_KEY]
                 limits[address] = min(limit, limits.get(address, limit))
     return limits
 

@@ -10,9 +10,9 @@ import math
 from collections import deque
 from typing import Final
 
-WINDOWS: Final = 11
+DEFAULT_WINDOW_COUNT: Final = 11
 """Default of quota.window.num: the windows kept, including the current one."""
-WINDOW_MS: Final = 1_000
+DEFAULT_WINDOW_MS: Final = 1_000
 """Default of quota.window.size.seconds."""
 
 
@@ -25,7 +25,9 @@ class WindowedRate:
 
     __slots__ = ("_samples", "_window_ms", "_windows")
 
-    def __init__(self, windows: int = WINDOWS, window_ms: int = WINDOW_MS) -> None:
+    def __init__(
+        self, windows: int = DEFAULT_WINDOW_COUNT, window_ms: int = DEFAULT_WINDOW_MS
+    ) -> None:
         self._windows = windows
         self._window_ms = window_ms
         self._samples: deque[tuple[int, float]] = deque(maxlen=windows)  # (begun at, amount)
@@ -64,7 +66,7 @@ class WindowedRate:
         return limit * max(self._windows - 1, 1) * self._window_ms / 1_000
 
 
-_ROUNDING_MS: Final = 1e-6
+_ROUNDING_TOLERANCE_MS: Final = 1e-6
 
 
 class TokenBucket:
@@ -99,7 +101,7 @@ class TokenBucket:
         """Return how long the bucket needs to refill to zero; 0 if it is not below zero."""
         self._refill(now_ms)
         owed_ms = -self._tokens / self._rate * 1_000
-        return max(0, math.ceil(owed_ms - _ROUNDING_MS))
+        return max(0, math.ceil(owed_ms - _ROUNDING_TOLERANCE_MS))
 
     def _refill(self, now_ms: int) -> None:
         gained = (now_ms - self._updated_ms) / 1_000 * self._rate

@@ -37,7 +37,7 @@ class QuotaKind(StrEnum):
     MUTATION = "controller_mutation_rate"
 
 
-class Client(NamedTuple):
+class QuotaClient(NamedTuple):
     """The sender of a request: the principal's name and the client id, which may be empty."""
 
     user: str
@@ -62,9 +62,9 @@ class QuotaTable:
             kind for kind in QuotaKind if any(kind.value in values for values in quotas.values())
         )
         """The kinds for which at least one quota exists."""
-        self._resolved: dict[tuple[QuotaKind, Client], Quota | None] = {}
+        self._resolved: dict[tuple[QuotaKind, QuotaClient], Quota | None] = {}
 
-    def find(self, kind: QuotaKind, client: Client) -> Quota | None:
+    def find(self, kind: QuotaKind, client: QuotaClient) -> Quota | None:
         """Return the client's quota of this kind, or None if it has none."""
         key = kind, client
         try:
@@ -75,7 +75,7 @@ class QuotaTable:
             quota = self._resolved[key] = self._look_up(kind, client)
             return quota
 
-    def _look_up(self, kind: QuotaKind, client: Client) -> Quota | None:
+    def _look_up(self, kind: QuotaKind, client: QuotaClient) -> Quota | None:
         user, client_id = client.user, client.client_id
         pair, by_user, by_client = (user, client_id), (user, None), (None, client_id)
         candidates: tuple[tuple[QuotaEntity, tuple[str | None, str | None]], ...] = (

@@ -1,7 +1,7 @@
 """Declares the rights that an API needs, as operations on the resources of Kafka's ACLs.
 
-A *right* is a permission that ACLs grant. Each request handler lists its rights as `Access` values,
-which permissions.py enforces.
+A *right* is a permission that ACLs grant. Each request handler lists its rights as `RequiredAccess`
+values, which permissions.py enforces.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ottla.core.security.acls import ResourceType as ResourceType
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class RequiredAccess:
     """An operation that a client needs for a request, on the resources that the request names.
 
     docs/reference/rights.md lists all of them.
@@ -23,9 +23,9 @@ class Access:
 
     operation: Operation
     resource: ResourceType
-    or_cluster: Operation | None = None
+    or_cluster_operation: Operation | None = None
     """An operation on the cluster that also grants the access."""
-    or_any_topic: Operation | None = None
+    or_any_topic_operation: Operation | None = None
     """An operation that also grants the access if the client may apply it to some topic, whether
     that topic exists or not. Only `Permission` honours it.
     """
@@ -44,7 +44,7 @@ class Access:
     """
 
 
-DESCRIBE_CLUSTER_OPERATIONS: Final = Access(
+DESCRIBE_CLUSTER_OPERATIONS_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,
     ResourceType.CLUSTER,
     checked_by_handler=True,

@@ -9,7 +9,8 @@ request is checked.
 ottla/core/security/authorization.py. *Groups* here are groups of users (`Group:name` in ACLs), not
 consumer groups. A client belongs to the groups in its login token, and to the groups that the
 cluster assigns to its principal. Decisions are cached until an ACL or such an assignment changes.
-Connections with the same principal, address and token groups share one cache, a `Rights` object.
+Connections with the same principal, address and token groups share one cache, a
+`CachedAccessDecisions` object.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from weakref import WeakValueDictionary
 
 from broker.api import resolved
 from broker.api.security.access import Operation, ResourceType
-from broker.api.security.session import Rights, Session
+from broker.api.security.session import CachedAccessDecisions, Session
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.staging import RECORDS_PER_STEP
 from controller.metadata.state import AclAdded, AclRemoved
@@ -39,7 +40,7 @@ ACLS_PER_GC_FREEZE: Final = 2_000
 """The step size for `GcFreezer`, which exempts long-lived objects such as ACLs from garbage
 collection.
 """
-NAME_CHARACTERS_MAX: Final = 255
+CACHED_NAME_CHARACTERS_MAX: Final = 255
 """Decisions about resources with longer names are not remembered."""
 
 
@@ -126,9 +127,9 @@ class AclAuthorizer:
         """
         self._acl_count = len(cache.state.acls)
         self._gc_freezer = GcFreezer(ACLS_PER_GC_FREEZE)
-        self._rights: WeakValueDictionary[tuple[str, str, frozenset[str]], Rights] = (
-            WeakValueDictionary()
-        )
+        self._rights: WeakValueDictionary[
+            tuple[str, str, frozenset[str]], CachedAccessDecisions
+        ] = WeakValueDictionary()
         """The remembered rights by principal, address and groups, for as long as a connection uses
         them.
         """
@@ -173,20 +174,20 @@ class AclAuthorizer:
     def allows(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> bool:
-        rights = session.rights or self._rights_of(session)
+        rights = session.rights or self._cached_decisions_of(session)
         kind = (operation, resource)
         if name in rights.allowed[kind]:
             return True
         if name in rights.denied[kind]:
             return False
         allowed = self._client_rules(rights).decide(operation, resource, name).is_allowed
-        if len(name) <= NAME_CHARACTERS_MAX:
+        if len(name) <= CACHED_NAME_CHARACTERS_MAX:
             self._count_decision()
             (rights.allowed if allowed else rights.denied)[kind].add(name)
         return allowed
 
     def allows_any(self, session: Session, operation: Operation, resource: ResourceType) -> bool:
-        rights = session.rights or self._rights_of(session)
+        rights = session.rights or self._cached_decisions_of(session)
         kind = (operation, resource)
         allowed = rights.any_allowed.get(kind)
         if allowed is None:
@@ -197,19 +198,19 @@ class AclAuthorizer:
     def decide(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> Decision:
-        rights = session.rights or self._rights_of(session)
+        rights = session.rights or self._cached_decisions_of(session)
         return self._client_rules(rights).decide(operation, resource, name)
 
-    def _rights_of(self, session: Session) -> Rights:
+    def _cached_decisions_of(self, session: Session) -> CachedAccessDecisions:
         """Attach the shared cache of decisions to the session, and return it."""
         key = (session.principal, session.host, session.groups)
         rights = self._rights.get(key)
         if rights is None:
-            rights = self._rights[key] = Rights(*key)
+            rights = self._rights[key] = CachedAccessDecisions(*key)
         session.rights = rights
         return rights
 
-    def _client_rules(self, rights: Rights) -> ClientRules:
+    def _client_rules(self, rights: CachedAccessDecisions) -> ClientRules:
         """Return the ACL rules that apply to this client and its groups."""
         if rights.rules is None:
             groups = rights.groups.union(self._assigned_groups.get(rights.principal, ()))

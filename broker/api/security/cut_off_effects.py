@@ -18,7 +18,7 @@ SIMILAR_PRINCIPALS_MAX: Final = 5
 PRINCIPALS_PER_CHANGE_MAX: Final = 10
 
 
-class CutOffEffects:
+class BlockedUserDisconnects:
     """How many connections and console sessions each recent cut-off of a user has ended."""
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class CutOffEffects:
         """
         self.by_principal: dict[str, CutOffEffect] = {}
 
-    def on_cut_off(
+    def on_users_blocked(
         self, principals: Collection[str], connected: Collection[str], key: Callable[[str], str]
     ) -> None:
         """End the console sessions of these principals, and record the effects of their cut-offs.

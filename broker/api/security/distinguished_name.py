@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 
 _LONG_LENGTH_BIT: Final = 0x80
 """With this bit, the other bits count the bytes of an element's length (X.690, 8.1.3)."""
-_KEYWORDS: Final = {
+_KEYWORDS_BY_OID: Final = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
     "2.5.4.7": "L",
@@ -35,7 +35,7 @@ _KEYWORDS: Final = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-_ENCODINGS: Final = {
+_TEXT_ENCODINGS_BY_TAG: Final = {
     12: "utf-8",  # UTF8String
     19: "latin-1",  # PrintableString
     20: "latin-1",  # T61String
@@ -48,7 +48,7 @@ _VERSION_TAG: Final = 0xA0
 _SPECIAL_CHARACTERS: Final = re.compile(r'[,=+<>#;"\\]')
 
 
-class _Element(NamedTuple):
+class _DerElement(NamedTuple):
     tag: int
     content: bytes
     encoding: bytes
@@ -62,14 +62,16 @@ def subject_name(certificate: bytes) -> str:
     Raises ValueError if `certificate` is not in DER.
     """
     try:
-        to_be_signed = next(_elements(next(_elements(certificate)).content))
-        fields = list(_elements(to_be_signed.content))
+        to_be_signed = next(_der_elements(next(_der_elements(certificate)).content))
+        fields = list(_der_elements(to_be_signed.content))
         if fields[0].tag == _VERSION_TAG:
             del fields[0]
         _serial_number, _signature, _issuer, _validity, subject, *_ = fields
         parts = [
-            "+".join(_format_attribute(attribute.content) for attribute in _elements(part.content))
-            for part in _elements(subject.content)
+            "+".join(
+                _format_attribute(attribute.content) for attribute in _der_elements(part.content)
+            )
+            for part in _der_elements(subject.content)
         ]
     except (IndexError, StopIteration, ValueError):
         raise ValueError("the subject of the certificate cannot be read") from None
@@ -77,9 +79,9 @@ def subject_name(certificate: bytes) -> str:
 
 
 def _format_attribute(content: bytes) -> str:
-    kind, value = _elements(content)
+    kind, value = _der_elements(content)
     number = _format_oid(kind.content)
-    keyword, encoding = _KEYWORDS.get(number), _ENCODINGS.get(value.tag)
+    keyword, encoding = _KEYWORDS_BY_OID.get(number), _TEXT_ENCODINGS_BY_TAG.get(value.tag)
     if keyword is None or encoding is None:
         return f"{keyword or number}=#{value.encoding.hex()}"
     return f"{keyword}={_escape_value(value.content.decode(encoding, 'replace'))}"
@@ -108,7 +110,7 @@ def _format_oid(content: bytes) -> str:
     return ".".join(map(str, (first, second, *numbers[1:])))
 
 
-def _elements(encoded: bytes) -> Iterator[_Element]:
+def _der_elements(encoded: bytes) -> Iterator[_DerElement]:
     """Yield the consecutive elements in `encoded`. DER has no elements of unknown length."""
     start = 0
     while start < len(encoded):
@@ -121,5 +123,5 @@ def _elements(encoded: bytes) -> Iterator[_Element]:
         end = content_start + length
         if end > len(encoded):
             raise ValueError("an element is incomplete")
-        yield _Element(encoded[start], encoded[content_start:end], encoded[start:end])
+        yield _DerElement(encoded[start], encoded[content_start:end], encoded[start:end])
         start = end

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from broker.control.commands import bounded_timeout
+from broker.control.commands import clamp_client_timeout_ms
 from ottla.protocol.api import ApiKey
 
-FORWARDED: Final = frozenset(
+FORWARDED_APIS: Final = frozenset(
     {
         ApiKey.ADD_RAFT_VOTER,
         ApiKey.ALTER_CLIENT_QUOTAS,
@@ -42,7 +42,7 @@ FORWARDED: Final = frozenset(
 """The APIs whose changes the controller makes. Renewing and expiring a delegation token are not
 among them, because the controller itself decides who may do that.
 """
-CATCH_UP_MS: Final = 30_000
+DEFAULT_METADATA_WAIT_MS: Final = 30_000
 """How long a request without its own time-out waits for current metadata."""
 ON_DEMAND_CATCH_UP_MS: Final = 2_000
 """How long a request waits for current metadata before it creates topics on demand. If the wait
@@ -50,6 +50,6 @@ times out, the client retries.
 """
 
 
-def catch_up_ms(request: Any) -> int:
+def metadata_wait_ms(request: Any) -> int:
     """Return how long a forwarded request waits for current metadata."""
-    return bounded_timeout(getattr(request, "timeout_ms", CATCH_UP_MS))
+    return clamp_client_timeout_ms(getattr(request, "timeout_ms", DEFAULT_METADATA_WAIT_MS))

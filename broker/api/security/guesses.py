@@ -27,7 +27,7 @@ DELAY_MS_MAX: Final = 3_000
 """The longest delay. It is well below the time after which clients give up a new connection."""
 FAILURE_DECAY_MS: Final = 10_000
 """Each count falls by one in this time."""
-DOUBLINGS_MAX: Final = 8
+DELAY_DOUBLINGS_MAX: Final = 8
 KEYS_MAX: Final = 10_000
 """The most keys in each table. The key that was unused for the longest time is forgotten."""
 
@@ -48,7 +48,7 @@ class _FailureCounts:
         self._free = free
         self._zero_ms: OrderedDict[int, int] = OrderedDict()
 
-    def doublings(self, key: int, now_ms: int) -> int:
+    def delay_doublings(self, key: int, now_ms: int) -> int:
         """Return how often the base delay is doubled for this key, or 0 for no delay."""
         # The current number of failures: the time until it is 0, in decay periods, rounded up.
         count = -((now_ms - self._zero_ms.get(key, now_ms)) // FAILURE_DECAY_MS)
@@ -56,7 +56,7 @@ class _FailureCounts:
 
     def add(self, key: int, now_ms: int) -> None:
         zero_ms = max(self._zero_ms.get(key, now_ms), now_ms) + FAILURE_DECAY_MS
-        latest_ms = now_ms + (self._free + DOUBLINGS_MAX - 1) * FAILURE_DECAY_MS
+        latest_ms = now_ms + (self._free + DELAY_DOUBLINGS_MAX - 1) * FAILURE_DECAY_MS
         _put_in_lru_table(self._zero_ms, key, min(zero_ms, latest_ms))
 
 
@@ -85,7 +85,7 @@ class PasswordGuessLimiter:
             (self._by_user, hash(user)),
         ]
         delaying_counts = counts[:1] if pair in self._known_pairs else counts
-        doublings = max(failures.doublings(key, now_ms) for failures, key in delaying_counts)
+        doublings = max(failures.delay_doublings(key, now_ms) for failures, key in delaying_counts)
         if is_right:
             _put_in_lru_table(self._known_pairs, pair, None)
         else:

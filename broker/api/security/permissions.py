@@ -8,9 +8,9 @@ parts.
 If a topic, a group or a transactional id is refused, the entries that refer to it are removed from
 the request. If the whole request is about the refused resource, such as a commit to a group,
 nothing is left. Resources that do not appear in the request are authorized by its handler
-(`Access.checked_by_handler`).
+(`RequiredAccess.checked_by_handler`).
 
-Handlers check those resources with a `Permission`.
+Handlers check those resources with a `PermissionChecker`.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import Authorizer
-from broker.api.security.session import AccessKind, Session
+from broker.api.security.session import OperationAndResourceType, Session
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.entities import EntityType, paths, split, values
@@ -33,7 +33,7 @@ TopicNameResolver: TypeAlias = Callable[[Uuid], str | None]
 class AccessCheck(NamedTuple):
     """One field of a request whose resources need an operation."""
 
-    kind: AccessKind
+    kind: OperationAndResourceType
     get: Callable[[Any], Any]
     """Returns the field of a request: a name or an id, a list of them, or a list of structures that
     each contain one.
@@ -43,14 +43,14 @@ class AccessCheck(NamedTuple):
 
     It is None if `get` returns names or ids directly.
     """
-    has_ids: bool
+    has_topic_ids: bool
     """Whether the field has topic ids instead of names."""
-    or_cluster: Operation | None
+    or_cluster_operation: Operation | None
     """An operation on the cluster that also grants the access, if any."""
 
 
 def access_checks(
-    access: Sequence[Access], request_type: type[Any], version: int
+    access: Sequence[RequiredAccess], request_type: type[Any], version: int
 ) -> Iterator[AccessCheck]:
     """Yield the checks for a request that needs `access`."""
     for right in access:
@@ -62,15 +62,18 @@ def access_checks(
                 kind,
                 lambda _: CLUSTER_NAME,
                 get_name=None,
-                has_ids=False,
-                or_cluster=right.or_cluster,
+                has_topic_ids=False,
+                or_cluster_operation=right.or_cluster_operation,
             )
             continue
         for entity_type, path in paths(request_type, version):
-            if entity_type in ENTITY_TYPES[right.resource]:
+            if entity_type in ENTITY_TYPES_BY_RESOURCE[right.resource]:
                 has_ids = entity_type is EntityType.TOPIC_ID
                 yield AccessCheck(
-                    kind, *_request_field_getters(request_type, path), has_ids, right.or_cluster
+                    kind,
+                    *_request_field_getters(request_type, path),
+                    has_ids,
+                    right.or_cluster_operation,
                 )
 
 
@@ -138,7 +141,7 @@ def _passes_check(
     return True
 
 
-REFUSAL_CODES: Final = {
+AUTHORIZATION_ERROR_CODES: Final = {
     ResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ResourceType.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
     ResourceType.CLUSTER: ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
@@ -147,7 +150,7 @@ REFUSAL_CODES: Final = {
     ResourceType.USER: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
     ResourceType.SUBJECT: ErrorCode.TOPIC_AUTHORIZATION_FAILED,  # Kafka has no code for it
 }
-ENTITY_TYPES: Final = {
+ENTITY_TYPES_BY_RESOURCE: Final = {
     ResourceType.TOPIC: (EntityType.TOPIC_NAME, EntityType.TOPIC_ID),
     ResourceType.GROUP: (EntityType.GROUP_ID,),
     ResourceType.TRANSACTIONAL_ID: (EntityType.TRANSACTIONAL_ID,),
@@ -160,7 +163,7 @@ RefusedPart: TypeAlias = tuple[Any, ErrorCode]
 def split_by_permission(
     authorizer: Authorizer,
     session: Session,
-    access: Sequence[Access],
+    access: Sequence[RequiredAccess],
     request: Any,
     version: int,
     topic_name: Callable[[Uuid], str | None],
@@ -175,51 +178,57 @@ def split_by_permission(
     refused: list[RefusedPart] = []
     for right in access:
         if right.checked_by_handler or (
-            right.or_cluster is not None
-            and authorizer.allows(session, right.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME)
+            right.or_cluster_operation is not None
+            and authorizer.allows(
+                session, right.or_cluster_operation, ResourceType.CLUSTER, CLUSTER_NAME
+            )
         ):
             continue
-        code = REFUSAL_CODES[right.resource]
+        code = AUTHORIZATION_ERROR_CODES[right.resource]
         if right.resource is ResourceType.CLUSTER:
             if authorizer.allows(session, right.operation, right.resource, CLUSTER_NAME):
                 continue
             return None, [(request, code)]
 
-        def is_allowed(named: str | Uuid, right: Access = right) -> bool:
+        def is_allowed(named: str | Uuid, right: RequiredAccess = right) -> bool:
             # Let other tasks run during a large request.
             pause()
             name = named if isinstance(named, str) else topic_name(named)
             return name is None or authorizer.allows(session, right.operation, right.resource, name)
 
-        request, parts = split(request, version, ENTITY_TYPES[right.resource], is_allowed)
+        request, parts = split(
+            request, version, ENTITY_TYPES_BY_RESOURCE[right.resource], is_allowed
+        )
         refused += [(part, code) for part in parts]
         if request is None:
             return None, refused
     return request, refused
 
 
-class Permission:
-    """Checks one `Access` of one client against single resources, for handlers that authorize by
-    themselves.
+class PermissionChecker:
+    """Checks one `RequiredAccess` of one client against single resources, for handlers that
+    authorize by themselves.
     """
 
     __slots__ = ("_access", "_authorizer", "_session", "has_all")
 
-    def __init__(self, authorizer: Authorizer, session: Session, access: Access) -> None:
+    def __init__(self, authorizer: Authorizer, session: Session, access: RequiredAccess) -> None:
         self._authorizer = authorizer
         self._session = session
         self._access = access
         self.has_all = (
             authorizer.allows_all
             or (
-                access.or_cluster is not None
+                access.or_cluster_operation is not None
                 and authorizer.allows(
-                    session, access.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME
+                    session, access.or_cluster_operation, ResourceType.CLUSTER, CLUSTER_NAME
                 )
             )
             or (
-                access.or_any_topic is not None
-                and authorizer.allows_any(session, access.or_any_topic, ResourceType.TOPIC)
+                access.or_any_topic_operation is not None
+                and authorizer.allows_any(
+                    session, access.or_any_topic_operation, ResourceType.TOPIC
+                )
             )
         )
         """Whether the client has the access to every resource of the type."""
@@ -237,4 +246,4 @@ class Permission:
         The code depends on the type of the resource, for example TOPIC_AUTHORIZATION_FAILED.
         """
         if not self.covers(name):
-            raise ProtocolError(REFUSAL_CODES[self._access.resource])
+            raise ProtocolError(AUTHORIZATION_ERROR_CODES[self._access.resource])

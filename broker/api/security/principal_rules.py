@@ -9,16 +9,16 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from broker.api.security.distinguished_name import subject_name
-from controller.decisions.expressions import compile_expression
+from controller.decisions.expressions import compile_regex
 
-_RULE: Final = re.compile(
+_RULE_PATTERN: Final = re.compile(
     r"DEFAULT|RULE:(?P<pattern>(?:\\.|[^\\/])*)/(?P<replacement>(?:\\.|[^\\/])*)/(?P<case>[LU]?)",
     re.DOTALL,
 )
-_SEPARATORS: Final = re.compile(r"[\s,]*")
-_RULE_END: Final = re.compile(r"\s*(?:,|\Z)")
-_NEXT_RULE: Final = re.compile(r"\s*,\s*(?=RULE:|DEFAULT)|\s*\Z")
-_REPLACEMENT_PART: Final = re.compile(
+_SEPARATORS_PATTERN: Final = re.compile(r"[\s,]*")
+_RULE_END_PATTERN: Final = re.compile(r"\s*(?:,|\Z)")
+_NEXT_RULE_PATTERN: Final = re.compile(r"\s*,\s*(?=RULE:|DEFAULT)|\s*\Z")
+_REPLACEMENT_PART_PATTERN: Final = re.compile(
     r"\\(?P<literal>.)|\$(?P<group>[0-9]+)|(?P<text>[^\\$]+)|\$", re.DOTALL
 )
 
@@ -76,7 +76,7 @@ class PrincipalRules:
         """
         name = subject_name(certificate)
         if not name:
-            _check_without_subject(certificate)
+            _check_empty_subject_allowed(certificate)
         user = self.user(name)
         if user is None:
             raise ValueError(f"no rule of ssl.principal.mapping.rules matches {name!r}")
@@ -93,7 +93,7 @@ class PrincipalRules:
         return None
 
 
-def _check_without_subject(certificate: bytes) -> None:
+def _check_empty_subject_allowed(certificate: bytes) -> None:
     """Raise ValueError if a certificate may not have an empty subject."""
     from cryptography import x509
 
@@ -110,11 +110,11 @@ def _check_without_subject(certificate: bytes) -> None:
 def _parse_rules(text: str) -> tuple[_Rule | None, ...]:
     """Parse the rules, and return them in their order. DEFAULT is returned as None."""
     rules: list[_Rule | None] = []
-    position = _match_end(_SEPARATORS.match(text))
+    position = _match_end(_SEPARATORS_PATTERN.match(text))
     while position < len(text):
-        match = _RULE.match(text, position)
-        if match is None or _RULE_END.match(text, match.end()) is None:
-            following = _NEXT_RULE.search(text, position)
+        match = _RULE_PATTERN.match(text, position)
+        if match is None or _RULE_END_PATTERN.match(text, match.end()) is None:
+            following = _NEXT_RULE_PATTERN.search(text, position)
             wrong = text[position : following.start() if following else None]
             raise ValueError(
                 f"'{wrong}' is not a rule; write DEFAULT or RULE:pattern/replacement/, and L or U "
@@ -124,7 +124,7 @@ def _parse_rules(text: str) -> tuple[_Rule | None, ...]:
             rules.append(None if match[0] == "DEFAULT" else _compile_rule(**match.groupdict()))
         except ValueError as error:
             raise ValueError(f"'{match[0]}' is wrong: {error}") from None
-        position = _match_end(_SEPARATORS.match(text, match.end()))
+        position = _match_end(_SEPARATORS_PATTERN.match(text, match.end()))
     if not rules:
         raise ValueError("there is no rule; write DEFAULT to keep the names of certificates")
     return tuple(rules)
@@ -136,9 +136,9 @@ def _match_end(match: re.Match[str] | None) -> int:
 
 
 def _compile_rule(pattern: str, replacement: str, case: str) -> _Rule:
-    compiled = compile_expression(pattern)
+    compiled = compile_regex(pattern)
     parts: list[str | int] = []
-    for part in _REPLACEMENT_PART.finditer(replacement):
+    for part in _REPLACEMENT_PART_PATTERN.finditer(replacement):
         if part["group"]:
             parts += _parse_group_reference(part["group"], compiled.groups)
         elif part[0] == "$":

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.api.quotas.client_quotas import client_of
-from broker.api.quotas.table import Client
+from broker.api.quotas.client_quotas import quota_client_of
+from broker.api.quotas.table import QuotaClient
 from broker.api.security.access import Operation, ResourceType
 from broker.ports.addresses import Address
 
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""
-AccessKind: TypeAlias = tuple[Operation, ResourceType]
+OperationAndResourceType: TypeAlias = tuple[Operation, ResourceType]
 """An operation and a resource type: a right without the name of the resource."""
 _connection_numbers: Final = itertools.count()
 
 
-def client_text(client_id: str | None, host: str, port: int) -> str:
+def client_log_label(client_id: str | None, host: str, port: int) -> str:
     """Return a client as log lines name it: ``client 'billing' at 10.0.0.7:51234``."""
     name = f"client {client_id!r}" if client_id else "client"
     return f"{name} at {Address(host, port)}"
@@ -39,7 +39,7 @@ def _ignore(what: str) -> None:
     """Do nothing, because a session without a connection has nothing to log or to end."""
 
 
-class Rights:
+class CachedAccessDecisions:
     """The cached access decisions for clients with the same principal, address and groups."""
 
     __slots__ = (
@@ -60,10 +60,10 @@ class Rights:
         """The groups that the client's token names, as in `Session.groups`."""
         self.rules: ClientRules | None = None
         """The client's ACL rules. None from a change of ACLs or groups until the next decision."""
-        self.allowed: defaultdict[AccessKind, set[str]] = defaultdict(set)
+        self.allowed: defaultdict[OperationAndResourceType, set[str]] = defaultdict(set)
         """The names of the resources to which access was allowed, by operation and type."""
-        self.denied: defaultdict[AccessKind, set[str]] = defaultdict(set)
-        self.any_allowed: dict[AccessKind, bool] = {}
+        self.denied: defaultdict[OperationAndResourceType, set[str]] = defaultdict(set)
+        self.any_allowed: dict[OperationAndResourceType, bool] = {}
 
     def forget(self) -> None:
         self.rules = None
@@ -174,13 +174,13 @@ class Session:
         """
         self.used_ns = 0
         """The event loop's time for this client that `LoopTimeByClient` has not collected yet."""
-        self.rights: Rights | None = None
+        self.rights: CachedAccessDecisions | None = None
         """The authorizer's cached decisions for this client. Only the authorizer uses them."""
-        self._quota_client: Client | None = None
+        self._quota_client: QuotaClient | None = None
         self._quota_client_id: str | None = None
 
     def __str__(self) -> str:
-        client = client_text(self.client_id, self.host, self.port)
+        client = client_log_label(self.client_id, self.host, self.port)
         return f"connection {self.connection_id} ({self.listener_name}, {client})"
 
     def authenticate(
@@ -202,7 +202,7 @@ class Session:
         self._quota_client = None
         self.routes.clear()
 
-    def limit_wait_ms(self, wait_ms: int, now_ms: int) -> int:
+    def cap_wait_at_login_expiry(self, wait_ms: int, now_ms: int) -> int:
         """Limit a request's wait for records, since none may be sent after the login expires."""
         return wait_ms if self.expires_ms is None else min(wait_ms, self.expires_ms - now_ms)
 
@@ -222,10 +222,10 @@ class Session:
         if self.on_close is not None:
             self.on_close(self.connection_id)
 
-    def quota_client(self, client_id: str | None) -> Client:
+    def quota_client(self, client_id: str | None) -> QuotaClient:
         """Return the client whose quotas apply to a request with this client id."""
         client = self._quota_client
         if client is None or client_id != self._quota_client_id:
-            client = self._quota_client = client_of(self.principal, client_id)
+            client = self._quota_client = quota_client_of(self.principal, client_id)
             self._quota_client_id = client_id
         return client

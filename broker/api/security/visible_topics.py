@@ -12,11 +12,11 @@ import re
 from collections.abc import Container, Set
 from typing import Final
 
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import Authorizer
-from broker.api.security.permissions import Permission
+from broker.api.security.permissions import PermissionChecker
 from broker.api.security.session import Session
-from ottla.core.health.problems import encode_within_limit
+from ottla.core.health.problems import encode_report_within_limit
 from ottla.core.health.steps import Action, manual_step, steps_as_json
 
 HIDDEN_NAME_PLACEHOLDER: Final = "<hidden>"
@@ -24,16 +24,16 @@ REMEDY_STEP_FOR_HIDDEN_TOPICS: Final = manual_step(
     Action.INVESTIGATE, "a user who may describe all topics sees its cause and remedy"
 )
 """Replaces the steps of a problem that concerns hidden topics."""
-DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
-_SEE_TOPIC_NAME_ACCESS: Final = Access(
-    Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER
+DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(Operation.DESCRIBE, ResourceType.TOPIC)
+_SEE_TOPIC_NAME_ACCESS: Final = RequiredAccess(
+    Operation.DESCRIBE, ResourceType.TOPIC, or_cluster_operation=Operation.ALTER
 )
 """The right to see a topic's name.
 
 Alter on the cluster is enough, because such a user can grant itself any right, and must see the
 topics that it restores from the archive.
 """
-_LIST_PATTERN: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
+_TOPIC_LIST_PATTERN: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
 """Matches a list of topics or partitions as `ottla.core.health.problems.named` writes it.
 
 The list may name topics that exist only in the archive (the cluster's backup storage).
@@ -45,7 +45,7 @@ _TOPIC_ARGUMENT_PATTERN: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+
 """Matches a topic in the command of a remedy."""
 
 
-class VisibleTopics:
+class TopicNameMasker:
     """Masks the names of the topics that one user may not see.
 
     `existing` has the names of all topics of the cluster.
@@ -56,9 +56,9 @@ class VisibleTopics:
         authorizer: Authorizer,
         session: Session,
         existing: Container[str],
-        access: Access = _SEE_TOPIC_NAME_ACCESS,
+        access: RequiredAccess = _SEE_TOPIC_NAME_ACCESS,
     ) -> None:
-        self.covers = Permission(authorizer, session, access).covers
+        self.covers = PermissionChecker(authorizer, session, access).covers
         self._existing = existing
 
     def name(self, topic: str) -> str:
@@ -77,7 +77,7 @@ class VisibleTopics:
             return self.name(found[0]) if found[0] in self._existing else found[0]
 
         sentence = _TOPIC_ARGUMENT_PATTERN.sub(lambda found: self.name(found[0]), sentence)
-        return _PARTITION_PATTERN.sub(mask_partition, _LIST_PATTERN.sub(mask_list, sentence))
+        return _PARTITION_PATTERN.sub(mask_partition, _TOPIC_LIST_PATTERN.sub(mask_list, sentence))
 
     def report(self, report: str) -> str:
         """Return a result of `encode_problems` without the hidden topics.
@@ -95,7 +95,7 @@ class VisibleTopics:
                     remedy=REMEDY_STEP_FOR_HIDDEN_TOPICS.text,
                     steps=steps_as_json([REMEDY_STEP_FOR_HIDDEN_TOPICS]),
                 )
-        return encode_within_limit(entries)
+        return encode_report_within_limit(entries)
 
     def _mentions_hidden_topic(self, remedy: str, masked: Set[str]) -> bool:
         """Return whether a remedy contains the name of a hidden topic.

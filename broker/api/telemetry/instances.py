@@ -29,7 +29,7 @@ from ottla.core.identifiers import Uuid
 INSTANCES_MAX: Final = 10_000
 EXPIRY_MS_MIN: Final = 60_000
 _PUSH_INTERVALS_UNTIL_EXPIRY: Final = 3
-_SWEEP_MS: Final = 10_000
+_EXPIRY_CHECK_INTERVAL_MS: Final = 10_000
 _RESUBSCRIBE_CODES: Final = frozenset(
     {ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE}
 )
@@ -47,23 +47,24 @@ class ClientInstance:
     """The version of the subscriptions from which `wanted` was computed."""
     seen_ms: int
     """The time of the instance's last request."""
-    last_get_ms: int | None = None
+    last_subscription_request_ms: int | None = None
     pushed_ms: int | None = None
-    may_push_at_once: bool = True
+    is_first_push_pending: bool = True
     """Whether the client has not pushed since it got its subscription."""
     terminating: bool = False
     last_error: ErrorCode = ErrorCode.NONE
 
-    def check_get(self, now_ms: int) -> None:
+    def check_subscription_request_rate(self, now_ms: int) -> None:
         """Raise THROTTLING_QUOTA_EXCEEDED if the client gets its subscription too early."""
         last_ms = max(
-            (t for t in (self.last_get_ms, self.pushed_ms) if t is not None), default=None
+            (t for t in (self.last_subscription_request_ms, self.pushed_ms) if t is not None),
+            default=None,
         )
         is_early = last_ms is not None and now_ms - last_ms < self.wanted.interval_ms
         if is_early and self.last_error not in _RESUBSCRIBE_CODES:
             raise _too_early_error()
-        self.last_get_ms = now_ms
-        self.may_push_at_once = True
+        self.last_subscription_request_ms = now_ms
+        self.is_first_push_pending = True
         self.last_error = ErrorCode.NONE
 
     def check_push(self, now_ms: int, *, terminating: bool) -> None:
@@ -74,9 +75,9 @@ class ClientInstance:
                 ErrorCode.INVALID_REQUEST, "the client has already reported that it terminates"
             )
         is_due = self.pushed_ms is None or now_ms - self.pushed_ms >= self.wanted.interval_ms
-        if self.may_push_at_once or is_due:
+        if self.is_first_push_pending or is_due:
             self.pushed_ms = now_ms
-            self.may_push_at_once = False
+            self.is_first_push_pending = False
         elif not terminating:
             raise _too_early_error()
         self.terminating = terminating
@@ -121,7 +122,7 @@ class ClientInstances:
         The instance is created anew if it is unknown or if the subscriptions have changed. The
         client may then get its subscription and push at once.
         """
-        self.maybe_sweep(now_ms)
+        self.maybe_remove_expired(now_ms)
         instance = self._instances.get(instance_id)
         if instance is None or instance.version != self._version:
             subscription = self._subscriptions.wanted(client)
@@ -141,9 +142,9 @@ class ClientInstances:
         self._instances.move_to_end(instance_id)
         return instance
 
-    def maybe_sweep(self, now_ms: int) -> bool:
+    def maybe_remove_expired(self, now_ms: int) -> bool:
         """Remove expired instances, at most once in ten seconds. Return whether the check ran."""
-        if self._swept_ms is not None and now_ms - self._swept_ms < _SWEEP_MS:
+        if self._swept_ms is not None and now_ms - self._swept_ms < _EXPIRY_CHECK_INTERVAL_MS:
             return False
         self._swept_ms = now_ms
         expired = [key for key, instance in self._instances.items() if instance.is_expired(now_ms)]

@@ -30,7 +30,7 @@ Attributes = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class DataPoint:
     """One number. `is_delta` means that it is added to the previous value."""
 
     name: str
@@ -44,7 +44,7 @@ class Point:
 class DecodedPush:
     """The content of one push."""
 
-    points: list[Point] = field(default_factory=list)
+    points: list[DataPoint] = field(default_factory=list)
     resource: dict[str, str] = field(default_factory=dict)
     left_out: int = 0
     """The number of dropped points: those that exceed a limit, are neither gauges nor sums, or were
@@ -116,7 +116,7 @@ def _read_metric(
             decoded.left_out += 1
             continue
         decoded.points.append(
-            Point(
+            DataPoint(
                 metric.name,
                 tuple(_attributes(point.attributes)),
                 value,

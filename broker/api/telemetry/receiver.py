@@ -15,7 +15,7 @@ from typing import Final
 
 from broker.api.telemetry.instances import ClientInstance, ClientInstances
 from broker.api.telemetry.otlp import DecodedPush, decode_push
-from broker.api.telemetry.series import CLIENT_SERIES_MAX, ClientSeries
+from broker.api.telemetry.series import CLIENT_SERIES_MAX, ClientSeriesStore
 from broker.api.telemetry.subscriptions import Subscriptions
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import CLIENT_METRICS
@@ -35,7 +35,7 @@ ACCEPTED_COMPRESSIONS: Final = (
 """The compression types that clients may use, in order of preference. Uncompressed metrics are also
 accepted, as in Kafka."""
 _LOG_INTERVAL_MS: Final = 60_000
-_RESERVED_IDS: Final = frozenset({NIL_UUID, bytes(15) + b"\x01"})  # Kafka's Uuid.RESERVED
+_RESERVED_INSTANCE_IDS: Final = frozenset({NIL_UUID, bytes(15) + b"\x01"})  # Kafka's Uuid.RESERVED
 _RESOURCE_LABELS: Final = (
     "client_rack",
     "group_id",
@@ -81,7 +81,7 @@ class TelemetryReceiver:
     def __init__(self, cache: MetadataCache, clock: Clock, *, bytes_max: int) -> None:
         self.bytes_max = bytes_max
         """The largest payload, both compressed and decompressed (telemetry.max.bytes)."""
-        self.series = ClientSeries()
+        self.series = ClientSeriesStore()
         self.instances = ClientInstances(self.series.remove)
         self.pushes: Counter[ErrorCode] = Counter()
         """The number of pushes, by result."""
@@ -99,7 +99,7 @@ class TelemetryReceiver:
         """Return the instance with the metrics to send. Raises THROTTLING_QUOTA_EXCEEDED."""
         now_ms = self._clock.now_ms()
         instance = self.instances.find(instance_id, client.selectors(instance_id), now_ms)
-        instance.check_get(now_ms)
+        instance.check_subscription_request_rate(now_ms)
         return instance
 
     async def push(
@@ -117,7 +117,7 @@ class TelemetryReceiver:
         INVALID_RECORD."""
         instance: ClientInstance | None = None
         try:
-            if instance_id in _RESERVED_IDS:
+            if instance_id in _RESERVED_INSTANCE_IDS:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the client instance id is empty or reserved"
                 )
@@ -134,7 +134,7 @@ class TelemetryReceiver:
             self.pushes[error.code] += 1
             if instance is not None:
                 instance.last_error = error.code
-            self._maybe_log(client, error)
+            self._maybe_log_damaged_payload(client, error)
             raise
         self.pushes[ErrorCode.NONE] += 1
         instance.last_error = ErrorCode.NONE
@@ -189,7 +189,7 @@ class TelemetryReceiver:
                 info[name] = decoded.resource[name]
         self.series.put(instance.instance_id, identity_labels, info, decoded.points)
 
-    def _maybe_log(self, client: TelemetryClient, error: ProtocolError) -> None:
+    def _maybe_log_damaged_payload(self, client: TelemetryClient, error: ProtocolError) -> None:
         """Log damaged payloads, at most one line per minute, since any client can send many."""
         now_ms = self._clock.now_ms()
         if error.code is not ErrorCode.INVALID_RECORD or (

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from broker.api.telemetry.otlp import Point
+from broker.api.telemetry.otlp import DataPoint
 from ottla.core.identifiers import Uuid
 
 SERIES_MAX: Final = 10_000
@@ -27,7 +27,7 @@ _Key: TypeAlias = tuple[str, Labels]  # of a series: its family's name, its labe
 
 
 @dataclass(slots=True)
-class ClientFamily:
+class ClientMetricFamily:
     """The series of one metric, of all clients."""
 
     is_counter: bool
@@ -45,7 +45,7 @@ class _Client:
     """
 
 
-class ClientSeries:
+class ClientSeriesStore:
     """The latest series of each client.
 
     Names are converted as by an OpenTelemetry collector, with underscores instead of dots:
@@ -60,7 +60,7 @@ class ClientSeries:
     def __init__(self) -> None:
         self.left_out = 0
         """How many series and clients were left out because of a limit, since the start."""
-        self._families: dict[str, ClientFamily] = {}
+        self._families: dict[str, ClientMetricFamily] = {}
         self._clients: dict[Uuid, _Client] = {}
         self._count = 0
 
@@ -76,7 +76,7 @@ class ClientSeries:
         instance_id: Uuid,
         identity: Mapping[str, str],
         info: Mapping[str, str],
-        points: Iterable[Point],
+        points: Iterable[DataPoint],
     ) -> None:
         """Apply a push of one client.
 
@@ -111,11 +111,11 @@ class ClientSeries:
         """Return the labels that describe each client with series."""
         return [client.info for client in self._clients.values()]
 
-    def families(self) -> list[tuple[str, ClientFamily]]:
+    def families(self) -> list[tuple[str, ClientMetricFamily]]:
         """Return each family with its name, which has no `_total`."""
         return [*self._families.items()]
 
-    def _maybe_put(self, client: _Client, key: _Key, point: Point) -> bool:
+    def _maybe_put(self, client: _Client, key: _Key, point: DataPoint) -> bool:
         """Store the point's value. Returns False if a limit or a conflicting type prevents it."""
         name, labels = key
         family = self._families.get(name)
@@ -127,7 +127,7 @@ class ClientSeries:
                 self.left_out += 1
                 return False
             if family is None:
-                family = self._families[name] = ClientFamily(point.is_counter)
+                family = self._families[name] = ClientMetricFamily(point.is_counter)
             client.keys.add(key)
             self._count += 1
             family.values[labels] = point.value

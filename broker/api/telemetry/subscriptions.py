@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import crc32c
 
-from controller.decisions.expressions import ClientMatch
+from controller.decisions.expressions import SubscriptionMatcher
 from ottla.core.configs.client_metrics_configs import (
     ALL_METRICS,
     INTERVAL_MS,
@@ -53,7 +53,7 @@ class MergedSubscription:
 class _Subscription:
     prefixes: frozenset[str]
     interval_ms: int
-    match: ClientMatch
+    match: SubscriptionMatcher
 
 
 class Subscriptions:
@@ -66,7 +66,7 @@ class Subscriptions:
                 subscription = _Subscription(
                     frozenset(split_list(values.get(METRICS, ""))),
                     int(values.get(INTERVAL_MS, INTERVAL_MS_DEFAULT)),
-                    ClientMatch(values.get(MATCH, "")),
+                    SubscriptionMatcher(values.get(MATCH, "")),
                 )
             except ValueError as error:
                 # The controller has validated the subscription, but it may run another release of

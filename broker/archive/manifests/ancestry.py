@@ -34,10 +34,10 @@ The limit exists because a file name has at most 255 bytes, and the name of a pi
 protects a manifest from deletion) contains the manifest's whole name.
 """
 
-_TERM: Final = re.compile(r"\.([0-9a-f]{8})([0-9a-f]{1,12})")
+_TERM_IN_KEY_PATTERN: Final = re.compile(r"\.([0-9a-f]{8})([0-9a-f]{1,12})")
 
 
-class Ancestry:
+class CoordinatorTermHistory:
     """Records the terms in the manifests that one coordinator writes."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class Ancestry:
         return unique + "".join(f".{term.term_id:08x}{term.last_generation:x}" for term in in_key)
 
 
-def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manifest) -> int:
+def last_shared_generation(own_key: str, own: Manifest, other_key: str, other: Manifest) -> int:
     """Return the last generation that two manifests are proven to share, or 0.
 
     Pass an empty manifest for one that is lost.
@@ -85,7 +85,10 @@ def _merge_terms(key: str, manifest: Manifest) -> list[Term]:
     terms = {
         stored.term_id: Term.FromString(stored.SerializeToString()) for stored in manifest.terms
     }
-    ends = [(int(i, 16), int(last, 16)) for i, last in _TERM.findall(key.rpartition("/")[2])]
+    ends = [
+        (int(i, 16), int(last, 16))
+        for i, last in _TERM_IN_KEY_PATTERN.findall(key.rpartition("/")[2])
+    ]
     if key and not ends:
         ends = [(crc32c(key.encode()), layout.generation_of(key) or 0)]
     first = 1

@@ -25,8 +25,8 @@ Terms:
 - `Work` runs a long function in slices, so that the function does not block the event loop.
 
 To *repack* is to copy live records out of objects that also contain deleted records. The *lag
-limit* is `ottla.archive.lag.max.ms`. `ArchiveView` is this broker's in-memory copy of the committed
-manifest.
+limit* is `ottla.archive.lag.max.ms`. `CommittedManifestCache` is this broker's in-memory copy of
+the committed manifest.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from broker.archive import membership, selection
-from broker.archive.cuts import CATCH_UP_MS_MAX, BrokerCall, Cut, CutReader
-from broker.archive.manifests.ancestry import Ancestry
+from broker.archive.cuts import CATCH_UP_MS_MAX, BrokerCall, ConsistentCutReader, Cut
+from broker.archive.manifests.ancestry import CoordinatorTermHistory
 from broker.archive.manifests.draft import ManifestDraft
 from broker.archive.manifests.leader_uploads import LAG_LIMIT_TO_THROTTLED_TIME_RATIO, LeaderUploads
 from broker.archive.manifests.repacking import Repacker
@@ -52,9 +52,9 @@ from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.membership import DivergedHistory, ForeignArchive
 from broker.archive.points import cluster_settings, expiry
 from broker.archive.uploads import planning
-from broker.archive.view import ArchiveView, KeyedManifest
+from broker.archive.view import CommittedManifestCache, KeyedManifest
 from broker.settings.archive import ArchiveSettings
-from controller.metadata.rules import finalized_level, level_fault
+from controller.metadata.rules import finalized_level, level_too_low_message
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
@@ -63,7 +63,7 @@ from ottla.core.health.problems import named
 from ottla.core.levels import Level
 from storage.archive import layout
 from storage.archive.manifests import read_message, write_message
-from storage.archive.packing import Packer, move_to_pages
+from storage.archive.packing import ObjectPacker, move_extents_to_pages
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Head, Manifest, RestorePoint, TopicDefaults
@@ -75,13 +75,13 @@ RETRY_MS_MIN: Final = 250
 CUT_ATTEMPTS: Final = 3
 SWEEP_GENERATIONS: Final = 20
 """A sweep is due after this many manifests."""
-POINT_ATTEMPTS: Final = 20
+RESTORE_POINT_ATTEMPTS: Final = 20
 NAMED_POINTS_MAX: Final = 1_000
-NAME_CHARACTERS_MAX: Final = 100
+POINT_NAME_CHARACTERS_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterAccess:
+class CoordinatorDependencies:
     """The parts of its broker that the coordinator uses."""
 
     cluster_id: str
@@ -102,7 +102,7 @@ class _NextManifestTriggers(NamedTuple):
     When one changes, the next manifest begins at once.
     """
 
-    has_role: bool
+    is_archive_coordinator: bool
     restores: frozenset[tuple[bytes, bool]]
     """The topic id of each restore, and whether the restore is finished."""
 
@@ -116,8 +116,8 @@ class ArchiveCoordinator:
 
     def __init__(
         self,
-        cluster: ClusterAccess,
-        view: ArchiveView,
+        cluster: CoordinatorDependencies,
+        view: CommittedManifestCache,
         settings: ArchiveSettings,
         clock: Clock,
         chance: random.Random,
@@ -148,7 +148,7 @@ class ArchiveCoordinator:
         self._settings = settings
         self._clock = clock
         self._rng = chance
-        self._cut_reader = CutReader(
+        self._cut_reader = ConsistentCutReader(
             cluster.call, cluster.state, cluster.catch_up, self._archived_topics, self._is_backed_up
         )
         self._own_key: str | None = None
@@ -158,22 +158,24 @@ class ArchiveCoordinator:
         computed, or a later time.
         """
         self._history_suffix = ""
-        self._ancestry = Ancestry()
+        self._ancestry = CoordinatorTermHistory()
         self._flush_lock = asyncio.Lock()
         self._flushed_ms = clock.now_ms() - 1
         self._wakeup = asyncio.Event()
         self._uploads = LeaderUploads(cluster.call, settings)
         self._urgent_request_count = 0
-        self._last_triggers = _NextManifestTriggers(has_role=False, restores=frozenset())
+        self._last_triggers = _NextManifestTriggers(
+            is_archive_coordinator=False, restores=frozenset()
+        )
         view.subscribe(self._note_manifest)
 
     @property
-    def has_role(self) -> bool:
+    def is_archive_coordinator(self) -> bool:
         """Whether this broker is the archive coordinator."""
         state = self._cluster.state()
         return (
             coordinator_id(state) == self._cluster.node_id
-            and level_fault(state, Level.ARCHIVE, "") is None
+            and level_too_low_message(state, Level.ARCHIVE, "") is None
         )
 
     @property
@@ -192,7 +194,7 @@ class ArchiveCoordinator:
         """Begin the next manifest at once if this broker's role or the restores have changed."""
         restores = self._cluster.state().restores.values()
         triggers = _NextManifestTriggers(
-            self.has_role,
+            self.is_archive_coordinator,
             frozenset((restore.topic_id, restore.is_finished) for restore in restores),
         )
         if triggers != self._last_triggers:
@@ -207,14 +209,14 @@ class ArchiveCoordinator:
             self._wakeup.clear()
             interval_ms = self._settings.lag_ms_max // 2
             began_ms = self._clock.now_ms()
-            if not self.has_role:
-                self._note_outcome(None, None)
-            elif await self._try_advance(
-                is_routine=self._is_archiving_unhurried, repacks=not self.lag
+            if not self.is_archive_coordinator:
+                self._record_commit_outcome(None, None)
+            elif await self._try_commit_next_manifest(
+                is_routine=self._is_caught_up_without_restore, repacks=not self.lag
             ):
                 backoff.reset()
             else:
-                interval_ms = min(interval_ms, backoff.next_ms())
+                interval_ms = min(interval_ms, backoff.next_delay_ms())
             left_ms = began_ms + interval_ms - self._clock.now_ms()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(max(left_ms, 10) / 1000):
@@ -224,9 +226,9 @@ class ArchiveCoordinator:
 
     async def create_point(self, name: str) -> RestorePoint:
         """Make a restore point with all records that were acknowledged before the call."""
-        if not (0 < len(name) <= NAME_CHARACTERS_MAX and name.isprintable()):
+        if not (0 < len(name) <= POINT_NAME_CHARACTERS_MAX and name.isprintable()):
             raise invalid_request(
-                f"the name of a point has 1 to {NAME_CHARACTERS_MAX} printable characters"
+                f"the name of a point has 1 to {POINT_NAME_CHARACTERS_MAX} printable characters"
             )
         if self.sweeper.missing:
             raise invalid_request(
@@ -234,7 +236,7 @@ class ArchiveCoordinator:
                 "back, from a copy or from the bucket's earlier versions. Then run 'ottla backup "
                 "repair', which checks again; add --execute only if they are lost for good"
             )
-        for _ in range(POINT_ATTEMPTS):
+        for _ in range(RESTORE_POINT_ATTEMPTS):
             manifest = await self.advance(name=name)
             if manifest.points and manifest.points[-1].name == name:
                 return manifest.points[-1]
@@ -250,7 +252,7 @@ class ArchiveCoordinator:
         async with self._flush_lock:
             if self._flushed_ms < requested_ms:
                 began_ms = self._clock.now_ms()
-                if not await self._try_advance(is_last=True):
+                if not await self._try_commit_next_manifest(is_last=True):
                     raise invalid_request(str(self.error or self.obstacle))
                 self._flushed_ms = began_ms
 
@@ -272,7 +274,7 @@ class ArchiveCoordinator:
         head = self._cluster.state().archive_head
         key = self._new_manifest_key(history_id, manifest, head.manifest_key if head else "")
         await self._commit(key, manifest)
-        self._note_outcome(None, None)
+        self._record_commit_outcome(None, None)
         self._history_suffix = ""
         self._wakeup.set()
         self.maintenance_due.set()
@@ -280,13 +282,13 @@ class ArchiveCoordinator:
     # ---- one manifest
 
     @property
-    def _is_archiving_unhurried(self) -> bool:
+    def _is_caught_up_without_restore(self) -> bool:
         """Whether the archive keeps up, and no restore waits for the next manifest."""
         restores = self._cluster.state().restores.values()
         is_restoring = any(not restore.is_finished for restore in restores)
         return self.failing_since_ms is None and not self.lag and not is_restoring
 
-    async def _try_advance(
+    async def _try_commit_next_manifest(
         self, *, is_routine: bool = False, repacks: bool = False, is_last: bool = False
     ) -> bool:
         """Call `advance`, and record its error instead of raising it.
@@ -296,13 +298,13 @@ class ArchiveCoordinator:
         try:
             await self.advance(is_routine=is_routine, repacks=repacks, is_last=is_last)
         except (ArchiveError, ProtocolError) as error:
-            self._note_outcome(None, error if self.has_role else None)
+            self._record_commit_outcome(None, error if self.is_archive_coordinator else None)
         except Exception as error:  # the broker keeps serving, and keeps unarchived records
             logger.exception("the archive's next manifest failed")
-            self._note_outcome(None, ArchiveError(f"a bug, see the node's log: {error!r}"))
+            self._record_commit_outcome(None, ArchiveError(f"a bug, see the node's log: {error!r}"))
         return self.failing_since_ms is None
 
-    def _note_outcome(
+    def _record_commit_outcome(
         self, obstacle: str | None, error: ArchiveError | ProtocolError | None
     ) -> None:
         if obstacle is None and error is None:
@@ -343,7 +345,11 @@ class ArchiveCoordinator:
             self._urgent_request_count += 1
             self._uploads.hurry.set()
         async with self.writing:
-            if not (is_routine and self.has_role and self._manifest_published_here() is not None):
+            if not (
+                is_routine
+                and self.is_archive_coordinator
+                and self._manifest_published_here() is not None
+            ):
                 await self.check_role()
             previous_key, committed = await self._load_committed(is_routine=is_routine)
             if repacks and self.repacker.has_work:
@@ -356,19 +362,19 @@ class ArchiveCoordinator:
             if change is not None:
                 change(draft.manifest)
             for _ in range(CUT_ATTEMPTS):
-                cut = await self.take_cut()
+                cut = await self.read_consistent_cut()
                 if cut.obstacle is None:
                     break
             # The metadata is current: the cut has waited for it.
             self._require_role()
             state, topics = self._cluster.state(), await Work(self._archived_topics)
-            settings = await Work(partial(cluster_settings.snapshot, state))
+            settings = await Work(partial(cluster_settings.encode_current_settings, state))
             defaults = TopicDefaults(values=self._cluster.topic_defaults())
             draft.manifest.topic_defaults.CopyFrom(defaults)
             uploads = await draft.begin(state, topics, cut, self._cluster.log_config)
             await self._uploads.upload_all(draft, uploads, cut, is_routine=is_routine)
             self.lag, upload_obstacle = await Work(partial(draft.finish, cut, self._clock))
-            obstacle = cut.obstacle or upload_obstacle or _restore_obstacle(state)
+            obstacle = cut.obstacle or upload_obstacle or _internal_restore_obstacle(state)
             manifest, history_id = draft.manifest, committed.cluster_id or self._cluster.cluster_id
             if (
                 obstacle is None
@@ -388,10 +394,10 @@ class ArchiveCoordinator:
                     manifest_key=key,
                     lacks=obstacle or "",
                 )
-            await self._store_pages(manifest, settings)
+            await self._store_settings_and_pages(manifest, settings)
             await self.check_owner(is_routine=True)
             await self._commit(key, manifest, is_hurried=is_hurried)
-            self._note_outcome(obstacle or draft.error, None)
+            self._record_commit_outcome(obstacle or draft.error, None)
             if draft.has_progressed and self.lag:
                 self._wakeup.set()
             return manifest
@@ -404,7 +410,7 @@ class ArchiveCoordinator:
         because release 0.3.0 would treat them as complete.
         """
         state, since_ms, now_ms = self._cluster.state(), self.failing_since_ms, self._clock.now_ms()
-        if finalized_level(state) < Level.ARCHIVE_FORMAT_2 or _restore_obstacle(state):
+        if finalized_level(state) < Level.ARCHIVE_FORMAT_2 or _internal_restore_obstacle(state):
             return False
         pause_ms = self._settings.lag_ms_max // 4
         last_ms = expiry.created_ms(manifest.points[-1]) if manifest.points else 0
@@ -429,7 +435,7 @@ class ArchiveCoordinator:
             ),
         )
 
-    async def take_cut(self) -> Cut:
+    async def read_consistent_cut(self) -> Cut:
         """Read the offsets of all archived partitions at one consistent moment."""
         return await self._cut_reader.take(self.timestamp_ms(), self._rng.getrandbits(63))
 
@@ -451,8 +457,8 @@ class ArchiveCoordinator:
             if self._cluster.state().archive_head != head:
                 return True  # a newer manifest is committed, and its check has passed
             self._view.refuse(error)
-            if self.has_role:
-                self._note_outcome(None, error)
+            if self.is_archive_coordinator:
+                self._record_commit_outcome(None, error)
             raise
 
     async def check_role(self) -> None:
@@ -462,10 +468,10 @@ class ArchiveCoordinator:
 
     def _require_role(self) -> None:
         if (
-            fault := level_fault(self._cluster.state(), Level.ARCHIVE, "an archive needs")
+            fault := level_too_low_message(self._cluster.state(), Level.ARCHIVE, "an archive needs")
         ) is not None:
             raise invalid_request(fault)
-        if not self.has_role:
+        if not self.is_archive_coordinator:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
     def _manifest_published_here(self) -> Manifest | None:
@@ -494,13 +500,13 @@ class ArchiveCoordinator:
             self.maintenance_due.set()  # a sweep detects an incompletely copied archive
         return KeyedManifest(head.manifest_key, manifest)
 
-    async def _store_pages(self, manifest: Manifest, settings: bytes) -> None:
+    async def _store_settings_and_pages(self, manifest: Manifest, settings: bytes) -> None:
         """Store the cluster's settings and the manifest's new pages, together in one object.
 
         A page is a stored list of a partition's older extents (ranges of batches), which keeps the
         manifest small.
         """
-        packer = Packer(self._store, partial(self.new_data_key, manifest.generation))
+        packer = ObjectPacker(self._store, partial(self.new_data_key, manifest.generation))
         try:
             stored_settings = manifest.cluster_settings
             if not stored_settings.key or (stored_settings.size, stored_settings.crc32c) != (
@@ -508,8 +514,8 @@ class ArchiveCoordinator:
                 crc32c(settings),
             ):
                 manifest.cluster_settings.CopyFrom(await packer.add(settings))
-            for partition in await Work(partial(planning.partitions_due_for_paging, manifest)):
-                await move_to_pages(
+            for partition in await Work(partial(planning.partitions_due_for_extent_page, manifest)):
+                await move_extents_to_pages(
                     partition, packer, kept=planning.count_mergeable_extents(partition)
                 )
                 await asyncio.sleep(0)
@@ -528,7 +534,7 @@ class ArchiveCoordinator:
         now_ms = self._clock.now_ms()
         expiry.advance_expiry(
             manifest,
-            expiry.policy_of(self._settings),
+            expiry.retention_policy_of(self._settings),
             now_ms - self._ages_computed_ms,
             is_hurried=is_hurried,
             is_damaged=bool(self.sweeper.missing),
@@ -614,7 +620,7 @@ def _mark_partial_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> No
         manifest.points[-1].precedes_deletion = True
 
 
-def _restore_obstacle(state: ClusterState) -> str | None:
+def _internal_restore_obstacle(state: ClusterState) -> str | None:
     """Return an obstacle while an internal topic is being restored, or else None.
 
     A point without the offsets of the groups would be worse than no point.

@@ -20,7 +20,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from broker.archive import selection
-from broker.archive.cuts import TRANSACTION_TOPIC, Cut, LeaderOffsets
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC, Cut, LeaderOffsets
 from broker.archive.uploads import planning
 from broker.generated.archiving_pb2 import Range, RangeResult
 from controller.metadata.rules import finalized_level
@@ -28,7 +28,7 @@ from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
 from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
 from ottla.core.health.problems import named
 from ottla.core.levels import Level
-from storage.archive.manifests import read_location, read_message, read_page
+from storage.archive.manifests import read_bytes_at_location, read_message, read_page
 from storage.archive.packing import extent_truncated_at
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.config import LogConfig
@@ -55,7 +55,7 @@ class PendingUpload(NamedTuple):
     """The size of the log in bytes if it is uploaded whole, and otherwise 0."""
 
 
-class Shortfall(NamedTuple):
+class ManifestShortfall(NamedTuple):
     """What a finished draft lacks, compared with its cut."""
 
     lag: int
@@ -182,8 +182,8 @@ class ManifestDraft:
                 partition.Clear()  # an unclean election has lowered the end
                 partition.truncated_generation = self.manifest.generation
             if not (previous.is_tiered and config.is_tiered and partition.extents):
-                self._follow_log_start(partition, position)
-            next_range = planning.next_range(
+                self._raise_archived_start_offset(partition, position)
+            next_range = planning.next_upload_range(
                 partition, position, compacts=config.compacts, timestamp_ms=cut.timestamp_ms
             )
             if next_range is not None:
@@ -192,7 +192,7 @@ class ManifestDraft:
                 uploads.append(PendingUpload(f"{topic.name}-{index}", partition, next_range, size))
         return uploads
 
-    def _follow_log_start(self, partition: Partition, position: LeaderOffsets) -> None:
+    def _raise_archived_start_offset(self, partition: Partition, position: LeaderOffsets) -> None:
         """Raise the archived start offset past the records that the leader has deliberately
         deleted. Records that the leader has lost by accident stay in the archive.
 
@@ -220,7 +220,7 @@ class ManifestDraft:
                     self.error = f"{upload.name} cannot be uploaded: {result.error}"
                 else:
                     uploaded = Partition.FromString(result.partition)
-                    planning.add_uploaded(
+                    planning.add_uploaded_extents(
                         upload.partition, upload.range, uploaded, self._timestamp_ms
                     )
                     self.has_progressed |= (
@@ -240,7 +240,7 @@ class ManifestDraft:
         A named restore point keeps the records that are truncated.
         """
         partition = upload.partition
-        if upload.name == f"{TRANSACTION_TOPIC}-{upload.range.index}":
+        if upload.name == f"{TRANSACTION_STATE_TOPIC}-{upload.range.index}":
             # The transaction topic is never refilled from the archive, so its leader just uploads
             # anew. No point is named, because that point would keep all other topics for ever.
             logger.warning("%s: its leader lacks archived records, and uploads anew", upload.name)
@@ -291,7 +291,7 @@ class ManifestDraft:
         points[-1].keeps_tiered = True
         return f"the restore point '{points[-1].name}'"
 
-    def finish(self, cut: Cut, clock: Clock) -> Shortfall:
+    def finish(self, cut: Cut, clock: Clock) -> ManifestShortfall:
         """Apply retention, and return what the manifest still lacks."""
         lag, incomplete_partitions = 0, []
         expiry_ms, node_time = expiry_timestamp_ms(clock), partial(node_timestamp_ms, clock)
@@ -308,12 +308,12 @@ class ManifestDraft:
                 if config is not None:
                     planning.apply_retention(partition, config, expiry_ms, node_time)
         if not incomplete_partitions:
-            return Shortfall(lag, None)
+            return ManifestShortfall(lag, None)
         reason = (
             self.error
             or f"the upload of {named('partition', incomplete_partitions)} is not complete"
         )
-        return Shortfall(lag, reason)
+        return ManifestShortfall(lag, reason)
 
 
 async def truncate_archived_at(store: Store, partition: Partition, offset: int) -> None:
@@ -332,7 +332,7 @@ async def truncate_archived_at(store: Store, partition: Partition, offset: int) 
     shortened_extent = None
     for extent in tail:
         if extent.base_offset < offset < extent.end_offset:
-            data = await read_location(store, extent.location)
+            data = await read_bytes_at_location(store, extent.location)
             shortened_extent = await Work(partial(extent_truncated_at, extent, data, offset))
     planning.truncate(partition, tail, offset, shortened_extent)
 

@@ -28,11 +28,11 @@ ms.
 The interval between manifests takes half of the lag limit, which leaves a third for the rest of the
 upload.
 """
-UPLOAD_SLACK_MS: Final = 180_000
+UPLOAD_TIMEOUT_MARGIN_MS: Final = 180_000
 COMPACTED_UPLOAD_BYTES_PER_MS_MIN: Final = 1_000
 """The upload rate that the time-out assumes for compacted logs, which are uploaded whole. A leader
-also gets UPLOAD_SLACK_MS for its last objects. After the time-out, the manifest continues without
-that leader.
+also gets UPLOAD_TIMEOUT_MARGIN_MS for its last objects. After the time-out, the manifest continues
+without that leader.
 """
 
 
@@ -88,7 +88,7 @@ class LeaderUploads:
             sum(pending.whole_log_upload_bytes for pending in uploads)
             // COMPACTED_UPLOAD_BYTES_PER_MS_MIN
         )
-        timeout_ms = upload.duration_ms_max + UPLOAD_SLACK_MS + whole_ms
+        timeout_ms = upload.duration_ms_max + UPLOAD_TIMEOUT_MARGIN_MS + whole_ms
         try:
             response = await self._call(leader_id, pb.Request(upload=upload), timeout_ms)
         except ProtocolError as error:

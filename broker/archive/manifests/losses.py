@@ -20,7 +20,12 @@ from broker.archive.points.point_choice import time_text
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, iter_headers
-from storage.archive.manifests import latest_manifest, read_location, read_message, read_page
+from storage.archive.manifests import (
+    latest_manifest,
+    read_bytes_at_location,
+    read_message,
+    read_page,
+)
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
 from storage.process.slicing import Work, paced
@@ -30,7 +35,7 @@ COMPARED_BYTES_MAX: Final = 1 << 30
 NAMES_SHOWN_MAX: Final = 100
 
 
-def describe_take_over(latest: Manifest) -> str:
+def describe_take_over_losses(latest: Manifest) -> str:
     """Describe what a take-over leaves behind.
 
     `latest` is the last manifest of a history that has continued without this cluster.
@@ -42,7 +47,7 @@ def describe_take_over(latest: Manifest) -> str:
     )
 
 
-async def describe_retirement(store: Store, own: Manifest, cluster_id: str) -> list[str]:
+async def describe_retirement_losses(store: Store, own: Manifest, cluster_id: str) -> list[str]:
     """Describe what is lost if the cluster `cluster_id` is retired. Raises ArchiveError."""
     if (keyed_manifest := await latest_manifest(store, cluster_id)) is None:
         return [f"The archive has no manifest of cluster {cluster_id}."]
@@ -178,7 +183,7 @@ class _HistoryComparison:
         The rest of the header is left out, because a restore with `--download` changes the producer
         id, and with it the CRC.
         """
-        data = await read_location(self._store, extent.location)
+        data = await read_bytes_at_location(self._store, extent.location)
         self._read_bytes += len(data)
 
         def find() -> _BatchContent | None:

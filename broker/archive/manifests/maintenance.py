@@ -37,18 +37,18 @@ from broker.archive import membership
 from broker.archive.manifests import losses, retiring
 from broker.archive.manifests.coordinator import (
     ArchiveCoordinator,
-    ClusterAccess,
+    CoordinatorDependencies,
     check_point_name,
     invalid_request,
 )
 from broker.archive.manifests.repairing import ManifestRepair
-from broker.archive.manifests.sweeping import GRACE_GENERATIONS, PruneResult
-from broker.archive.manifests.takeover import find_sources, plan_inheritance
-from broker.archive.membership import ForeignArchive, OlderArchive
+from broker.archive.manifests.sweeping import DELETE_GRACE_GENERATIONS, PruneResult
+from broker.archive.manifests.takeover import find_source_manifests, plan_inherited_tiered_records
+from broker.archive.membership import ArchiveBehindCluster, ForeignArchive
 from broker.archive.points import expiry
 from broker.archive.uploads import planning
-from broker.archive.view import ArchiveView
-from controller.metadata.rules import finalized_level, level_fault
+from broker.archive.view import CommittedManifestCache
+from controller.metadata.rules import finalized_level, level_too_low_message
 from ottla.core.clock import Clock
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -70,7 +70,7 @@ A restore writes its pins before it creates its topics, so a new pin looks unuse
 """
 
 
-class _SeenHead(NamedTuple):
+class _ObservedGeneration(NamedTuple):
     """The latest generation of a history, and the time at which this process first saw it."""
 
     generation: int
@@ -92,9 +92,9 @@ class Maintenance:
 
     def __init__(
         self,
-        cluster: ClusterAccess,
+        cluster: CoordinatorDependencies,
         coordinator: ArchiveCoordinator,
-        view: ArchiveView,
+        view: CommittedManifestCache,
         clock: Clock,
     ) -> None:
         self._sweep_errors: list[str] = []
@@ -110,7 +110,7 @@ class Maintenance:
         self._last_repack_scan_ms: int | None = None
         # The time at which each of this cluster's pins was first seen unused, by the pin's key.
         self._unused_pins: dict[str, int] = {}
-        self._seen_heads: dict[str, _SeenHead] = {}
+        self._seen_heads: dict[str, _ObservedGeneration] = {}
         """The latest head of each history, by the history's id."""
         self._pins_freeable_at_ms: dict[str, int] = {}
         """By the id of a retired history: the time from which a prune can delete that history's
@@ -176,7 +176,7 @@ class Maintenance:
     async def retirement_losses(self, cluster_id: str) -> list[str]:
         """Describe the data that is lost if the cluster `cluster_id` is retired."""
         _, own_manifest = await self._coordinator.current()
-        return await losses.describe_retirement(self._store, own_manifest, cluster_id)
+        return await losses.describe_retirement_losses(self._store, own_manifest, cluster_id)
 
     def ms_until_pins_deletable(self, cluster_id: str) -> int:
         """Return the ms until `prune` can delete the pins of the retired cluster, or 0."""
@@ -197,7 +197,9 @@ class Maintenance:
         """Return for how long this process has seen `latest` as its history's last manifest."""
         now_ms, seen_head = self._clock.now_ms(), self._seen_heads.get(latest.cluster_id)
         if seen_head is None or seen_head.generation != latest.generation:
-            seen_head = self._seen_heads[latest.cluster_id] = _SeenHead(latest.generation, now_ms)
+            seen_head = self._seen_heads[latest.cluster_id] = _ObservedGeneration(
+                latest.generation, now_ms
+            )
         return now_ms - seen_head.first_seen_ms
 
     async def undelete(self, subject: str, *, is_trial: bool) -> str:
@@ -212,7 +214,7 @@ class Maintenance:
             nonlocal sentence
             for retirement in manifest.deletions.retirements:
                 if retirement.cluster_ids[0] == subject:
-                    retiring.end_retirement(manifest, retirement, is_cancelled=True)
+                    retiring.finalize_or_cancel_retirement(manifest, retirement, is_cancelled=True)
                     sentence = f"The restore points of cluster {subject} are kept."
                     return
             points = [*manifest.deletions.expired_points, *manifest.points]
@@ -253,11 +255,11 @@ class Maintenance:
         coordinator, before = self._coordinator, self._pruned_total
         async with self._lock:
             await self._complete_due_retirements(is_hurried=is_hurried)
-        await self._scan_for_repacking(await coordinator.advance(is_hurried=is_hurried))
+        await self._find_objects_to_repack(await coordinator.advance(is_hurried=is_hurried))
         while coordinator.repacker.has_work:
             await coordinator.advance(repacks=True)
         # A sweep keeps the objects of the most recent manifests, so commit enough new ones.
-        for _ in range(GRACE_GENERATIONS + 1):
+        for _ in range(DELETE_GRACE_GENERATIONS + 1):
             await coordinator.advance(is_hurried=is_hurried)
         await self._sweep(await self._retirements_of_silent_clusters())
         pruned = PruneResult(
@@ -327,7 +329,7 @@ class Maintenance:
                 self._pruned_total = PruneResult(
                     total.objects + pruned.objects, total.size + pruned.size
                 )
-                await self._release_pins(manifest, is_restoring=bool(restore_source_keys))
+                await self._delete_unused_pins(manifest, is_restoring=bool(restore_source_keys))
             except ArchiveError as error:
                 self._sweep_errors = [*self._sweep_errors[-1:], str(error)]
                 raise
@@ -353,11 +355,13 @@ class Maintenance:
                 has_waiting = True
                 continue
             end = partial(
-                retiring.end_retirement, retirement=retirement, is_cancelled=reason is not None
+                retiring.finalize_or_cancel_retirement,
+                retirement=retirement,
+                is_cancelled=reason is not None,
             )
             manifest = await self._coordinator.advance(change=end)
 
-    async def _release_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
+    async def _delete_unused_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
         """Delete the pins that this cluster has written, once it has not needed them for
         UNUSED_PIN_RETENTION_MS.
         """
@@ -374,7 +378,7 @@ class Maintenance:
             for pin in pins
             if pin.reader(own_ids)
             and not is_restoring
-            and (pin.name.endswith(membership.SEEDING_PIN_SUFFIX) or not reads_others)
+            and (pin.name.endswith(membership.UNFINISHED_RESTORE_PIN_SUFFIX) or not reads_others)
         }
         if deletable_keys := [
             key
@@ -394,9 +398,9 @@ class Maintenance:
                 or self._coordinator.repacker.error
                 or self._clock.now_ms() - self._last_repack_scan_ms >= period_ms
             ):
-                await self._scan_for_repacking(manifest)
+                await self._find_objects_to_repack(manifest)
 
-    async def _scan_for_repacking(self, manifest: Manifest) -> None:
+    async def _find_objects_to_repack(self, manifest: Manifest) -> None:
         """Find the objects that contain deleted records, so that later manifests repack them."""
         async with self._lock:  # a sweep could delete pages that are being read
             await self._coordinator.repacker.survey(self._view.manifest or manifest)
@@ -439,7 +443,7 @@ class Maintenance:
             own_manifest, is_behind = Manifest(), False
             try:
                 await coordinator.check_owner()
-            except OlderArchive:
+            except ArchiveBehindCluster:
                 own_manifest = self._view.manifest or own_manifest
             except ForeignArchive as error:
                 is_behind = isinstance(error, membership.DivergedHistory)
@@ -447,13 +451,18 @@ class Maintenance:
                 return []
             self._check_metadata_version("'ottla backup take-over' needs")
             state, new_id = self._cluster.state(), coordinator.new_history_id()
-            cut, sources = await coordinator.take_cut(), await find_sources(store, state)
+            cut, sources = (
+                await coordinator.read_consistent_cut(),
+                await find_source_manifests(store, state),
+            )
             if (head := state.archive_head) is not None:
                 own_manifest = sources.get(head.manifest_key, own_manifest)
             if not is_trial:  # pin the source manifests first, so that their objects stay
                 await self._replace_pins([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
-            inheritance = await plan_inheritance(store, state, tiered, cut, own_manifest, sources)
+            inheritance = await plan_inherited_tiered_records(
+                store, state, tiered, cut, own_manifest, sources
+            )
             sentences = [
                 f"This cluster backs up as {'a new cluster' if is_trial else new_id}, and uploads "
                 "its brokers' records anew.",
@@ -461,7 +470,7 @@ class Maintenance:
             ]
             if is_behind and sources:
                 first_source = next(iter(sources.values()))
-                sentences.append(losses.describe_take_over(first_source))
+                sentences.append(losses.describe_take_over_losses(first_source))
             sentences.extend(inheritance.sentences)
             if not is_trial:
                 await self._begin_history(new_id, inheritance.topics)
@@ -491,7 +500,7 @@ class Maintenance:
 
     def _check_metadata_version(self, subject: str) -> None:
         if (
-            fault := level_fault(self._cluster.state(), Level.ARCHIVE_FORMAT_2, subject)
+            fault := level_too_low_message(self._cluster.state(), Level.ARCHIVE_FORMAT_2, subject)
         ) is not None:
             raise invalid_request(fault)
 
@@ -504,7 +513,7 @@ class Maintenance:
         """
         try:
             return await self._repair(is_trial=is_trial)
-        except OlderArchive:  # another cluster may be continuing the history
+        except ArchiveBehindCluster:  # another cluster may be continuing the history
             sentences = await self.take_over(is_trial=is_trial)
         return sentences if is_trial else sentences + await self._repair(is_trial=False)
 
@@ -532,7 +541,10 @@ class Maintenance:
         try:
             await self._coordinator.check_owner()
         except DamagedObject as error:
-            if isinstance(error, OlderArchive) and finalized_level(state) >= Level.ARCHIVE_FORMAT_2:
+            if (
+                isinstance(error, ArchiveBehindCluster)
+                and finalized_level(state) >= Level.ARCHIVE_FORMAT_2
+            ):
                 raise
         if (head := self._cluster.state().archive_head) is None:
             return _RepairedManifest(Manifest(), [])
@@ -548,7 +560,7 @@ class Maintenance:
         manifest = planning.next_manifest(previous)
         manifest.generation = head.generation + 1
         manifest.topics.extend(previous.topics)
-        changes = await repair.apply(manifest, await self._coordinator.take_cut())
+        changes = await repair.apply(manifest, await self._coordinator.read_consistent_cut())
         return _RepairedManifest(manifest, sentences + changes)
 
 

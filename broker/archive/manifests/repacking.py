@@ -18,11 +18,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from broker.archive.manifests.extent_address import ExtentAddress
-from storage.archive.manifests import read_location, read_page
-from storage.archive.packing import Packer, store_page, trim_extent_start
+from storage.archive.manifests import read_bytes_at_location, read_page
+from storage.archive.packing import ObjectPacker, store_page, trim_extent_start
 from storage.archive.store import DamagedObject, Store, StoreError
 from storage.generated.archive_pb2 import Extent, Manifest
-from storage.process.slicing import Work, for_each
+from storage.process.slicing import Work, for_each_in_slices
 
 
 class Repacker:
@@ -82,7 +82,7 @@ class Repacker:
             ):
                 finished_pages.add(place)
 
-        await for_each(pages, check_page)
+        await for_each_in_slices(pages, check_page)
         self._partly_deleted_keys, self._finished_pages, self.error = (
             partly_deleted_keys,
             finished_pages,
@@ -100,8 +100,11 @@ class Repacker:
         """
         manifest, surveyed, is_changed = Manifest(), self._partly_deleted_keys, False
         manifest.CopyFrom(committed)
-        # A `Packer` collects byte strings and stores them together in new objects.
-        record_packer, page_packer = Packer(self._store, new_key), Packer(self._store, new_key)
+        # A `ObjectPacker` collects byte strings and stores them together in new objects.
+        record_packer, page_packer = (
+            ObjectPacker(self._store, new_key),
+            ObjectPacker(self._store, new_key),
+        )
         try:
             if manifest.cluster_settings.key in surveyed:
                 manifest.ClearField("cluster_settings")  # the coordinator stores them anew
@@ -133,7 +136,11 @@ class Repacker:
         return entry.location.key in self._partly_deleted_keys
 
     async def _repack_entry(
-        self, entry: Extent, start_offset: int, record_packer: Packer, page_packer: Packer
+        self,
+        entry: Extent,
+        start_offset: int,
+        record_packer: ObjectPacker,
+        page_packer: ObjectPacker,
     ) -> bool:
         """Copy an entry's records out of the surveyed objects. Return whether the entry has
         changed.
@@ -146,7 +153,7 @@ class Repacker:
             kept_extents = [extent for extent in extents if extent.end_offset > start_offset]
             for extent in kept_extents:
                 if extent.location.key in self._partly_deleted_keys:
-                    data = await read_location(self._store, extent.location)
+                    data = await read_bytes_at_location(self._store, extent.location)
                     data = await Work(partial(trim_extent_start, extent, data, start_offset))
                     extent.location.CopyFrom(await record_packer.add(data))
             if is_moved and entry.is_page:

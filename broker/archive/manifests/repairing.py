@@ -23,7 +23,7 @@ from broker.archive.manifests.extent_address import ExtentAddress
 from broker.archive.manifests.losses import join_many_names
 from broker.archive.uploads import planning
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.archive.manifests import read_location, read_message, read_page
+from storage.archive.manifests import read_bytes_at_location, read_message, read_page
 from storage.archive.packing import set_first_aborted_offset
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Page, Partition, RestorePoint
@@ -196,7 +196,7 @@ class ManifestRepair:
         if address not in self._intact_by_extent:
             self._intact_by_extent[address] = False
             with contextlib.suppress(DamagedObject):
-                await read_location(self._store, location)
+                await read_bytes_at_location(self._store, location)
                 self._intact_by_extent[address] = True
         return self._intact_by_extent[address]
 

@@ -42,7 +42,7 @@ async def plan_retirement(
 
     Raises ProtocolError with the reason if the history cannot be retired.
     """
-    if cluster_id in retired_ids(own):
+    if cluster_id in retired_history_ids(own):
         return None
     if cluster_id == (own.cluster_id or state.cluster_id):
         raise _invalid_request(
@@ -58,7 +58,7 @@ async def plan_retirement(
             f"cluster {cluster_id} has just written to the archive; stop it for good, and try "
             f"again after {time_text(silence_ms / 1000)}, twice its ottla.archive.lag.max.ms"
         )
-    known_ids = (own.cluster_id, *retired_ids(own))
+    known_ids = (own.cluster_id, *retired_history_ids(own))
     retirement = Retirement(
         cluster_ids=[
             history_id
@@ -83,7 +83,7 @@ async def reason_still_in_use(
     for restore in state.restores.values():
         if not restore.is_finished and layout.cluster_id_of_key(restore.manifest_key) == cluster_id:
             return f"a restore from cluster {cluster_id} is not finished"
-    known_ids = (own.cluster_id, *retired_ids(own), *retirement.cluster_ids)
+    known_ids = (own.cluster_id, *retired_history_ids(own), *retirement.cluster_ids)
     for pin in await list_pins(store, [cluster_id]):
         if pin.reader(known_ids) is None:
             return (
@@ -98,7 +98,7 @@ def silence_before_retirement_ms(latest: Manifest) -> int:
     return 2 * _deletion_policy(latest).lag_ms_max
 
 
-def retired_ids(own: Manifest) -> list[str]:
+def retired_history_ids(own: Manifest) -> list[str]:
     """Return the ids of the retired histories, including those whose retirement still waits."""
     waiting = (
         cluster_id
@@ -108,7 +108,9 @@ def retired_ids(own: Manifest) -> list[str]:
     return [*own.retired_cluster_ids, *waiting]
 
 
-def end_retirement(manifest: Manifest, retirement: Retirement, *, is_cancelled: bool) -> None:
+def finalize_or_cancel_retirement(
+    manifest: Manifest, retirement: Retirement, *, is_cancelled: bool
+) -> None:
     """Make a waiting retirement final, or cancel it."""
     if retirement in manifest.deletions.retirements:
         manifest.deletions.retirements.remove(retirement)
@@ -124,7 +126,7 @@ def _deletion_policy(latest: Manifest) -> Policy:
     """
     if latest.deletions.HasField("policy"):
         return latest.deletions.policy
-    policy = expiry.policy_of(ArchiveSettings())
+    policy = expiry.retention_policy_of(ArchiveSettings())
     times = [point.timestamp_ms for point in latest.points[-10:]]
     intervals = sorted(later - earlier for earlier, later in pairwise(times))
     median_ms = intervals[len(intervals) // 2] if intervals else 0

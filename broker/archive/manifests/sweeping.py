@@ -35,9 +35,9 @@ from storage.archive.layout import cluster_id_of_key
 from storage.archive.manifests import cluster_ids, read_message, read_page
 from storage.archive.store import DamagedObject, Store, StoreError
 from storage.generated.archive_pb2 import Extent, Manifest, Pin
-from storage.process.slicing import Work, for_each, paced
+from storage.process.slicing import Work, for_each_in_slices, paced
 
-GRACE_GENERATIONS: Final = 2
+DELETE_GRACE_GENERATIONS: Final = 2
 """An object stays for this many generations after the last manifest that refers to it, because
 brokers may still read an older manifest.
 """
@@ -86,11 +86,11 @@ class _ObjectReferences:
     def note(self, key: str, generation: int) -> None:
         self.objects[key] = max(generation, self.objects.get(key, 0))
 
-    def note_page(self, page: _ExtentPageReferences) -> None:
+    def add_page_references(self, page: _ExtentPageReferences) -> None:
         for key in page.keys or ():
             self.note(key, page.last_generation)
 
-    def note_extents(self, extents: Iterable[Extent], generation: int) -> None:
+    def add_extent_references(self, extents: Iterable[Extent], generation: int) -> None:
         for extent in paced(extents):
             location = extent.location
             if self.objects.get(key := location.key, 0) < generation:
@@ -135,7 +135,7 @@ class Sweeper:
         for topic in manifest.topics:
             references = self._backup_references if topic.is_backed_up else self._tiered_references
             for partition in paced(topic.partitions):
-                references.note_extents(partition.extents, generation)
+                references.add_extent_references(partition.extents, generation)
         self._scanned_manifest_keys.add(key)
 
     async def sweep(
@@ -157,7 +157,9 @@ class Sweeper:
         stored_sizes = {
             stored.key: stored.size async for stored in self._store.list(f"{self.history_id}/")
         }
-        recent_generations = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
+        recent_generations = range(
+            manifest.generation - DELETE_GRACE_GENERATIONS, manifest.generation + 1
+        )
         gone_reader_ids, unneeded, pinned = retired.union(gone), [], {key, *sources}
         # The highest generation of a pinned manifest that is lost. That manifest may have referred
         # to any object up to this generation.
@@ -216,12 +218,12 @@ class Sweeper:
                 ):
                     young_keys.append(name)
 
-        await for_each(sorted(stored_sizes.keys() - needed), classify)
+        await for_each_in_slices(sorted(stored_sizes.keys() - needed), classify)
         archived_ids = await cluster_ids(self._store) if retired else ()
         if members := retired.intersection(archived_ids):
             # Delete the objects that list the retired histories as members of the archive first, so
             # that no new restore from these histories begins.
-            await self._store.delete([*map(layout.member_key, sorted(members))])
+            await self._store.delete([*map(layout.cluster_member_key, sorted(members))])
         await self._delete(unneeded, FAILED_DELETES_MAX)
         with contextlib.suppress(StoreError):  # a bucket may lock objects during the deletion delay
             await self._delete(young_keys, 1)
@@ -261,10 +263,10 @@ class Sweeper:
             if key in kept or _generation_of_key(key) >= recent.stop
         }
         required_generations = {manifest.generation, *(point.generation for point in points)}
-        backed_up = await self._filter_references(
+        backed_up = await self._retain_needed_references(
             self._backup_references, required_generations, {*recent, *map(_generation_of_key, kept)}
         )
-        tiered = await self._filter_references(
+        tiered = await self._retain_needed_references(
             self._tiered_references,
             {manifest.generation},
             {*recent, *map(_generation_of_key, kept_with_tiered)},
@@ -275,7 +277,7 @@ class Sweeper:
         for key in sorted(keys - self._scanned_manifest_keys):
             await self.note(key, await read_message(self._store, Manifest, key))
 
-    async def _filter_references(
+    async def _retain_needed_references(
         self, references: _ObjectReferences, required: set[int], kept: set[int]
     ) -> _NeededKeys:
         """Return the objects that manifests of the `required` and `kept` generations may refer to.
@@ -304,7 +306,7 @@ class Sweeper:
                 except DamagedObject:
                     if is_required(*use):
                         raise
-        await for_each(references.pages.values(), references.note_page)
+        await for_each_in_slices(references.pages.values(), references.add_page_references)
         needed = _NeededKeys(required=set(), kept=set())
 
         def classify(key: str) -> None:
@@ -315,7 +317,7 @@ class Sweeper:
                 return
             needed.kept.add(key)
 
-        await for_each(references.objects, classify)
+        await for_each_in_slices(references.objects, classify)
         return needed
 
     def _first_referring_generation(self, key: str) -> int:

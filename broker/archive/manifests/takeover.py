@@ -30,7 +30,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from broker.archive.cuts import Cut
-from broker.archive.manifests.ancestry import shared_generation
+from broker.archive.manifests.ancestry import last_shared_generation
 from broker.archive.manifests.draft import truncate_archived_at
 from broker.archive.membership import history_id
 from broker.archive.notes import join_names
@@ -62,15 +62,15 @@ class _SourceManifest(NamedTuple):
     """Whether this manifest is the committed manifest or descends from it."""
 
 
-class _ChosenVersion(NamedTuple):
+class _InheritedPartition(NamedTuple):
     """The version of a partition that the new history inherits."""
 
     partition: Partition
-    refused_end_offset: int
+    uninherited_end_offset: int
     """The end of the offsets that are not inherited because they may be another cluster's, or 0."""
 
 
-async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]:
+async def find_source_manifests(store: Store, state: ClusterState) -> dict[str, Manifest]:
     """Return the archive's latest manifest and the committed manifest, by key.
 
     If the committed manifest is deleted, the restore points directly before and after the split are
@@ -83,7 +83,7 @@ async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]
         return sources
     latest_key, manifest = latest
     points = (*manifest.points, *manifest.deletions.expired_points)
-    split = shared_generation(head.manifest_key, Manifest(), latest_key, manifest)
+    split = last_shared_generation(head.manifest_key, Manifest(), latest_key, manifest)
     earlier = sorted(point.manifest_key for point in points if point.generation <= split)
     later = sorted(point.manifest_key for point in points if point.generation > split)
     for key in (head.manifest_key, *later[:1], *earlier[-1:]):
@@ -93,7 +93,7 @@ async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]
     return sources
 
 
-async def plan_inheritance(
+async def plan_inherited_tiered_records(
     store: Store,
     state: ClusterState,
     tiered: Sequence[TopicMetadata],
@@ -219,7 +219,7 @@ def _build_source(
     state: ClusterState, own: Manifest, key: str, manifest: Manifest
 ) -> _SourceManifest:
     head = state.archive_head
-    shared = shared_generation(head.manifest_key, own, key, manifest) if head else 0
+    shared = last_shared_generation(head.manifest_key, own, key, manifest) if head else 0
     continues_head = head is not None and shared == head.generation
     return _SourceManifest(manifest, _tiered_topics(manifest), shared, continues_head)
 
@@ -239,7 +239,7 @@ async def _choose_partition_version(
     local_start: int,
     *,
     is_refilling: bool,
-) -> _ChosenVersion:
+) -> _InheritedPartition:
     """Choose the source manifest from which a partition inherits its records.
 
     A version whose objects all exist is preferred. Among equals, the version wins that has the most
@@ -269,7 +269,7 @@ async def _choose_partition_version(
                 if rank > best_rank:
                     best, best_rank = candidate, rank
     best.compared_leader_epoch, best.truncated_generation = -1, 0
-    return _ChosenVersion(best, refused_end)
+    return _InheritedPartition(best, refused_end)
 
 
 async def _end_offset_before_history_split(

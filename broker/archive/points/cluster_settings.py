@@ -14,11 +14,11 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS
 from broker.control.commands import split_for_commands
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.codec import FORMAT_VERSION, decode_snapshot, record_message
+from controller.metadata.codec import SNAPSHOT_FORMAT_VERSION, decode_snapshot, record_message
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -39,10 +39,10 @@ from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from ottla.core.security.acls import CLUSTER_NAME, Acl, Operation, ResourceType
 from ottla.core.security.authorization import AccessRules
 from ottla.core.security.scram import ScramMechanism
-from storage.archive.manifests import read_location
+from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest
-from storage.process.slicing import paced, paced_sorted
+from storage.process.slicing import paced, sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
@@ -50,13 +50,13 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 TIMEOUT_MS: Final = 15_000
-COMMANDS_MAX: Final = 32
+IN_FLIGHT_COMMANDS_MAX: Final = 32
 """The most commands that are in flight at once. Each account needs its own command."""
 _BYTE_PRESERVING_ENCODING: Final = "latin-1"
 _CONNECTIONS_PER_IP_SETTING: Final = "max.connections.per.ip"
 
 
-def snapshot(state: ClusterState) -> bytes:
+def encode_current_settings(state: ClusterState) -> bytes:
     """Encode the settings as they are at the moment of the call. Equal settings give equal bytes.
 
     Inside `storage.process.slicing.Work`, the function runs in slices and lets the event loop run
@@ -74,8 +74,8 @@ def encode(records: Iterable[Record]) -> bytes:
         .decode(_BYTE_PRESERVING_ENCODING)
         for record in paced(records)
     ]
-    version = pb.Snapshot(format_version=FORMAT_VERSION).SerializeToString()
-    return version + "".join(paced_sorted(parts)).encode(_BYTE_PRESERVING_ENCODING)
+    version = pb.Snapshot(format_version=SNAPSHOT_FORMAT_VERSION).SerializeToString()
+    return version + "".join(sorted_with_pauses(parts)).encode(_BYTE_PRESERVING_ENCODING)
 
 
 def _settings_records(state: ClusterState) -> Iterator[Record]:
@@ -116,7 +116,7 @@ async def read_topic_defaults(store: Store, manifest: Manifest) -> dict[str, str
         return {**BUILT_IN_DEFAULTS, **manifest.topic_defaults.values}
     if (location := manifest.cluster_settings).key:
         with contextlib.suppress(DamagedObject):
-            data = await read_location(store, location)
+            data = await read_bytes_at_location(store, location)
             old = await asyncio.to_thread(decode, location.key, data)
             return topic_defaults(old.configs.get((BROKER, ALL_BROKERS), {}))
     return {}
@@ -126,7 +126,7 @@ def missing_settings(
     old: ClusterState,
     state: ClusterState,
     broker_count: int,
-    notes: Notes,
+    notes: OperatorNotes,
     operator: str | None = None,
 ) -> ClusterState:
     """Return the settings in `old` that `state` lacks, fitted to the cluster of `state`.
@@ -175,7 +175,9 @@ def missing_settings(
     return new
 
 
-def _fit_to_cluster(values: Mapping[str, str], broker_count: int, notes: Notes) -> dict[str, str]:
+def _fit_to_cluster(
+    values: Mapping[str, str], broker_count: int, notes: OperatorNotes
+) -> dict[str, str]:
     """Return the brokers' default settings without values that could make this cluster unusable."""
     fitted = dict(values)
     if int(fitted.get(MIN_INSYNC_REPLICAS, 1)) > max(broker_count, 1):
@@ -189,7 +191,7 @@ def _fit_to_cluster(values: Mapping[str, str], broker_count: int, notes: Notes) 
     return fitted
 
 
-def check_access(
+def check_no_operator_lockout(
     own: Iterable[Acl],
     new: Iterable[Acl],
     principal: str,
@@ -244,7 +246,10 @@ async def apply(new: ClusterState, controller: ControllerClient) -> None:
 
 
 def _account_batches(accounts: Sequence[Account]) -> Iterator[Sequence[Account]]:
-    return (accounts[at : at + COMMANDS_MAX] for at in range(0, len(accounts), COMMANDS_MAX))
+    return (
+        accounts[at : at + IN_FLIGHT_COMMANDS_MAX]
+        for at in range(0, len(accounts), IN_FLIGHT_COMMANDS_MAX)
+    )
 
 
 async def _add_account(account: Account, controller: ControllerClient) -> None:

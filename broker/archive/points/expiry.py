@@ -43,7 +43,7 @@ THINNING_RULES: Final = (
     ThinningRule(age_ms=15 * MINUTE_MS, interval_ms=5 * MINUTE_MS),
 )
 """The rules for thinning, from old points to young. Each interval divides the longer ones."""
-POINTS_MAX: Final = 3_000
+UNTHINNED_POINTS_MAX: Final = 3_000
 """At most this many young points escape thinning, however short the interval between them."""
 NEWEST_POINTS_KEPT: Final = 3
 """This many of the newest complete points never expire."""
@@ -58,7 +58,7 @@ EXTRA_AGING_PER_MANIFEST_MS_MAX: Final = 10 * MINUTE_MS
 """One manifest adds at most `ottla.archive.lag.max.ms` plus this time to the ages."""
 
 
-def policy_of(settings: ArchiveSettings) -> Policy:
+def retention_policy_of(settings: ArchiveSettings) -> Policy:
     delay_ms = min(settings.delete_delay_ms, EXPIRY_DELAY_MS_MAX)
     return Policy(
         lag_ms_max=settings.lag_ms_max,
@@ -160,7 +160,7 @@ def _thin_points(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoi
     for number, point in enumerate(points, 1):
         at_ms, is_partial = point.created_ms, bool(point.lacks)
         step_ms = next((step for age_ms, step in THINNING_RULES if now_ms - at_ms > age_ms), 0)
-        if len(points) - number >= POINTS_MAX:
+        if len(points) - number >= UNTHINNED_POINTS_MAX:
             step_ms = step_ms or THINNING_RULES[-1].interval_ms
         if not step_ms or at_ms // step_ms != last_ms.get(is_partial, -1) // step_ms:
             last_ms[is_partial] = at_ms

@@ -15,14 +15,18 @@ from datetime import UTC, datetime
 from itertools import accumulate
 from typing import Final, NamedTuple
 
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from ottla.core.clock import TOLERANCE_MS
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
 from ottla.protocol.calls.backup import RestoreRequest
 from storage.archive.manifests import cluster_ids, latest_manifest, read_message
-from storage.archive.points import MissingObjectFinder, check_complete, find_incomplete_histories
+from storage.archive.points import (
+    MissingObjectFinder,
+    check_archive_copy_complete,
+    find_incomplete_histories,
+)
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, RestorePoint, Topic
 
@@ -46,14 +50,14 @@ class RestoreSource:
         return next((topic for topic in self.manifest.topics if topic.name == name), None)
 
 
-class _Candidates(NamedTuple):
+class _CandidatePoints(NamedTuple):
     """The points that a restore may use, and notes on those that are left out."""
 
     points: list[RestorePoint]
     notes: list[str]
 
 
-async def read_source(store: Store, key: str) -> RestoreSource:
+async def read_restore_source(store: Store, key: str) -> RestoreSource:
     """Read the restore point that a restore has begun with, by the key of its manifest."""
     manifest = await read_message(store, Manifest, key)
     point = RestorePoint(
@@ -63,8 +67,8 @@ async def read_source(store: Store, key: str) -> RestoreSource:
     return RestoreSource(manifest.points[-1] if is_listed else point, manifest)
 
 
-async def points_of(
-    view: ArchiveView, cluster_id: str, faults: list[DamagedObject] | None = None
+async def kept_restore_points(
+    view: CommittedManifestCache, cluster_id: str, faults: list[DamagedObject] | None = None
 ) -> Sequence[RestorePoint]:
     """Return the points that a cluster keeps at this moment, oldest first."""
     latest = await latest_manifest(view.store, cluster_id, faults)
@@ -77,7 +81,9 @@ async def points_of(
     return max(manifests, key=lambda manifest: manifest.generation).points if manifests else ()
 
 
-async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) -> RestoreSource:
+async def choose_point(
+    view: CommittedManifestCache, own_id: str, request: RestoreRequest
+) -> RestoreSource:
     """Choose the restore point for a request.
 
     By default, a single topic comes from this cluster, and a whole cluster comes from the only
@@ -87,7 +93,7 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
     store, members = view.store, await cluster_ids(view.store)
     if request.cluster_id is not None:
         if request.cluster_id not in members:
-            await check_complete(store, request.cluster_id)
+            await check_archive_copy_complete(store, request.cluster_id)
             raise _not_found(f"the archive {store.url} has no cluster {shown(request.cluster_id)}")
         members = [request.cluster_id]
     elif request.topic is None:
@@ -96,16 +102,17 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
     points_by_cluster: dict[str, Sequence[RestorePoint]] = {}
     faults: list[DamagedObject] = []
     for member in sorted(members, key=lambda member: member != own_id):
-        points_by_cluster[member] = await points_of(view, member, faults)
+        points_by_cluster[member] = await kept_restore_points(view, member, faults)
         if points := _matching_points(points_by_cluster[member], request):
             matching_by_cluster[member] = points
             if member == own_id:
                 break
     if faults and not matching_by_cluster:
         raise faults[0]
-    # No cluster has a point. `check_complete` raises if the archive is an incomplete copy.
+    # No cluster has a point. `check_archive_copy_complete` raises if the archive is an incomplete
+    # copy.
     if not any(points_by_cluster.values()):
-        await check_complete(store, request.cluster_id)
+        await check_archive_copy_complete(store, request.cluster_id)
     if not matching_by_cluster:
         whose = " of another cluster" if request.topic is request.cluster_id is None else ""
         raise _not_found(
@@ -155,7 +162,7 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
 
 def _points_certainly_before(
     points: Sequence[RestorePoint], claimed: RestorePoint, timestamp_ms: int
-) -> _Candidates:
+) -> _CandidatePoints:
     """Return the points that were certainly made by `timestamp_ms`, and notes for the operator.
 
     A point is left out if its timestamp is lower than that of an earlier point. Either the clock
@@ -173,13 +180,13 @@ def _points_certainly_before(
         if highest_ms <= min(timestamp_ms, point.timestamp_ms + TOLERANCE_MS)
     ]
     if certain and certain[-1] == claimed:
-        return _Candidates(certain, [])
+        return _CandidatePoints(certain, [])
     doubt = (
         f"clock was wrong: --point {claimed.generation} has the time {time_text(claimed)}, but "
         "follows a point with a later time, and may have later records"
     )
     if certain and highest[-1] <= points[-1].timestamp_ms + TOLERANCE_MS:
-        return _Candidates(certain, [f"A {doubt}. This point is an earlier one."])
+        return _CandidatePoints(certain, [f"A {doubt}. This point is an earlier one."])
     other = (
         f"--point {certain[-1].generation} of {time_text(certain[-1])}" if certain else "another"
     )
@@ -192,31 +199,31 @@ def _points_certainly_before(
 
 async def _exclude_partial_points(
     store: Store, points: list[RestorePoint], request: RestoreRequest
-) -> _Candidates:
+) -> _CandidatePoints:
     """Return the points that the request permits, and a note if the newest point is not among them.
 
     If the request is for one topic, a partial point is permitted as long as that topic is complete
     in it.
     """
     if request.allows_partial:
-        return _Candidates(points, [])
+        return _CandidatePoints(points, [])
     complete, newest = [point for point in points if not point.lacks], points[-1]
     if request.topic is not None and len(complete) < len(points):
         source = await _read_newest_point(store, points, request)
         newest = source.point
         if not (source.topic(request.topic) or Topic()).is_partial:
-            return _Candidates(
+            return _CandidatePoints(
                 [*(point for point in complete if point.generation < newest.generation), newest], []
             )
     if not newest.lacks:
-        return _Candidates(complete, [])
+        return _CandidatePoints(complete, [])
     note = (
         f"point of {time_text(newest)} is partial: {newest.lacks}. To restore it all the same, add "
         "--allow-partial"
     )
     if not complete:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"the {note}")
-    return _Candidates(complete, [f"This is the newest complete point. The newer {note}."])
+    return _CandidatePoints(complete, [f"This is the newest complete point. The newer {note}."])
 
 
 async def _find_missing_objects(

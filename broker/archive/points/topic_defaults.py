@@ -10,24 +10,24 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.topic_configs import (
     TOPIC_CONFIGS,
     TOPIC_SETTINGS,
-    OnRestore,
+    RestoreDefaultPolicy,
     is_tiered,
     topic_configs_fault,
 )
 from storage.generated.archive_pb2 import Topic
 
-_POLICY: Final = "cleanup.policy"
+_CLEANUP_POLICY_SETTING: Final = "cleanup.policy"
 _MIN_ISR_SETTING: Final = "min.insync.replicas"
 _RETENTION_SETTINGS: Final = ("retention.ms", "retention.bytes")
 _KEEP_OLD_DEFAULT_SETTINGS: Final = frozenset(
     name
     for name, setting in TOPIC_SETTINGS.items()
-    if setting.restore is OnRestore.KEEP_OLD_DEFAULT
+    if setting.restore is RestoreDefaultPolicy.KEEP_OLD_DEFAULT
 )
 BUILT_IN_DEFAULTS: Final = {
     name: setting.default for name, setting in TOPIC_CONFIGS.items() if setting.broker_setting
@@ -41,18 +41,22 @@ def restored_topic_settings(
     old: Mapping[str, str],
     new: Mapping[str, str],
     has_all_replicas: bool,
-    notes: Notes,
+    notes: OperatorNotes,
 ) -> dict[str, str]:
     """Return the topic-level settings in the new cluster.
 
     `old` and `new` are the defaults of the two clusters. `old` lacks the defaults that are unknown.
     """
     configs, new = dict(source.settings), {**BUILT_IN_DEFAULTS, **new}
-    policies = split_list(old.get(_POLICY, "compact" if source.is_compacted else "delete"))
+    policies = split_list(
+        old.get(_CLEANUP_POLICY_SETTING, "compact" if source.is_compacted else "delete")
+    )
     if source.is_compacted != ("compact" in policies):  # a tiered topic ignores that default
         policies = ["compact"] if source.is_compacted else [*set(policies) - {"compact"}]
-    old = {**old, _POLICY: ",".join(policies)}
-    deletes = "delete" in split_list(configs.get(_POLICY, old[_POLICY]))
+    old = {**old, _CLEANUP_POLICY_SETTING: ",".join(policies)}
+    deletes = "delete" in split_list(
+        configs.get(_CLEANUP_POLICY_SETTING, old[_CLEANUP_POLICY_SETTING])
+    )
     for key in sorted(BUILT_IN_DEFAULTS.keys() - configs.keys()):
         value = old.get(key, "-1" if deletes and key in _RETENTION_SETTINGS else new[key])
         if sorted(split_list(value)) == sorted(split_list(new[key])):

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import empty_batch
-from storage.archive.headers import iter_runs
+from storage.archive.headers import iter_batch_runs
 from storage.archive.lost_markers import lost_abort_markers
-from storage.archive.manifests import read_location, read_page
+from storage.archive.manifests import read_bytes_at_location, read_page
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
@@ -102,7 +102,7 @@ class RefillCopy:
         """
         log, replica = self._log, self._replica
         await self._wait_until_written()
-        if shared_offset < first_offset or await self._is_outdated(shared_offset):
+        if shared_offset < first_offset or await self._must_replace_compacted_log(shared_offset):
             # Empty the log. No part of it counts as compacted afterwards.
             log.rewrites.note_clean_offset(0)
             log.reset_to(first_offset)
@@ -120,7 +120,7 @@ class RefillCopy:
                 logger.error("%s", loss)
                 log.directory.losses.note(loss, log.clock.now_ms())
                 data = b""
-            if log.config.compacts and await Work(partial(_has_gap, extent, data, 0)):
+            if log.config.compacts and await Work(partial(_has_compaction_gap, extent, data, 0)):
                 # Tells returning replicas that compaction has removed records.
                 log.deletions.note_removal(extent.end_offset)
             await self._append(data, extent.base_offset)
@@ -136,12 +136,12 @@ class RefillCopy:
             log.append_as_follower(memoryview(batches))
             appended_offset = log.log_end_offset
             await asyncio.sleep(0)
-            self._check_not_dropped(appended_offset)
+            self._check_no_batches_dropped(appended_offset)
             if log.directory.writer.unwritten_bytes > UNWRITTEN_BYTES_MAX:
                 await self._wait_until_written()
         await self._wait_until_written()
 
-    async def _is_outdated(self, shared_offset: int) -> bool:
+    async def _must_replace_compacted_log(self, shared_offset: int) -> bool:
         """Return whether a compacted log must be replaced whole, instead of being continued.
 
         If compaction has removed archived records beyond the log's end, these may include a
@@ -153,7 +153,9 @@ class RefillCopy:
         # cannot prove that the log's uncommitted records were ever committed.
         shared_offset = min(shared_offset, self._replica.high_watermark)
         async for extent, data in self._download_extents(shared_offset):
-            if data is not None and await Work(partial(_has_gap, extent, data, shared_offset)):
+            if data is not None and await Work(
+                partial(_has_compaction_gap, extent, data, shared_offset)
+            ):
                 # The log is dropped only if the archive can replace it.
                 all_extents = self._download_extents(self._archived.start_offset)
                 return all([batches is not None async for _, batches in all_extents])
@@ -170,7 +172,7 @@ class RefillCopy:
                     remaining_entries += reversed((await read_page(self._store, entry)).extents)
                     continue
                 location = entry.location
-                data = await read_location(self._store, location) if location.size else b""
+                data = await read_bytes_at_location(self._store, location) if location.size else b""
             except DamagedObject as error:
                 await self._on_lost(error)
                 data = None
@@ -185,7 +187,7 @@ class RefillCopy:
         """
         log, pieces = self._log, [bytearray()]
         offset, is_empty = log.log_end_offset, log.log_start_offset == log.log_end_offset
-        for run in iter_runs(data, offset):
+        for run in iter_batch_runs(data, offset):
             may_overlap = is_empty and run.record_count and run.end_offset > offset
             if run.base_offset < offset and not may_overlap:
                 continue
@@ -214,9 +216,9 @@ class RefillCopy:
         log, end_offset = self._log, self._log.log_end_offset
         while log.written_end_offset < end_offset:
             await asyncio.sleep(WRITE_POLL_MS / 1000)
-            self._check_not_dropped(end_offset)
+            self._check_no_batches_dropped(end_offset)
 
-    def _check_not_dropped(self, end_offset: int) -> None:
+    def _check_no_batches_dropped(self, end_offset: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log has lost batches below `end_offset`, or its disk
         fails.
 
@@ -227,10 +229,10 @@ class RefillCopy:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk refuses the records")
 
 
-def _has_gap(extent: Extent, data: bytes, from_offset: int) -> bool:
+def _has_compaction_gap(extent: Extent, data: bytes, from_offset: int) -> bool:
     """Return whether compaction has removed a record at or above `from_offset`."""
     offset = max(extent.base_offset, from_offset)
-    for run in iter_runs(data, offset):
+    for run in iter_batch_runs(data, offset):
         if run.end_offset > offset:
             if run.base_offset > offset or run.record_count != run.end_offset - run.base_offset:
                 return True

@@ -18,7 +18,7 @@ import logging
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
-from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_TOPIC, BrokerCall
+from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_STATE_TOPIC, BrokerCall
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.core.errors import ProtocolError
@@ -40,7 +40,7 @@ unfinished transaction.
 RETRY_MS: Final = 250
 
 
-class TransactionIds(Protocol):
+class TransactionListingLike(Protocol):
     """The part of a `TransactionListing` that this module uses."""
 
     @property
@@ -49,7 +49,7 @@ class TransactionIds(Protocol):
     def producer_id(self) -> int: ...
 
 
-class TransactionScope(Protocol):
+class StoredTransactionLike(Protocol):
     """The part of a `StoredTransaction` that this module uses."""
 
     @property
@@ -58,15 +58,15 @@ class TransactionScope(Protocol):
     def start_timestamp_ms(self) -> int: ...
 
 
-class Transactions(Protocol):
+class TransactionCoordinatorLike(Protocol):
     """The part of the broker's `TransactionCoordinator` that this module uses."""
 
-    async def list_transactions(self) -> Sequence[TransactionIds]: ...
-    def describe(self, transactional_id: str) -> Awaitable[TransactionScope]: ...
+    async def list_transactions(self) -> Sequence[TransactionListingLike]: ...
+    def describe(self, transactional_id: str) -> Awaitable[StoredTransactionLike]: ...
 
 
-async def list_unfinished(
-    coordinator: Transactions | None, question: pb.UnfinishedQuestion
+async def list_unfinished_producers(
+    coordinator: TransactionCoordinatorLike | None, question: pb.UnfinishedQuestion
 ) -> bytes:
     """Report which of the producers in `question` still have an unfinished transaction.
 
@@ -156,7 +156,7 @@ async def _query_unfinished_producers(
 
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(QUERY_TIMEOUT_MS / 1000):
-            while topic := state().topic_named(TRANSACTION_TOPIC):
+            while topic := state().topic_named(TRANSACTION_STATE_TOPIC):
                 await asyncio.sleep(RETRY_MS / 1000)  # the coordinators may be newly elected too
                 leaders = dict.fromkeys(partition.leader_id for partition in topic.partitions)
                 if all(await asyncio.gather(*map(query_broker, leaders))):

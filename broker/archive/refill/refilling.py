@@ -35,8 +35,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.membership import MembershipError
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
+from broker.archive.membership import ArchiveOwnershipError
 from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tiered_copy_start_offset
 from broker.archive.refill.refill_transactions import abort_orphaned_transactions
 from broker.archive.remedies import ABANDON_OBJECTS_STEPS
@@ -96,7 +96,7 @@ class _Refill:
     """When each lost object was first found missing, by its key."""
 
 
-class Refills:
+class ArchiveRefillManager:
     """Runs a refill task for each leader that waits for the archive. `resume` is called when a
     refill ends, and lets the replica serve as the leader.
     """
@@ -147,7 +147,7 @@ class Refills:
             return False
         if info.leader_id != node_id:
             if node_id in info.isr:
-                log.facts.note_refilling(False)
+                log.facts.set_refilling_from_leader(False)
             return False
         if (
             refill is None and info.leader_epoch <= replica.leader_epoch
@@ -169,7 +169,7 @@ class Refills:
         Returns False if the leader's log has diverged from the archive, or if its topic is never
         refilled.
         """
-        if replica.topic == TRANSACTION_TOPIC:
+        if replica.topic == TRANSACTION_STATE_TOPIC:
             return False
         if not self._view.is_current:
             return True  # the next upload asks again
@@ -194,7 +194,7 @@ class Refills:
                 f"is skipped after {LOST_OBJECT_WAIT_MS // 1000} s)"
             )
             steps = [manual_step(Action.REPAIR_ARCHIVE, text), *ABANDON_OBJECTS_STEPS]
-            if isinstance(refusal := self._view.refusal, MembershipError):
+            if isinstance(refusal := self._view.refusal, ArchiveOwnershipError):
                 steps = [*refusal.steps]  # `ottla backup repair` would be refused
             text = "restart this broker without ottla.archive.url"
             restart_step = manual_step(Action.CHANGE_SETTINGS, text, loses_records=True)
@@ -213,7 +213,7 @@ class Refills:
 
         The result is False during a restore, which builds its logs itself.
         """
-        if log.topic == TRANSACTION_TOPIC:
+        if log.topic == TRANSACTION_STATE_TOPIC:
             return False
         state = self._metadata.state
         restore = state.restores.get(log.topic_id)
@@ -302,7 +302,7 @@ class Refills:
 
     def _begin(self, replica: Partition, refill: _Refill) -> None:
         if refill.wait_ms == NEVER and replica.log is not None:
-            replica.log.facts.note_refilling(True)
+            replica.log.facts.set_refilling_from_leader(True)
         self._refills[replica] = refill
         self._refill_added.set()
 
@@ -328,10 +328,10 @@ class Refills:
                     "%s-%d waits for the archive: %s", replica.topic, replica.index, error
                 )
             refill.error = error
-            await asyncio.sleep(backoff.next_seconds())
+            await asyncio.sleep(backoff.next_delay_seconds())
         del self._refills[replica]
         if replica.machine.role is not Role.OFFLINE:
-            replica.usable_log.facts.note_refilling(False)
+            replica.usable_log.facts.set_refilling_from_leader(False)
             self._resume(replica)
 
     async def _attempt(self, replica: Partition, refill: _Refill) -> None:
@@ -341,7 +341,7 @@ class Refills:
             return
         if (offset := self._archive_continuation_offset(replica, refill)) is not None:
             refill.wait_ms, replica.refilled_epoch = NEVER, refill.leader_epoch
-            log.facts.note_refilling(True)
+            log.facts.set_refilling_from_leader(True)
             first_offset = self._start_offset(log, archived)
             if log.config.is_tiered and self._tier.is_tiered(log):
                 # Batches that came from a restore are not copied into the local log, because their
@@ -362,7 +362,9 @@ class Refills:
                     store, replica, archived, partial(self._on_damaged_object, refill)
                 )
                 await copy.run(offset, first_offset)
-            replica.run(replica.machine.on_leader_state(log.log_end_offset, log.log_end_offset))
+            replica.run(
+                replica.machine.on_leader_high_watermark(log.log_end_offset, log.log_end_offset)
+            )
             logger.warning(
                 "%s-%d lacked the offsets %d to %d, and continues from the archive",
                 replica.topic,

@@ -21,7 +21,7 @@ TIMEOUT_MS: Final = 15_000
 _MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
 
 
-async def remove_empty(
+async def delete_topics_if_all_empty(
     topics: Sequence[TopicMetadata],
     state: ClusterState,
     controller: ControllerClient,

@@ -18,10 +18,10 @@ from ottla.core.configs.client_metrics_configs import client_metrics_configs_fau
 from ottla.core.configs.group_configs import group_configs_fault
 from ottla.core.security.quota_types import QUOTA_TYPES
 from storage.archive.kafka import metadata as kafka
-from storage.archive.kafka.converting import Conversion, write_restore_point
+from storage.archive.kafka.converting import ConversionResult, write_restore_point
 from storage.archive.store import Store
 
-__all__ = ["Conversion", "convert"]
+__all__ = ["ConversionResult", "write_point_from_kafka"]
 
 
 class _ResourceKind(NamedTuple):
@@ -40,12 +40,12 @@ _RESOURCE_KINDS: Final[dict[int, _ResourceKind]] = {
 }
 
 
-async def convert(
+async def write_point_from_kafka(
     directories: Sequence[Path],
     store: Store,
     *,
     on_progress: Callable[[int, int], None] | None = None,
-) -> Conversion:
+) -> ConversionResult:
     """Write a restore point under Kafka's cluster id. It blocks, and raises ArchiveError."""
     return await write_restore_point(
         directories,

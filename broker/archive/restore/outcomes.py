@@ -12,8 +12,8 @@ import contextlib
 import logging
 from typing import Protocol
 
-from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.notes import Notes
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
+from broker.archive.notes import OperatorNotes
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
@@ -42,13 +42,13 @@ class Coordinators(Protocol):
         outcomes.
         """
 
-    async def add_outcomes(self, store: Store, manifest_key: str) -> None:
+    async def add_transaction_outcomes(self, store: Store, manifest_key: str) -> None:
         """Add the outcomes to each partition that `partitions_lacking_outcomes` returns, if the
         coordinator has loaded that partition.
         """
 
 
-class TransactionOutcomes:
+class TransactionOutcomeRestorer:
     """Adds the outcomes of restored transactions to this broker's coordinators.
 
     It checks for missing outcomes after each change of the metadata, until an operator ends the
@@ -72,13 +72,13 @@ class TransactionOutcomes:
         """
         return not self._backoff.is_at_max and self._pending_manifest_key() is not None
 
-    async def prepare(self, manifest: Manifest, notes: Notes, *, is_dry_run: bool) -> None:
+    async def prepare(self, manifest: Manifest, notes: OperatorNotes, *, is_dry_run: bool) -> None:
         """Create the transaction topic if the restore needs it, and add notes about transactional
         ids.
 
         Call this method before the restored topics are created.
         """
-        has_ids = any(topic.name == TRANSACTION_TOPIC for topic in manifest.topics)
+        has_ids = any(topic.name == TRANSACTION_STATE_TOPIC for topic in manifest.topics)
         if finalized_level(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
             notes.add("Transactional ids are left out, since they need metadata.version 28.")
         elif has_ids or not manifest.HasField("topic_defaults"):  # release 0.3.0 stored neither
@@ -95,13 +95,13 @@ class TransactionOutcomes:
             self._backoff.reset()
             while (key := self._pending_manifest_key()) is not None:
                 try:
-                    await self.coordinators.add_outcomes(self._store, key)
+                    await self.coordinators.add_transaction_outcomes(self._store, key)
                 except (ArchiveError, ProtocolError) as error:
                     logger.warning("transactional ids are not restored yet: %s", error)
                 await asyncio.sleep(self._backoff.delay_ms / 1000)
                 # Raise the delay only after the sleep, so that `delays_restore` stays true during
                 # the last sleep below the limit.
-                self._backoff.next_ms()
+                self._backoff.next_delay_ms()
             await self._changed.wait()
 
     def _pending_manifest_key(self) -> str | None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.notes import Notes
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
+from broker.archive.notes import OperatorNotes
 from broker.archive.points.cluster_settings import read_topic_defaults
 from broker.archive.points.point_choice import choose_point
 from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.restore.seeding import records_bytes
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest
 from storage.archive.points import select_cluster_ids
 from storage.archive.store import Store
@@ -20,11 +20,11 @@ async def preview(store: Store, request: RestoreRequest, broker_count: int) -> R
     Raises the same errors as `choose_point`.
     """
     await select_cluster_ids(store, request.cluster_id)  # reports a wrong id in more detail
-    source = await choose_point(ArchiveView(store, lambda: None), "", request)
-    notes, topics = Notes(), []
+    source = await choose_point(CommittedManifestCache(store, lambda: None), "", request)
+    notes, topics = OperatorNotes(), []
     old_defaults = await read_topic_defaults(store, source.manifest)
     for topic in source.manifest.topics:
-        is_part = topic.is_backed_up and topic.name != TRANSACTION_TOPIC
+        is_part = topic.is_backed_up and topic.name != TRANSACTION_STATE_TOPIC
         if topic.name == request.topic or (request.topic is None and is_part):
             new = plan_topic(
                 topic,

@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from broker.replication.manager import ReplicaManager
 from controller.metadata.state import TopicMetadata
 from ottla.core.clock import node_timestamp_ms
 from ottla.protocol.calls.backup import Expired
-from storage.log.expiry import age_start_ms
-from storage.log.retention import SegmentAge, count_deletable_segments
+from storage.log.expiry import age_reference_timestamp_ms
+from storage.log.retention import SegmentRetentionFacts, count_deletable_segments
 from storage.process.slicing import paced
 
 
 def preview_retention(
-    topic: TopicMetadata, node_id: int, replicas: ReplicaManager, view: ArchiveView
+    topic: TopicMetadata, node_id: int, replicas: ReplicaManager, view: CommittedManifestCache
 ) -> Expired:
     """Compute what retention would delete in the topic's partitions that this broker leads.
 
@@ -36,7 +36,7 @@ def preview_retention(
             tier = archived.partitions[partition.index]
             start_offset = tier.start_offset
             ages = [
-                SegmentAge(
+                SegmentRetentionFacts(
                     extent.records_bytes,
                     extent.end_offset,
                     node_timestamp_ms(clock, extent.retention_timestamp_ms),
@@ -48,10 +48,10 @@ def preview_retention(
         else:
             start_offset = log.log_start_offset
             ages = [
-                SegmentAge(
+                SegmentRetentionFacts(
                     segment.size,
                     segment.next_offset,
-                    age_start_ms(log, segment, segment.max_timestamp),
+                    age_reference_timestamp_ms(log, segment, segment.max_timestamp),
                 )
                 for segment in log.segments
             ]

@@ -45,10 +45,10 @@ A restore may write that manifest before it creates its topics.
 """
 WAIT_MS_MAX: Final = 1_000
 """How long a request waits until the broker has read the archive."""
-CATCH_UP_MS: Final = 10_000
+METADATA_CATCH_UP_MS: Final = 10_000
 
 
-class Reservations:
+class RestoreReservations:
     """Reserves the topic names and producer ids of other histories. Each broker with an archive has
     one instance.
     """
@@ -119,7 +119,7 @@ class Reservations:
                 break
             except (ArchiveError, ProtocolError) as error:
                 logger.debug("cannot look for other clusters in the archive: %s", error)
-            await asyncio.sleep(backoff.next_seconds())
+            await asyncio.sleep(backoff.next_delay_seconds())
         self._archive_read.set()
 
     async def _read_other_histories(self) -> None:
@@ -131,7 +131,9 @@ class Reservations:
             next_producer_id = max(next_producer_id, manifest.next_producer_id)
         if not names:
             return
-        await self._controller.catch_up.wait(CATCH_UP_MS)  # the manifest may be this cluster's
+        await self._controller.catch_up.wait(
+            METADATA_CATCH_UP_MS
+        )  # the manifest may be this cluster's
         state = self._metadata.state
         if state.archive_head is None and finalized_level(state) >= Level.ARCHIVE:
             self._names, self._topic_ids = set(names.values()), set(names)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS, restored_topic_settings
-from broker.control.requests import RestoredTopic
+from broker.control.requests import TopicToRestore
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
 from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
@@ -38,9 +38,9 @@ def plan_topic(
     is_download: bool,
     broker_count: int,
     defaults: Mapping[str, str],
-    notes: Notes,
+    notes: OperatorNotes,
     old_defaults: Mapping[str, str] = BUILT_IN_DEFAULTS,
-) -> RestoredTopic:
+) -> TopicToRestore:
     """Plan one restored topic, fitted to this cluster.
 
     `defaults` are the settings that topics of this cluster have unless they set their own.
@@ -81,7 +81,7 @@ def plan_topic(
         }
         configs[REMOTE_STORAGE_ENABLE] = "true"
         notes.add("Old records stay in the archive, so these topics become tiered: {}.", name)
-    return RestoredTopic(
+    return TopicToRestore(
         name=name,
         topic_id=topic_id,
         partition_count=len(source.partitions),

@@ -34,32 +34,32 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from broker.archive.cuts import TRANSACTION_TOPIC
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from broker.archive.manifests.maintenance import Maintenance
-from broker.archive.membership import SEEDING_PIN_SUFFIX, history_id, pin, pin_key
-from broker.archive.notes import Notes, join_names
+from broker.archive.membership import UNFINISHED_RESTORE_PIN_SUFFIX, history_id, pin, pin_key
+from broker.archive.notes import OperatorNotes, join_names
 from broker.archive.points import cluster_settings
 from broker.archive.points.point_choice import (
     RestoreSource,
     choose_point,
-    points_of,
-    read_source,
+    kept_restore_points,
+    read_restore_source,
     time_text,
 )
-from broker.archive.restore.empty_topics import remove_empty
-from broker.archive.restore.outcomes import Coordinators, TransactionOutcomes
+from broker.archive.restore.empty_topics import delete_topics_if_all_empty
+from broker.archive.restore.outcomes import Coordinators, TransactionOutcomeRestorer
 from broker.archive.restore.releasing import preview_retention
-from broker.archive.restore.reservations import Reservations
+from broker.archive.restore.reservations import RestoreReservations
 from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.restore.seeding import RestoredLogBuilder, records_bytes
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from broker.control.producer_ranges import range_start_after_restore
-from broker.control.requests import RestoredTopic
+from broker.control.requests import TopicToRestore
 from broker.generated.archiving_pb2 import Request, Restoring, RestoringQuestion
 from broker.replication.manager import ReplicaManager
-from broker.rpc.links import Transport
+from broker.rpc.links import InterBrokerTransport
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import (
     ALL_BROKERS,
@@ -67,8 +67,8 @@ from controller.metadata.state import (
     INTERNAL_TOPICS,
     ClusterState,
     PartitionMetadata,
-    Restore,
     TopicMetadata,
+    TopicRestore,
 )
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import topic_defaults
@@ -79,21 +79,21 @@ from ottla.core.levels import Level
 from ottla.core.security.acls import Acl
 from ottla.core.security.authorization import AccessRules
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
-from storage.archive.manifests import read_location
+from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, MissingObject
 from storage.generated.archive_pb2 import Topic
 from storage.process.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 
-CATCH_UP_MS: Final = 10_000
+METADATA_CATCH_UP_MS: Final = 10_000
 QUERY_TIMEOUT_SECONDS: Final = 5.0
-FINISH_PAUSE_MS: Final = (50, 1_000)
+FINISH_POLL_MS_RANGE: Final = (50, 1_000)
 """The first and the longest pause between two checks whether the replicas are built."""
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreHost:
+class RestoreDependencies:
     """The parts of its broker's higher layers that a restore uses."""
 
     group_ids: Callable[[set[str]], Awaitable[Sequence[str]]]
@@ -114,13 +114,13 @@ class Restorer:
         self,
         *,
         node_id: int,
-        view: ArchiveView,
+        view: CommittedManifestCache,
         maintenance: Maintenance,
         metadata: MetadataCache,
         controller: ControllerClient,
         replicas: ReplicaManager,
-        links: Transport,
-        host: RestoreHost,
+        links: InterBrokerTransport,
+        host: RestoreDependencies,
     ) -> None:
         self._node_id = node_id
         self._view = view
@@ -141,11 +141,11 @@ class Restorer:
         )
         self._lock = asyncio.Lock()
         self._changed = asyncio.Event()
-        self.reservations = Reservations(view.store, metadata, controller, replicas.clock)
+        self.reservations = RestoreReservations(view.store, metadata, controller, replicas.clock)
         self._outcomes = (
             None
             if host.coordinators is None
-            else TransactionOutcomes(view.store, metadata, host.coordinators)
+            else TransactionOutcomeRestorer(view.store, metadata, host.coordinators)
         )
         metadata.subscribe(self._on_metadata)
 
@@ -196,9 +196,9 @@ class Restorer:
         """
         _check_request(request)
         async with self._lock:
-            await self._controller.catch_up.wait(CATCH_UP_MS)
+            await self._controller.catch_up.wait(METADATA_CATCH_UP_MS)
             source = await self._choose_source(request)
-            notes = Notes()
+            notes = OperatorNotes()
             for sentence in source.notes:
                 notes.add(sentence)
             state = self._metadata.state.copy()
@@ -209,7 +209,7 @@ class Restorer:
                 if not _is_restored_from(state, name, source)
             }
             if source_topics and not new_topics:
-                notes = Notes()
+                notes = OperatorNotes()
                 notes.add("This restore was begun before, and is not repeated.")
                 if request.is_joining and not request.is_dry_run:  # a drill becomes a real restore
                     await self._maintenance.join()
@@ -224,7 +224,7 @@ class Restorer:
             ]
             if request.topic is None:
                 await self._check_empty(empty_topics)
-                await self._check_no_groups(source_topics)
+                await self._check_no_committed_offsets(source_topics)
                 settings = await self._settings_to_add(source, request, notes)
             old_defaults = await cluster_settings.read_topic_defaults(self._store, source.manifest)
             topics = await Work(
@@ -252,7 +252,7 @@ class Restorer:
                 if not is_drill:
                     await self._join_and_pin(source, is_download)
                 await cluster_settings.apply(settings, self._controller)
-                await remove_empty(
+                await delete_topics_if_all_empty(
                     empty_topics, state, self._controller, partial(self._check_empty, empty_topics)
                 )
                 await admin.restore_topics(topics, next_producer_id)
@@ -279,7 +279,7 @@ class Restorer:
             restore = _restore_of(state, request.new_name or request.topic)
         if restore is not None and (request.point_name, request.timestamp_ms) == (None, None):
             with contextlib.suppress(MissingObject):  # the point has expired since
-                source = await read_source(self._store, restore.manifest_key)
+                source = await read_restore_source(self._store, restore.manifest_key)
                 if request.cluster_id in (None, source.manifest.cluster_id):
                     return source
         return await choose_point(
@@ -287,7 +287,11 @@ class Restorer:
         )
 
     def _select_topics(
-        self, state: ClusterState, source: RestoreSource, request: RestoreRequest, notes: Notes
+        self,
+        state: ClusterState,
+        source: RestoreSource,
+        request: RestoreRequest,
+        notes: OperatorNotes,
     ) -> dict[str, Topic]:
         """Return the topics to restore, by their new names. Raises TOPIC_ALREADY_EXISTS."""
         if request.topic is not None:
@@ -307,7 +311,7 @@ class Restorer:
             return {name: topic}
         selected: dict[str, Topic] = {}
         for topic in paced(sorted(source.manifest.topics, key=lambda t: t.name in INTERNAL_TOPICS)):
-            if topic.name == TRANSACTION_TOPIC:
+            if topic.name == TRANSACTION_STATE_TOPIC:
                 continue  # outcomes.py restores this topic
             if not topic.is_backed_up:
                 notes.add("Left out, since their backup was turned off: {}.", topic.name)
@@ -327,7 +331,7 @@ class Restorer:
             if existing.topic_id in state.restores:
                 conflicts.append(existing.name)
             elif not existing.internal and existing.name in selected:
-                state.check_writable(existing.topic_id)
+                state.check_not_mirrored(existing.topic_id)
                 notes.add("These empty topics are replaced: {}.", existing.name)
             elif not existing.internal:
                 notes.add(
@@ -354,7 +358,7 @@ class Restorer:
         if names := [topic.name for topic in topics if topic.topic_id not in empty_ids]:
             raise _not_empty_error("topics", names)
 
-    async def _check_no_groups(self, restored_topics: Iterable[str]) -> None:
+    async def _check_no_committed_offsets(self, restored_topics: Iterable[str]) -> None:
         """Raise INVALID_REQUEST if a group in this cluster has committed offsets."""
         state = self._metadata.state
         if all(
@@ -369,25 +373,25 @@ class Restorer:
             raise _not_empty_error("groups", group_ids)
 
     async def _settings_to_add(
-        self, source: RestoreSource, request: RestoreRequest, notes: Notes
+        self, source: RestoreSource, request: RestoreRequest, notes: OperatorNotes
     ) -> ClusterState:
         """Return the point's users, ACLs, quotas and settings that this cluster lacks."""
         if not source.manifest.HasField("cluster_settings"):
             return ClusterState()
         location = source.manifest.cluster_settings
-        data = await read_location(self._store, location)
+        data = await read_bytes_at_location(self._store, location)
         old_settings = await asyncio.to_thread(cluster_settings.decode, location.key, data)
         state = self._metadata.state.copy()
         find_missing = partial(cluster_settings.missing_settings, operator=request.principal)
         new_settings = await Work(
-            partial(find_missing, old_settings, state, _broker_count(state), notes)
+            partial(find_missing, old_settings, state, _active_broker_count(state), notes)
         )
         if self._host.access_rules is None:
             if new_settings.acls:
                 notes.add("The restored rights have no effect, since no authorizer is configured.")
         elif request.principal is not None:
             groups = state.groups_of(request.principal).union(request.groups)
-            check = partial(cluster_settings.check_access, groups=groups)
+            check = partial(cluster_settings.check_no_operator_lockout, groups=groups)
             await Work(
                 partial(
                     check, state.acls, new_settings.acls, request.principal, self._host.access_rules
@@ -402,14 +406,14 @@ class Restorer:
         settings: ClusterState,
         old_defaults: Mapping[str, str],
         request: RestoreRequest,
-        notes: Notes,
-    ) -> list[RestoredTopic]:
+        notes: OperatorNotes,
+    ) -> list[TopicToRestore]:
         state, rng = self._metadata.state, random.SystemRandom()
         cluster_wide = (layer.configs.get((BROKER, ALL_BROKERS), {}) for layer in (state, settings))
         defaults = dict(self._host.topic_defaults)
         for values in cluster_wide:
             defaults.update(topic_defaults(values))
-        broker_count = _broker_count(state)
+        broker_count = _active_broker_count(state)
         return [
             plan_topic(
                 topic,
@@ -433,9 +437,11 @@ class Restorer:
         """
         await self._maintenance.join()
         own_id, source_id = history_id(self._metadata.state), source.manifest.cluster_id
-        await pin(self._store, source.key, own_id, SEEDING_PIN_SUFFIX)
+        await pin(self._store, source.key, own_id, UNFINISHED_RESTORE_PIN_SUFFIX)
         # The point may have expired just before it was pinned.
-        kept_keys = {point.manifest_key for point in await points_of(self._view, source_id)}
+        kept_keys = {
+            point.manifest_key for point in await kept_restore_points(self._view, source_id)
+        }
         kept_keys.update(restore.manifest_key for restore in self._metadata.state.restores.values())
         if source.key not in kept_keys:
             await self._unpin([source.key])
@@ -451,7 +457,7 @@ class Restorer:
         own_id = history_id(self._metadata.state)
         with contextlib.suppress(ArchiveError):
             await self._store.delete(
-                [pin_key(key, own_id, SEEDING_PIN_SUFFIX) for key in manifest_keys]
+                [pin_key(key, own_id, UNFINISHED_RESTORE_PIN_SUFFIX) for key in manifest_keys]
             )
 
     # ---- calls between brokers
@@ -465,7 +471,7 @@ class Restorer:
         """
         response = Restoring()
         if question.asks_groups and question.topic_ids:
-            await self._controller.catch_up.wait(CATCH_UP_MS)
+            await self._controller.catch_up.wait(METADATA_CATCH_UP_MS)
             response.topic_ids.extend(
                 await Work(partial(self._empty_topic_ids, question.topic_ids))
             )
@@ -528,7 +534,7 @@ class Restorer:
                 self._changed.clear()
                 for topic_id in self._seeder.progress.keys() - self._metadata.state.restores.keys():
                     del self._seeder.progress[topic_id]
-                pause_ms, pause_ms_max = FINISH_PAUSE_MS
+                pause_ms, pause_ms_max = FINISH_POLL_MS_RANGE
                 while restores := self._restores_to_finish():
                     try:
                         await self._finish(restores)
@@ -538,7 +544,7 @@ class Restorer:
                     pause_ms = min(pause_ms + pause_ms // 4, pause_ms_max)
                 await self._changed.wait()
 
-    def _restores_to_finish(self) -> list[Restore]:
+    def _restores_to_finish(self) -> list[TopicRestore]:
         """Return the unfinished restores if this is the unfenced broker with the lowest id, and
         otherwise an empty list.
         """
@@ -553,7 +559,7 @@ class Restorer:
             if not restore.is_finished and restore.topic_id in state.topics
         ]
 
-    async def _finish(self, restores: list[Restore]) -> None:
+    async def _finish(self, restores: list[TopicRestore]) -> None:
         """Finish the restores whose electable replicas are all built.
 
         A replica is electable if it is in the ISR, the ELR or the last known ELR. The restore does
@@ -573,7 +579,7 @@ class Restorer:
         ready_ids = {
             topic_id for topic_ids in topic_ids_by_broker.values() for topic_id in topic_ids
         }
-        transactions = state.topic_named(TRANSACTION_TOPIC)
+        transactions = state.topic_named(TRANSACTION_STATE_TOPIC)
         cluster_restore_ids = ready_ids.intersection(
             restore.source_topic_id for restore in restores
         )
@@ -608,7 +614,7 @@ def _electable_replicas(partition: PartitionMetadata) -> tuple[int, ...]:
 
 
 def _electable_topics_by_broker(
-    state: ClusterState, restores: list[Restore]
+    state: ClusterState, restores: list[TopicRestore]
 ) -> dict[int, set[Uuid]]:
     """Return, for each broker, the topics of which it has a replica that can be elected.
 
@@ -626,11 +632,11 @@ def _electable_topics_by_broker(
     return topic_ids_by_broker
 
 
-def _broker_count(state: ClusterState) -> int:
+def _active_broker_count(state: ClusterState) -> int:
     return sum(broker.active for broker in state.brokers.values())
 
 
-def _restore_of(state: ClusterState, name: str) -> Restore | None:
+def _restore_of(state: ClusterState, name: str) -> TopicRestore | None:
     topic_id = state.topic_ids.get(name)
     return None if topic_id is None else state.restores.get(topic_id)
 
@@ -681,8 +687,8 @@ def _build_plan_report(
     state: ClusterState,
     source: RestoreSource,
     sources: Mapping[str, Topic],
-    new: list[RestoredTopic],
-    notes: Notes,
+    new: list[TopicToRestore],
+    notes: OperatorNotes,
 ) -> RestorePlan:
     """Return the plan to report. The topics in `sources` that are not in `new` exist already."""
     planned = {topic.name: (topic.replication_factor, topic.is_download) for topic in new}

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple, TypeVar
 from broker.control.metadata_cache import MetadataCache
 from broker.control.restore_mark import RESTORE_MARK_KEY
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
-from controller.metadata.state import Restore, TopicMetadata
+from controller.metadata.state import TopicMetadata, TopicRestore
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
@@ -31,7 +31,7 @@ from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
-from storage.archive.manifests import read_location, read_message, read_page
+from storage.archive.manifests import read_bytes_at_location, read_message, read_page
 from storage.archive.seeding import SeededLogBuilder
 from storage.archive.store import ArchiveError, DamagedObject, Store, StoreError
 from storage.config import LogConfig
@@ -43,7 +43,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
-CONCURRENT_SEEDS_MAX: Final = 4
+CONCURRENT_LOG_DOWNLOADS_MAX: Final = 4
 """The most logs of users' topics that are downloaded at once.
 
 All other logs have a separate limit of the same size. Each download keeps one extent in memory
@@ -107,7 +107,7 @@ class RestoredLogBuilder:
         self._clock = clock
         self._tasks: dict[PartitionKey, asyncio.Task[None]] = {}
         self._slots = {
-            is_large: asyncio.Semaphore(CONCURRENT_SEEDS_MAX) for is_large in (True, False)
+            is_large: asyncio.Semaphore(CONCURRENT_LOG_DOWNLOADS_MAX) for is_large in (True, False)
         }
         self._sources: dict[str, _IndexedManifest] = {}
         """The manifests that tasks use, by key."""
@@ -174,15 +174,15 @@ class RestoredLogBuilder:
                 break
             except (ArchiveError, OSError, ProtocolError) as error:
                 self._note_error(progress, error)
-            await asyncio.sleep(backoff.next_seconds())
+            await asyncio.sleep(backoff.next_delay_seconds())
         progress.error, progress.downloaded_bytes = None, progress.total_bytes
         del self._tasks[key]
         if not self._tasks:
             self._sources.clear()
-        self._replica_logs.on_seeded(key, is_empty=not is_built)
+        self._replica_logs.on_log_restored(key, is_empty=not is_built)
 
     async def _build_replica_log(
-        self, topic: TopicMetadata, index: int, restore: Restore, progress: ReplicaProgress
+        self, topic: TopicMetadata, index: int, restore: TopicRestore, progress: ReplicaProgress
     ) -> bool:
         """Build the replica's log. Return False if the partition never had a record, and so needs
         no folder.
@@ -241,7 +241,7 @@ class RestoredLogBuilder:
                 extents = [*page.extents]
             for extent in extents:
                 if extent.end_offset > partition.start_offset and extent.location.size:
-                    read = partial(read_location, self._store, extent.location)
+                    read = partial(read_bytes_at_location, self._store, extent.location)
                     data = await self._retry_store_request(read, progress)
                     await _run_in_thread(partial(seed.append, extent.location.key, data))
                 if extent.aborted:
@@ -250,7 +250,7 @@ class RestoredLogBuilder:
                 if progress.downloaded_bytes > progress.downloaded_bytes_at_error:
                     progress.error = None
 
-    async def _read_source_topic(self, restore: Restore) -> _SourceTopic:
+    async def _read_source_topic(self, restore: TopicRestore) -> _SourceTopic:
         key = restore.manifest_key
         async with self._manifest_read_lock:
             if key not in self._sources:
@@ -274,7 +274,7 @@ class RestoredLogBuilder:
                 result = await request()
             except StoreError as error:
                 self._note_error(progress, error)
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
             else:
                 progress.error = previous_error
                 return result

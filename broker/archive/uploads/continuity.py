@@ -20,10 +20,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
+from broker.archive.uploads.extent_copy import UploadThrottle, VerifyingExtentCopier
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers
-from storage.archive.manifests import read_location, read_page
+from storage.archive.manifests import read_bytes_at_location, read_page
 from storage.archive.packing import EXTENT_BYTES_MAX
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.damage.log_damage import NotRepaired
@@ -65,7 +65,7 @@ async def first_difference(
         local, crc = await _read_local_batches(reader, log, extent)
         if not local or (len(local), crc) == (extent.location.size, extent.location.crc32c):
             return None
-        archived = await read_location(store, extent.location)
+        archived = await read_bytes_at_location(store, extent.location)
     except (DamagedObject, DamagedBatch, NotRepaired):
         return None
 
@@ -125,7 +125,9 @@ async def _read_local_batches(reader: SliceReader, log: Log, extent: Extent) -> 
         slices.append(log_slice)
         offset, size = log_slice.end_offset, size + log_slice.size
     batches = memoryview(bytearray(size))
-    copy = ExtentCopy(slices, batches, reader, UploadThrottle(log.clock, 0), check_unchanged)
+    copy = VerifyingExtentCopier(
+        slices, batches, reader, UploadThrottle(log.clock, 0), check_unchanged
+    )
     return _LocalBatches(batches, await Work(copy.run))
 
 
@@ -136,7 +138,7 @@ class _PendingComparison(NamedTuple):
     leader_epoch: int
 
 
-class LogComparisons:
+class LogArchiveComparer:
     """Compares logs with the archive in the background.
 
     Retention may delete archived records from a log only after a comparison in the current leader

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads import planning, uploader
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
@@ -62,7 +62,7 @@ class _UploadedPrefix(NamedTuple):
     """The extents from `first.archived_offset` on."""
 
 
-class _EarlyPlan(NamedTuple):
+class _EarlyUploadPlan(NamedTuple):
     """What an early upload would cover."""
 
     starts: list[_UploadedPrefix]
@@ -93,7 +93,7 @@ class EarlyUploads:
     def __init__(
         self,
         uploads: uploader.Uploader,
-        view: ArchiveView,
+        view: CommittedManifestCache,
         replicas: ReplicaManager,
         state: Callable[[], ClusterState],
         clock: Clock,
@@ -157,7 +157,7 @@ class EarlyUploads:
         upload, self._began_ms = request.upload, self._clock.now_ms()
         uploaded, self._uploaded = self._uploaded, {}
         is_predicted = uploaded and upload.generation == self._generation
-        if not (is_predicted and await self._are_stored(uploaded.values())):
+        if not (is_predicted and await self._objects_still_exist(uploaded.values())):
             return await self._uploader.serve(request)
         upload.slow_ms = min(upload.slow_ms, self._slow_ms)
         prefixes = await Work(
@@ -177,7 +177,7 @@ class EarlyUploads:
         await Work(join_all)
         return response.SerializeToString()
 
-    async def _are_stored(self, uploaded: Iterable[_UploadedPrefix]) -> bool:
+    async def _objects_still_exist(self, uploaded: Iterable[_UploadedPrefix]) -> bool:
         """Return whether each object still exists, up to its last byte.
 
         An operator may have replaced the archive with a copy that has all restore points, but not
@@ -226,7 +226,9 @@ class EarlyUploads:
                 _extend_prefix(prefix, result)
                 uploaded[prefix.first.topic_id, prefix.first.index] = prefix
 
-    def _plan(self, upload: pb.Upload, uploaded: dict[PartitionKey, _UploadedPrefix]) -> _EarlyPlan:
+    def _plan(
+        self, upload: pb.Upload, uploaded: dict[PartitionKey, _UploadedPrefix]
+    ) -> _EarlyUploadPlan:
         """Add the ranges of busy partitions to `upload`."""
         prefixes, total = [], 0
         for partition in paced(self._replicas.partitions):
@@ -242,7 +244,7 @@ class EarlyUploads:
                     upload.ranges.append(upload_range)
                     prefixes.append(prefix)
                     total += size
-        return _EarlyPlan(prefixes, total)
+        return _EarlyUploadPlan(prefixes, total)
 
     def _predict_range(self, partition: Partition) -> pb.Range | None:
         """Return the range that the coordinator would request now.
@@ -268,7 +270,9 @@ class EarlyUploads:
             high_watermark=partition.high_watermark,
             size=0,
         )
-        upload_range = planning.next_range(archived, position, compacts=False, timestamp_ms=0)
+        upload_range = planning.next_upload_range(
+            archived, position, compacts=False, timestamp_ms=0
+        )
         assert upload_range is not None
         upload_range.topic_id, upload_range.index = partition.topic_id, partition.index
         upload_range.from_offset = upload_range.archived_offset  # an early upload merges no extents
@@ -316,4 +320,4 @@ def _has_succeeded(result: pb.RangeResult) -> bool:
 def _extend_prefix(prefix: _UploadedPrefix, result: pb.RangeResult) -> None:
     """Append the extents of a successful upload to the part that was uploaded before."""
     rest = ArchivedPartition.FromString(result.partition)
-    planning.add_uploaded(prefix.partition, prefix.first, rest, timestamp_ms=0)
+    planning.add_uploaded_extents(prefix.partition, prefix.first, rest, timestamp_ms=0)

@@ -16,7 +16,7 @@ from crc32c import crc32c
 
 from ottla.core.clock import Clock
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause, wait
-from storage.segments.checking import SliceCheck
+from storage.segments.checking import SliceCrcChecker
 from storage.segments.slices import BufferFillingSlice, LogSlice
 from storage.vfs import read_cached_into
 
@@ -27,7 +27,7 @@ STEP_BYTES: Final = 128 * 1024
 """A slow upload pauses after this many bytes. Copying a whole extent at once would delay producers
 by 15 ms.
 """
-UNTHROTTLED_STEPS: Final = 4
+UNTHROTTLED_STEPS_PER_COPY: Final = 4
 """How many steps an upload without pauses copies at once. They still fit into the CPU's cache."""
 PAUSE_MS_MIN: Final = 2
 PAUSE_MS_MAX: Final = 20
@@ -66,7 +66,7 @@ class UploadThrottle:
         return steps * self._pause_ms / 1000 if steps and self.is_throttling else 0
 
 
-class ExtentCopy:
+class VerifyingExtentCopier:
     """Fills `target` with the bytes of `slices`, and verifies their checksums.
 
     Each step is verified while it is still in the CPU's cache. The event loop copies what is in the
@@ -105,11 +105,13 @@ class ExtentCopy:
         return crc
 
     def _copy(self, log_slice: LogSlice, target: memoryview, crc: int) -> int:
-        # `SliceCheck` verifies the slice in pieces. `read_end` is the number of bytes read so far,
-        # and each step covers the bytes from `start` to `end`.
-        check, read_end, end = SliceCheck(log_slice), 0, 0
+        # `SliceCrcChecker` verifies the slice in pieces. `read_end` is the number of bytes read so
+        # far, and each step covers the bytes from `start` to `end`.
+        check, read_end, end = SliceCrcChecker(log_slice), 0, 0
         while (start := end) < len(target):
-            end = start + STEP_BYTES * (1 if self._pauses.is_throttling else UNTHROTTLED_STEPS)
+            end = start + STEP_BYTES * (
+                1 if self._pauses.is_throttling else UNTHROTTLED_STEPS_PER_COPY
+            )
             if start == read_end:
                 read_end += self._read(log_slice, target[start:], start, end - start)
                 self._check_leader()

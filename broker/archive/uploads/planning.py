@@ -28,7 +28,7 @@ from broker.generated.archiving_pb2 import Range
 from storage.archive.packing import PAGE_EXTENTS, set_first_aborted_offset
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition
-from storage.log.retention import SegmentAge, count_deletable_segments
+from storage.log.retention import SegmentRetentionFacts, count_deletable_segments
 from storage.process.slicing import paced
 
 DAY_MS: Final = 86_400_000
@@ -83,7 +83,7 @@ def apply_retention(
     extents = partition.extents if config.retention_bytes is not None else partition.extents[:64]
     count = count_deletable_segments(
         [
-            SegmentAge(
+            SegmentRetentionFacts(
                 extent.records_bytes, extent.end_offset, node_time(extent.retention_timestamp_ms)
             )
             for extent in extents
@@ -103,14 +103,14 @@ def is_caught_up(partition: Partition, position: LeaderOffsets) -> bool:
     return is_compared and partition.end_offset == position.high_watermark
 
 
-def next_range(
+def next_upload_range(
     partition: Partition, position: LeaderOffsets, *, compacts: bool, timestamp_ms: int
 ) -> Range | None:
     """Return the range that the leader has to upload, or None if there is nothing to upload.
 
     The caller sets the range's topic id and index.
     """
-    is_whole = compacts and _is_rewrite_due(partition, position, timestamp_ms)
+    is_whole = compacts and _is_whole_log_upload_due(partition, position, timestamp_ms)
     if is_caught_up(partition, position) and not is_whole:
         return None
     upload_range = Range(
@@ -130,7 +130,9 @@ def next_range(
     return upload_range
 
 
-def _is_rewrite_due(partition: Partition, position: LeaderOffsets, timestamp_ms: int) -> bool:
+def _is_whole_log_upload_due(
+    partition: Partition, position: LeaderOffsets, timestamp_ms: int
+) -> bool:
     """Return whether a compacted log should be uploaded whole, so that the archive also drops the
     records that compaction has removed.
     """
@@ -163,7 +165,7 @@ def _merge_start_offset(partition: Partition) -> int:
     return offset if count >= MERGED_EXTENTS_MIN else partition.end_offset
 
 
-def partitions_due_for_paging(manifest: Manifest) -> list[Partition]:
+def partitions_due_for_extent_page(manifest: Manifest) -> list[Partition]:
     """Return the partitions that may have enough extents for a page."""
     return [
         partition
@@ -179,7 +181,7 @@ def count_mergeable_extents(partition: Partition) -> int:
     return len([*takewhile(lambda extent: extent.records_bytes < SMALL_EXTENT_BYTES, last)])
 
 
-def add_uploaded(
+def add_uploaded_extents(
     partition: Partition, wanted: Range, uploaded: Partition, timestamp_ms: int
 ) -> None:
     """Add the extents of `uploaded` to `partition`, replacing those that cover the same offsets.

@@ -4,7 +4,7 @@ The *archive coordinator* is the broker that writes the *manifests*, which list 
 records. It chooses the ranges, and the leader only uploads them. Records are archived only once a
 manifest lists them. Every batch is checked, and an upload ends before a damaged batch.
 
-An *extent* is a range of one partition's batches inside an object of the archive. A `Packer`
+An *extent* is a range of one partition's batches inside an object of the archive. A `ObjectPacker`
 collects extents into objects. A *whole* upload replaces all extents of a compacted log. In a
 *refill*, a leader whose log is shorter than the archive copies the missing records from the archive
 before it serves. `Work` runs a long function in slices, so that the function does not block the
@@ -25,12 +25,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from broker.archive.cuts import REFILLING_HIGH_WATERMARK
 from broker.archive.uploads.continuity import first_difference
-from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
+from broker.archive.uploads.extent_copy import UploadThrottle, VerifyingExtentCopier
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, Packer, SpareBuffers
+from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, ObjectPacker, SpareBuffers
 from storage.archive.store import ArchiveError, Store
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
@@ -65,7 +65,7 @@ class Replicas(Protocol):
 
 
 class TransactionCommitHold(Protocol):
-    """The part of the transaction coordinator's `CommitHold` that the uploader uses."""
+    """The part of the transaction coordinator's `CommitMarkerPause` that the uploader uses."""
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
@@ -74,8 +74,8 @@ class TransactionCommitHold(Protocol):
 class _PackersByExtentSize(NamedTuple):
     """The packers for extents below SMALL_EXTENT_BYTES, and for the other extents."""
 
-    small: Packer
-    large: Packer
+    small: ObjectPacker
+    large: ObjectPacker
 
 
 class Uploader:
@@ -181,8 +181,8 @@ class Uploader:
         self._pauses = UploadThrottle(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
         small, large = (
-            Packer(self._store, new_key),
-            Packer(self._store, new_key, self._spare_buffers),
+            ObjectPacker(self._store, new_key),
+            ObjectPacker(self._store, new_key, self._spare_buffers),
         )
         packers = _PackersByExtentSize(small=large if is_early else small, large=large)
         response, topic_id = pb.Uploaded(), b""
@@ -303,13 +303,13 @@ class Uploader:
             self._leader_partition, wanted.topic_id, wanted.index, wanted.leader_epoch
         )
         damaged_offset = None
-        while slices := await self._find_extent(
+        while slices := await self._find_next_extent_slices(
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
             size = sum(log_slice.size for log_slice in slices)
             packer = packers.large if size >= SMALL_EXTENT_BYTES else packers.small
             batches = await packer.reserve(size)
-            copy = ExtentCopy(slices, batches, self._reader, self._pauses, check_leader)
+            copy = VerifyingExtentCopier(slices, batches, self._reader, self._pauses, check_leader)
             try:
                 crc = await Work(copy.run)
             except DamagedBatch:
@@ -322,7 +322,7 @@ class Uploader:
                 continue  # the next look-up waits for the repair, or ends before the damage
             timestamp_ms = client_timestamp_ms(self._clock)
             extent = await Work(partial(scanner.add, batches, timestamp_ms, is_checked=True))
-            extent.location.CopyFrom(packer.add_reserved(size, crc))
+            extent.location.CopyFrom(packer.commit_reserved_bytes(size, crc))
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:
                 break
@@ -336,7 +336,9 @@ class Uploader:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "it was compacted during its upload")
         return scanner.partition
 
-    async def _find_extent(self, log: Log, wanted: pb.Range, offset: int) -> list[LogSlice]:
+    async def _find_next_extent_slices(
+        self, log: Log, wanted: pb.Range, offset: int
+    ) -> list[LogSlice]:
         """Return the slices of one extent from `offset` on, or none at the end of the range."""
         slices: list[LogSlice] = []
         size = 0

@@ -1,7 +1,7 @@
 """The kinds of groups that this broker coordinates.
 
 A *kind* is a group type in Kafka's terms: classic, consumer, share or streams. Each kind has a
-`GroupKind` class that handles its requests.
+`GroupTypeHandler` class that handles its requests.
 """
 
 from __future__ import annotations
@@ -11,24 +11,24 @@ from typing import Any, Final, TypeAlias
 
 from broker.coordinators.groups.classic.kind import ClassicKind
 from broker.coordinators.groups.consumer.kind import ConsumerKind
-from broker.coordinators.groups.kind import GroupKind
+from broker.coordinators.groups.kind import GroupTypeHandler
 
-Kinds: TypeAlias = tuple[type[GroupKind[Any]], ...]
+GroupKindClasses: TypeAlias = tuple[type[GroupTypeHandler[Any]], ...]
 
-COMMON_KINDS: Final[Kinds] = (ClassicKind, ConsumerKind)
-_LOADERS: Final[list[Callable[[], type[GroupKind[Any]]]]] = []
+EAGERLY_LOADED_KINDS: Final[GroupKindClasses] = (ClassicKind, ConsumerKind)
+_KIND_LOADERS: Final[list[Callable[[], type[GroupTypeHandler[Any]]]]] = []
 
 
-def register_kind(load: Callable[[], type[GroupKind[Any]]]) -> None:
+def register_kind(load: Callable[[], type[GroupTypeHandler[Any]]]) -> None:
     """Register a kind that is defined outside this package, such as share groups.
 
     `load` imports and returns the kind's class. Call this before any coordinator loads its log.
     """
-    if load not in _LOADERS:
-        _LOADERS.append(load)
+    if load not in _KIND_LOADERS:
+        _KIND_LOADERS.append(load)
 
 
-def all_kinds() -> Kinds:
+def all_kinds() -> GroupKindClasses:
     """Return all kinds.
 
     The first call imports the kinds that are rarely used. Importing them earlier would delay the
@@ -36,4 +36,4 @@ def all_kinds() -> Kinds:
     """
     from broker.coordinators.groups.streams.kind import StreamsKind
 
-    return (*COMMON_KINDS, *(load() for load in _LOADERS), StreamsKind)
+    return (*EAGERLY_LOADED_KINDS, *(load() for load in _KIND_LOADERS), StreamsKind)

@@ -1,7 +1,7 @@
 """The base class of a group of any *kind* (group type): classic, consumer, share or streams.
 
 Offsets, retention, tools and metrics use only the methods here. Each kind implements them in its
-own folder. Its `GroupKind` (kind.py) decides the requests of members.
+own folder. Its `GroupTypeHandler` (kind.py) decides the requests of members.
 
 Only `replay` changes the state that the log holds. Sessions and waiting requests are not in the
 log. Request handlers change them directly, and they are lost when the coordinator changes.

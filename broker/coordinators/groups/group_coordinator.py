@@ -6,8 +6,8 @@ its decision before it returns, so that a connection's requests are decided in o
 future completes with the response. Cancelling it means that the client is gone.
 
 A *decision* is the function that handles one request on the state of a partition, its
-`GroupMachine`. It receives a *ticket*, which identifies the request, and a *turn*, which collects
-records and responses. A *shard* is one such partition while this broker leads it.
+`GroupStateMachine`. It receives a *ticket*, which identifies the request, and a *turn*, which
+collects records and responses. A *shard* is one such partition while this broker leads it.
 
 A deleted topic can be *undeleted* (restored) until it is *purged* (removed for good).
 `runtime.tell` runs a decision that has no response. `paced` lets the event loop run during a long
@@ -24,10 +24,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
-from broker.coordinators.groups.kind import KindRequest, ResultT, TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.kind import KindSpecificRequest, ResultT, TopicsView
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.records import KEY_PREFIXES_KEEPING_OLD_VALUES
-from broker.coordinators.groups.refusals import Decide, with_leadership_proof
+from broker.coordinators.groups.refusals import MachineRequestHandler, with_leadership_proof
 from broker.coordinators.groups.requests import (
     CommitRequest,
     FetchedOffset,
@@ -44,17 +44,17 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record, all_fit_in_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.responses import failed_future
-from broker.coordinators.runtime.router import Router
+from broker.coordinators.runtime.router import ShardRouter
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import MetadataSource, record_bytes_max
 from broker.replication.interfaces import LeadershipChange, TransactionMarker
 from controller.metadata.state import GROUP, PartitionMetadata, TopicMetadata
 from ottla.core.clock import Clock
-from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
@@ -62,7 +62,7 @@ from storage.process.memory import budget
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
-    from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+    from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 
 
 class Replicas(Protocol):
@@ -121,7 +121,7 @@ class GroupCoordinator:
             metadata,
             controller,
         )
-        self.runtime: CoordinatorRuntime[GroupMachine] = CoordinatorRuntime(
+        self.runtime: CoordinatorRuntime[GroupStateMachine] = CoordinatorRuntime(
             TOPIC,
             self._new_machine,
             lambda index: replicas.partition(TOPIC, index),
@@ -132,19 +132,19 @@ class GroupCoordinator:
             with_history=KEY_PREFIXES_KEEPING_OLD_VALUES,
         )
         self._node_id = -1 if node_id is None else node_id
-        self._router = Router(self.topic, self.runtime, node_id)
+        self._router = ShardRouter(self.topic, self.runtime, node_id)
         self._unknown_topic_ids: set[Uuid] = set()
         self._view: TopicsView | None = None
         self._view_version = 0
         replicas.add_leadership_listener(self._on_leadership)
         metadata.subscribe(self._on_metadata)
 
-    def _new_machine(self, index: int) -> GroupMachine:
+    def _new_machine(self, index: int) -> GroupStateMachine:
         bytes_max = min(
             self._settings.record_bytes_max, record_bytes_max(self._metadata.state, TOPIC)
         )
         settings = replace(self._settings, record_bytes_max=bytes_max)
-        return GroupMachine(
+        return GroupStateMachine(
             settings,
             self.topics_view,
             self._group_configs,
@@ -213,7 +213,7 @@ class GroupCoordinator:
             request.group_id, lambda m, ticket, turn: m.heartbeat(request, ticket, turn)
         )
 
-    def ask(self, request: KindRequest[ResultT]) -> asyncio.Future[ResultT]:
+    def ask(self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]:
         """Submit a request that only one type of group supports, such as ConsumerGroupHeartbeat."""
         try:
             request.check()
@@ -252,14 +252,16 @@ class GroupCoordinator:
             may_be_empty=True,
         )
 
-    def copy_offsets(self, group_id: str, copies: Sequence[OffsetCopy]) -> asyncio.Future[bool]:
+    def store_mirrored_offsets(
+        self, group_id: str, copies: Sequence[MirroredOffsetUpdate]
+    ) -> asyncio.Future[bool]:
         """Store offsets that a mirror has copied from its source cluster.
 
         The result is False if an offset differs and was not replaced because local clients use it.
         """
         return self._submit(
             group_id,
-            lambda m, ticket, turn: m.copy_offsets(group_id, copies, ticket, turn),
+            lambda m, ticket, turn: m.store_mirrored_offsets(group_id, copies, ticket, turn),
             may_create=True,
             may_be_empty=True,
         )
@@ -267,8 +269,8 @@ class GroupCoordinator:
     def confirm_mirrored_offsets(self, topics: Sequence[str]) -> None:
         """Report that a mirror has copied all of the source's offsets in these topics.
 
-        An offset in these topics may then expire, unless `copy_offsets` keeps restarting its
-        retention time.
+        An offset in these topics may then expire, unless `store_mirrored_offsets` keeps restarting
+        its retention time.
         """
         for index in self.runtime.indexes:
             self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
@@ -299,7 +301,7 @@ class GroupCoordinator:
 
         They become valid when the transaction is committed.
         """
-        index = self._index_of(request.group_id)
+        index = self._offsets_partition_index(request.group_id)
         if index is not None and self.runtime.has_pending_marker(index, producer_id):
             # The caller checked that the transaction is open, but its end marker is already queued.
             # These offsets would be written after the marker, outside the transaction.
@@ -323,8 +325,8 @@ class GroupCoordinator:
 
     def delete(self, group_id: str) -> asyncio.Future[None]:
         """Delete a group. The states of its share partitions are deleted first, in a task."""
-        index = self._index_of(group_id)
-        machine = None if index is None else self.runtime.machine_at(index)
+        index = self._offsets_partition_index(group_id)
+        machine = None if index is None else self.runtime.active_state_machine(index)
         group = None if machine is None else machine.groups.get(group_id)
         if (
             index is None
@@ -360,7 +362,9 @@ class GroupCoordinator:
         Raises COORDINATOR_LOAD_IN_PROGRESS while a partition is loading.
         """
         listings: list[GroupListing] = []
-        futures = [self.runtime.submit(i, GroupMachine.list_groups) for i in self.runtime.indexes]
+        futures = [
+            self.runtime.submit(i, GroupStateMachine.list_groups) for i in self.runtime.indexes
+        ]
         for result in await asyncio.gather(*futures, return_exceptions=True):
             if isinstance(result, list):
                 listings += result
@@ -370,12 +374,17 @@ class GroupCoordinator:
 
     # ---- routing
 
-    def _index_of(self, group_id: str) -> int | None:
+    def _offsets_partition_index(self, group_id: str) -> int | None:
         partition = self.partition_of(group_id)
         return None if partition is None else partition.index
 
     def _submit(
-        self, group_id: str, decide: Decide, *, may_be_empty: bool = False, may_create: bool = False
+        self,
+        group_id: str,
+        decide: MachineRequestHandler,
+        *,
+        may_be_empty: bool = False,
+        may_create: bool = False,
     ) -> asyncio.Future[Any]:
         """Queue `decide` on the group's partition.
 
@@ -388,7 +397,7 @@ class GroupCoordinator:
             return failed_future(error.code, error.message or "")
         # `budget.is_short` means that the broker is short of memory.
         if may_create and budget.is_short:
-            decide = _limit_new_groups(group_id, decide)
+            decide = _refuse_new_groups_if_low_memory(group_id, decide)
         # The wrapper delays errors that end a membership, until a committed record proves that this
         # broker is still the coordinator.
         return self._router.submit(group_id, with_leadership_proof(decide))
@@ -401,7 +410,7 @@ class GroupCoordinator:
         broker_configs = state.dynamic_broker_configs(self._node_id)
         defaults = {
             config.name.removeprefix("group."): broker_configs[config.name]
-            for config in ASSIGNMENT_INTERVALS.values()
+            for config in ASSIGNMENT_INTERVAL_CONFIGS.values()
             if config.name in broker_configs
         }
         return {**defaults, **state.configs.get((GROUP, group_id), {})}
@@ -446,7 +455,7 @@ class GroupCoordinator:
         has_ended = former_epoch not in (None, self.runtime.leader_epoch(change.index))
         if has_ended and self.share_state_manager is not None:
             self.share_state_manager.cancel_jobs(
-                lambda group: self._index_of(group) == change.index
+                lambda group: self._offsets_partition_index(group) == change.index
             )
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
@@ -466,14 +475,14 @@ class GroupCoordinator:
             or delta.undeleted
             or delta.snapshot
         ):
-            self._move_offsets(delta)
+            self._move_offsets_of_renamed_topics(delta)
 
     def _exists_or_can_be_undeleted(self, topic_id: Uuid) -> bool:
         """Whether a topic exists or can be undeleted."""
         state = self._metadata.state
         return topic_id in state.topics or topic_id in state.deleted_partitions
 
-    def _move_offsets(self, delta: MetadataDelta) -> None:
+    def _move_offsets_of_renamed_topics(self, delta: MetadataDelta) -> None:
         """Make each shard move the offsets of deleted topics to a reserved topic name, and those of
         undeleted topics back (kept_offsets.py).
         """
@@ -483,7 +492,7 @@ class GroupCoordinator:
             )
             # A snapshot may hide that a topic was deleted and undeleted, so check all offsets.
             if delta.snapshot:
-                self.runtime.tell(index, GroupMachine.move_offsets)
+                self.runtime.tell(index, GroupStateMachine.move_offsets)
 
     def _forget_topics(self, deleted: Mapping[Uuid, str], *, just_now: bool) -> None:
         """Make each shard delete the offsets of topics that are gone for good.
@@ -511,7 +520,7 @@ class GroupCoordinator:
         """
         unknown_last_time, self._unknown_topic_ids = self._unknown_topic_ids, set()
 
-        def forget(machine: GroupMachine, turn: Turn[Record]) -> None:
+        def forget(machine: GroupStateMachine, turn: DecisionEffects[Record]) -> None:
             unknown = {
                 topic_id: topic
                 for topic, topic_id in paced(machine.stored_topics())
@@ -541,10 +550,12 @@ def _is_not_coordinator(error: BaseException) -> bool:
     return isinstance(error, ProtocolError) and error.code is ErrorCode.NOT_COORDINATOR
 
 
-def _limit_new_groups(group_id: str, decide: Decide) -> Decide:
+def _refuse_new_groups_if_low_memory(
+    group_id: str, decide: MachineRequestHandler
+) -> MachineRequestHandler:
     """Wrap `decide`, so that it creates no group while the broker is short of memory."""
 
-    def run(machine: GroupMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
+    def run(machine: GroupStateMachine, ticket: RequestTicket, turn: DecisionEffects[Any]) -> None:
         if not machine.has_group(group_id):
             budget.check_may_add_state("groups")
         decide(machine, ticket, turn)

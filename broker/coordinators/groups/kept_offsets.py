@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.offsets import OffsetStore
-from broker.coordinators.groups.pending import PendingOffsets
+from broker.coordinators.groups.pending import PendingTransactionalOffsets
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.extensions.deleted_topics import deleted_name, is_deleted_name
@@ -28,7 +28,7 @@ from storage.process.slicing import paced
 
 
 @dataclass(slots=True)
-class OffsetMoves:
+class OffsetMovePlan:
     """The records that move offsets.
 
     `is_waiting` means that an open transaction delays a move, or may need one.
@@ -40,10 +40,10 @@ class OffsetMoves:
 
 def plan_offset_moves(
     store: OffsetStore,
-    pending: PendingOffsets,
+    pending: PendingTransactionalOffsets,
     view: TopicsView,
     just_deleted: Mapping[Uuid, str] | None = None,
-) -> OffsetMoves:
+) -> OffsetMovePlan:
     """Return the records that put each offset under the name that its topic has in `view`.
 
     After a change of metadata, `just_deleted` has the topics that the change deleted. In that case,
@@ -58,10 +58,10 @@ def plan_offset_moves(
     # No topic needs a move. Only leftover offsets under ``NAME/ID`` names are checked.
     if not view.recoverable_deleted_topics and not view.has_undeleted_topic:
         names = set()
-    moves = OffsetMoves(is_waiting=_may_need_moves(pending, view, names))
+    moves = OffsetMovePlan(is_waiting=_open_txn_may_need_moves(pending, view, names))
     copies: dict[tuple[str, str, int], CommittedOffset] = {}
     former_keys: list[tuple[str, str, int]] = []
-    for group_id, name, index, committed in _candidate_offsets(store, names):
+    for group_id, name, index, committed in _offsets_that_may_move(store, names):
         topic_id = committed.topic_id
         if topic_id == NIL_UUID:
             topic_id = topic_id_by_name.get(name, NIL_UUID)
@@ -76,7 +76,7 @@ def plan_offset_moves(
             existing = store.of_group(group_id).get(target, {}).get(index)
             existing = copies.get((group_id, target, index), existing)
             moved = replace(committed, topic_id=topic_id, expire_timestamp_ms=None)
-            if existing is None or _replaces_existing(moved, existing, target):
+            if existing is None or _should_replace_stored_offset(moved, existing, target):
                 copies[group_id, target, index] = moved
         # A tombstone would also delete the open transaction's offset for this partition.
         if (name, index) in in_transactions:
@@ -96,7 +96,7 @@ def plan_offset_moves(
     return moves
 
 
-def _candidate_offsets(
+def _offsets_that_may_move(
     store: OffsetStore, names: Container[str] | None
 ) -> Iterator[tuple[str, str, int, CommittedOffset]]:
     for group_id in store.group_ids:
@@ -113,7 +113,9 @@ def _offset_topic_name(view: TopicsView, topic_id: Uuid) -> str | None:
     return view.names.get(topic_id)
 
 
-def _replaces_existing(moved: CommittedOffset, existing: CommittedOffset, target: str) -> bool:
+def _should_replace_stored_offset(
+    moved: CommittedOffset, existing: CommittedOffset, target: str
+) -> bool:
     """Return whether a moved offset replaces the offset that is stored under `target`.
 
     If both belong to one topic, the offset under the plain ``NAME`` is the newer one, and wins.
@@ -121,8 +123,8 @@ def _replaces_existing(moved: CommittedOffset, existing: CommittedOffset, target
     return existing.topic_id != moved.topic_id or (is_deleted_name(target) and existing != moved)
 
 
-def _may_need_moves(
-    pending: PendingOffsets, view: TopicsView, names: Container[str] | None
+def _open_txn_may_need_moves(
+    pending: PendingTransactionalOffsets, view: TopicsView, names: Container[str] | None
 ) -> bool:
     """Whether an open transaction has an offset that is not under its topic's current name."""
     open_names = {name for group_id in pending.groups for name, _ in pending.of_group(group_id)}

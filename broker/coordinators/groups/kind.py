@@ -1,10 +1,10 @@
 """The interface of a group kind (classic, consumer, share, streams): records and requests.
 
 A *kind* is what Kafka calls a group type. It consists of a folder with its `Group`, its records and
-its `GroupKind`, and of one line in all_kinds.py. A *decision* is a method that handles one request.
-It receives the request, a *ticket* that identifies the request, and a *turn* that collects the
-effects. The decision appends records and responses to the turn, or raises a ProtocolError before
-anything has changed.
+its `GroupTypeHandler`, and of one line in all_kinds.py. A *decision* is a method that handles one
+request. It receives the request, a *ticket* that identifies the request, and a *turn* that collects
+the effects. The decision appends records and responses to the turn, or raises a ProtocolError
+before anything has changed.
 
 The requests of the classic protocol can reach a group of any kind. If a kind does not support them,
 the default methods here reject them. The property `requests` has the requests that only one kind
@@ -28,14 +28,14 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import GroupStateRecord, Record
-from broker.coordinators.runtime.deadlines import Deadlines
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.deadlines import DeadlineQueue
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
 GroupT = TypeVar("GroupT", bound=Group)
 ResultT = TypeVar("ResultT")
-Decide: TypeAlias = Callable[[Any, RequestTicket, Turn[Record]], None]
+GroupRequestHandler: TypeAlias = Callable[[Any, RequestTicket, DecisionEffects[Record]], None]
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class TopicsView:
 NO_TOPICS: Final = TopicsView({})
 
 
-class KindRequest(Generic[ResultT]):
+class KindSpecificRequest(Generic[ResultT]):
     """A request that only one kind of groups supports. `ResultT` is the type of its result."""
 
     __slots__ = ()
@@ -86,7 +86,7 @@ class RecordFormat(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class GroupContext:
-    """The state that all `GroupKind` objects of one partition of __consumer_offsets share.
+    """The state that all `GroupTypeHandler` objects of one partition of __consumer_offsets share.
 
     It also schedules the groups' deadlines.
     """
@@ -101,7 +101,7 @@ class GroupContext:
     groups: dict[str, Group] = field(default_factory=dict)
     """All groups by id. A decision adds groups that the log does not have yet: a new group, or one
     that replaces a group of another kind. `replay` then applies the records of the group."""
-    deadlines: Deadlines[str] = field(default_factory=Deadlines)
+    deadlines: DeadlineQueue[str] = field(default_factory=DeadlineQueue)
 
     def settings_of(self, group_id: str) -> GroupSettings:
         """Return the broker's settings with the group's own overrides applied."""
@@ -122,7 +122,7 @@ class GroupContext:
         self.deadlines.forget(group_id)
 
 
-class GroupKind(ABC, Generic[GroupT]):
+class GroupTypeHandler(ABC, Generic[GroupT]):
     """Handles the requests for one type of group, in one partition of __consumer_offsets."""
 
     name: ClassVar[str]
@@ -156,11 +156,11 @@ class GroupKind(ABC, Generic[GroupT]):
         """Start the deadlines of a group after the log is loaded."""
 
     @abstractmethod
-    def expire(self, group: GroupT, turn: Turn[Record]) -> None:
+    def expire(self, group: GroupT, turn: DecisionEffects[Record]) -> None:
         """Apply the deadlines that have passed."""
 
     @property
-    def requests(self) -> Mapping[type[KindRequest[Any]], Decide]:
+    def requests(self) -> Mapping[type[KindSpecificRequest[Any]], GroupRequestHandler]:
         """The handler of each request type that only this kind supports.
 
         A handler must expect that the requested group does not exist, or is of another kind.
@@ -170,7 +170,11 @@ class GroupKind(ABC, Generic[GroupT]):
     # ---- the classic protocol
 
     def join(
-        self, group: GroupT, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: GroupT,
+        request: JoinRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond with a JoinResult, perhaps in a later turn."""
         raise ProtocolError(
@@ -178,28 +182,40 @@ class GroupKind(ABC, Generic[GroupT]):
         )
 
     def sync(
-        self, group: GroupT, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: GroupT,
+        request: SyncRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond with a SyncResult, perhaps in a later turn."""
         raise self._unknown_member_error()
 
     def heartbeat(
-        self, group: GroupT, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: GroupT,
+        request: HeartbeatRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Handle a classic Heartbeat, and respond with None.
 
-        `GroupMachine` does not reschedule the group after a heartbeat. If the group's deadline has
-        become earlier, this method must call `GroupContext.wake`.
+        `GroupStateMachine` does not reschedule the group after a heartbeat. If the group's deadline
+        has become earlier, this method must call `GroupContext.wake`.
         """
         raise self._unknown_member_error()
 
     def leave(
-        self, group: GroupT, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: GroupT,
+        request: LeaveRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond with an ErrorCode for each member."""
         raise self._unknown_member_error()
 
-    def abandon(self, group: GroupT, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def abandon(self, group: GroupT, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Handle the lost connection of a request that waits for its response."""
 
     def _unknown_member_error(self) -> ProtocolError:

@@ -17,16 +17,16 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.coordinators.groups import records
-from broker.coordinators.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
+from broker.coordinators.groups.all_kinds import EAGERLY_LOADED_KINDS, GroupKindClasses, all_kinds
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.kept_offsets import plan_offset_moves
 from broker.coordinators.groups.kind import (
     NO_TOPICS,
-    Decide,
     GroupContext,
-    GroupKind,
-    KindRequest,
+    GroupRequestHandler,
+    GroupTypeHandler,
+    KindSpecificRequest,
     TopicsView,
 )
 from broker.coordinators.groups.offsets import (
@@ -38,7 +38,7 @@ from broker.coordinators.groups.offsets import (
     forget_topics,
     renew_restored_offsets,
 )
-from broker.coordinators.groups.pending import PendingOffsets
+from broker.coordinators.groups.pending import PendingTransactionalOffsets
 from broker.coordinators.groups.requests import (
     CommitRequest,
     FetchRequest,
@@ -49,15 +49,20 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import GroupStateRecord, OffsetRecord, Record, RestoreMark
-from broker.coordinators.runtime.deadlines import Sweep, earlier_deadline
-from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
+from broker.coordinators.groups.stored import (
+    BackupRestoreMarker,
+    GroupStateRecord,
+    OffsetRecord,
+    Record,
+)
+from broker.coordinators.runtime.deadlines import PeriodicKeyScan, earlier_deadline
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import no_pauses, paced, pause
 
 if TYPE_CHECKING:
-    from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, OffsetCopy
+    from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, MirroredOffsetUpdate
 
 GROUPS_PER_TURN: Final = 100
 OFFSETS_PER_DEADLINE_CALL: Final = 5_000
@@ -83,7 +88,7 @@ class _OffsetMoveState(Enum):
     """A transaction has ended, so the waiting moves are tried again."""
 
 
-class GroupMachine:
+class GroupStateMachine:
     """The groups and offsets of one partition. Implements `Coordinator` for `Record`."""
 
     __slots__ = (
@@ -118,7 +123,7 @@ class GroupMachine:
         """
         self.offsets = offsets = OffsetStore()
         # The offsets of transactions that are still open.
-        self.pending = pending = PendingOffsets()
+        self.pending = pending = PendingTransactionalOffsets()
         self._context = GroupContext(
             settings, topics, configs, lambda i: offsets.has(i) or bool(pending.of_group(i))
         )
@@ -129,9 +134,9 @@ class GroupMachine:
         """
         self._settings = settings
         self._deadlines = self._context.deadlines
-        self._kinds: dict[str, GroupKind[Any]] = {}
-        self._requests: dict[type[KindRequest[Any]], Decide] = {}
-        self._add_kinds(COMMON_KINDS)
+        self._kinds: dict[str, GroupTypeHandler[Any]] = {}
+        self._requests: dict[type[KindSpecificRequest[Any]], GroupRequestHandler] = {}
+        self._register_group_kinds(EAGERLY_LOADED_KINDS)
         self._waiting_requests: dict[RequestTicket, str] = {}
         """The group id of each request that has no response yet, such as a JoinGroup in a
         rebalance.
@@ -143,10 +148,10 @@ class GroupMachine:
         """Whether the log was restored from a backup, and `_adopt_restored_state` has yet to run.
         """
         self._move_state = _OffsetMoveState.DONE
-        self._sweep = Sweep(settings.offsets_retention_check_interval_ms)
+        self._sweep = PeriodicKeyScan(settings.offsets_retention_check_interval_ms)
         """Tracks which groups the periodic expiry of offsets has yet to check."""
 
-    def _add_kinds(self, kinds: Kinds) -> None:
+    def _register_group_kinds(self, kinds: GroupKindClasses) -> None:
         for kind in kinds:
             if kind.name not in self._kinds:
                 self._kinds[kind.name] = kind(self._context)
@@ -170,7 +175,7 @@ class GroupMachine:
                 self.pending.replay(record, producer_id)
         elif isinstance(record, GroupStateRecord):
             self._replay_group(record)
-        elif isinstance(record, RestoreMark):
+        elif isinstance(record, BackupRestoreMarker):
             self._is_restored = record.is_set
 
     def _replay_group(self, record: GroupStateRecord) -> None:
@@ -185,7 +190,7 @@ class GroupMachine:
             if record.is_tombstone:
                 return  # a tombstone of the kind that the group had before
             if record.kind not in self._kinds:
-                self._add_kinds(all_kinds())
+                self._register_group_kinds(all_kinds())
             group = self.groups[group_id] = self._kinds[record.kind].new_group(group_id)
         group.replay(record, is_live=self._is_live)
         if group.is_gone:
@@ -215,7 +220,9 @@ class GroupMachine:
 
     # ---- members
 
-    def join(self, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def join(
+        self, request: JoinRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Join a group. If it does not exist, this creates a classic group."""
         group = self.groups.get(request.group_id)
         if group is None:
@@ -223,37 +230,46 @@ class GroupMachine:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
             group = ClassicGroup(request.group_id)
         self._kinds[group.kind].join(group, request, ticket, turn)
-        self._after_decision(request.group_id, turn, ticket)
+        self._track_waiters_and_reschedule(request.group_id, turn, ticket)
 
-    def sync(self, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def sync(
+        self, request: SyncRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].sync(group, request, ticket, turn)
-        self._after_decision(request.group_id, turn, ticket)
+        self._track_waiters_and_reschedule(request.group_id, turn, ticket)
 
     def heartbeat(
-        self, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
+        self, request: HeartbeatRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
     ) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].heartbeat(group, request, ticket, turn)
 
-    def leave(self, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def leave(
+        self, request: LeaveRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].leave(group, request, ticket, turn)
-        self._after_decision(request.group_id, turn)
+        self._track_waiters_and_reschedule(request.group_id, turn)
 
-    def ask(self, request: KindRequest[Any], ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def ask(
+        self,
+        request: KindSpecificRequest[Any],
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
+    ) -> None:
         """Handle a request that only one type of group supports, such as a share heartbeat."""
         if type(request) not in self._requests:
-            self._add_kinds(all_kinds())
+            self._register_group_kinds(all_kinds())
         self._requests[type(request)](request, ticket, turn)
-        self._after_decision(request.group_id, turn)
+        self._track_waiters_and_reschedule(request.group_id, turn)
 
-    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Handle the lost connection of a member whose request waits."""
         group = self.groups.get(self._waiting_requests.pop(ticket, ""))
         if group is not None:
             self._kinds[group.kind].abandon(group, ticket, turn)
-            self._after_decision(group.group_id, turn)
+            self._track_waiters_and_reschedule(group.group_id, turn)
 
     def _group_of_member(self, group_id: str) -> Group:
         group = self.groups.get(group_id)
@@ -261,8 +277,8 @@ class GroupMachine:
             raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the group does not exist")
         return group
 
-    def _after_decision(
-        self, group_id: str, turn: Turn[Record], ticket: RequestTicket | None = None
+    def _track_waiters_and_reschedule(
+        self, group_id: str, turn: DecisionEffects[Record], ticket: RequestTicket | None = None
     ) -> None:
         """Remember which requests wait, and schedule the group's next deadline."""
         if ticket is not None:
@@ -279,7 +295,9 @@ class GroupMachine:
 
     # ---- offsets
 
-    def commit(self, request: CommitRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def commit(
+        self, request: CommitRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Commit offsets. The result is an ErrorCode for each."""
         turn.respond(ticket, self._commit(request, turn, is_transactional=False))
         turn.count("offset_commits", "plain")
@@ -289,7 +307,7 @@ class GroupMachine:
         request: CommitRequest,
         producer: tuple[int, int],
         ticket: RequestTicket,
-        turn: Turn[Record],
+        turn: DecisionEffects[Record],
     ) -> None:
         """Commit offsets that become valid when the producer's transaction is committed."""
         codes = self._commit(request, turn, is_transactional=True)
@@ -298,7 +316,7 @@ class GroupMachine:
         turn.count("offset_commits", "transactional")
 
     def _commit(
-        self, request: CommitRequest, turn: Turn[Record], *, is_transactional: bool
+        self, request: CommitRequest, turn: DecisionEffects[Record], *, is_transactional: bool
     ) -> list[ErrorCode]:
         self._check_offsets_ready()
         group = self._find(request.group_id)
@@ -320,8 +338,12 @@ class GroupMachine:
             self._mirrored = MirroredOffsets(self.offsets, self.pending, self._context)
         return self._mirrored
 
-    def copy_offsets(
-        self, group_id: str, copies: Sequence[OffsetCopy], ticket: RequestTicket, turn: Turn[Record]
+    def store_mirrored_offsets(
+        self,
+        group_id: str,
+        copies: Sequence[MirroredOffsetUpdate],
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Store offsets that a mirror has copied from its source cluster.
 
@@ -345,7 +367,9 @@ class GroupMachine:
             return ClassicGroup(group_id)
         return group
 
-    def fetch(self, request: FetchRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def fetch(
+        self, request: FetchRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Respond with a list of FetchedOffset. Raises the errors of `Group.check_offset_fetch`."""
         self._check_offsets_ready()
         group = self.groups.get(request.group_id)
@@ -354,7 +378,7 @@ class GroupMachine:
         turn.respond(ticket, fetch(self.offsets, self.pending, request))
 
     def forget_topics(
-        self, deleted: Mapping[Uuid, str], turn: Turn[Record], *, just_now: bool
+        self, deleted: Mapping[Uuid, str], turn: DecisionEffects[Record], *, just_now: bool
     ) -> None:
         """Delete the offsets and other group state of the `deleted` topics.
 
@@ -366,7 +390,7 @@ class GroupMachine:
             turn.records += group.forget_topics(deleted)
 
     def move_offsets(
-        self, turn: Turn[Record], just_deleted: Mapping[Uuid, str] | None = None
+        self, turn: DecisionEffects[Record], just_deleted: Mapping[Uuid, str] | None = None
     ) -> None:
         """Move offsets to or from the name ``NAME/ID``, after topics were deleted or undeleted.
         Delete the offsets of topics that can never be undeleted again.
@@ -392,7 +416,7 @@ class GroupMachine:
 
     # ---- tools
 
-    def list_groups(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def list_groups(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Respond with a list of GroupListing."""
         only_pending = (i for i in self.pending.groups if not self.offsets.has(i))
         with_offsets = chain(self.offsets.group_ids, only_pending)
@@ -404,14 +428,14 @@ class GroupMachine:
         ]
         turn.respond(ticket, listings)
 
-    def describe(self, group_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def describe(self, group_id: str, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Respond with a GroupDescription. Raises GROUP_ID_NOT_FOUND."""
         group = self._find(group_id)
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         turn.respond(ticket, group.describe())
 
-    def delete(self, group_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def delete(self, group_id: str, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Append tombstones for an empty group and its offsets.
 
         Raises GROUP_ID_NOT_FOUND or NON_EMPTY_GROUP.
@@ -443,7 +467,7 @@ class GroupMachine:
         group_id: str,
         partitions: Sequence[tuple[str, int]],
         ticket: RequestTicket,
-        turn: Turn[Record],
+        turn: DecisionEffects[Record],
     ) -> None:
         """Append tombstones for offsets. The result is an ErrorCode for each, in order.
 
@@ -474,7 +498,7 @@ class GroupMachine:
             return 0
         return earlier_deadline(self._deadlines.next_deadline(), self._sweep.due_ms)
 
-    def on_deadline(self, turn: Turn[Record]) -> None:
+    def on_deadline(self, turn: DecisionEffects[Record]) -> None:
         if self._is_restored:
             self._adopt_restored_state(turn)
             return
@@ -508,7 +532,7 @@ class GroupMachine:
             self._apply_retention(turn)
 
     def on_time_jump(
-        self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: Turn[Record]
+        self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: DecisionEffects[Record]
     ) -> None:
         """Shorten the sessions by `skipped_ms`, after a test has advanced the wall clock.
 
@@ -519,24 +543,24 @@ class GroupMachine:
             self._context.wake(group)
         self._sweep.restart(turn.moment.now_ms)
 
-    def remove_all_members(self, turn: Turn[Record]) -> None:
+    def remove_all_members(self, turn: DecisionEffects[Record]) -> None:
         """Expire every session, after a restore or because a test resets the cluster."""
         for group in paced([*self.groups.values()]):
             group.end_sessions()
             self._kinds[group.kind].expire(group, turn)
-            self._after_decision(group.group_id, turn)
+            self._track_waiters_and_reschedule(group.group_id, turn)
 
-    def _adopt_restored_state(self, turn: Turn[Record]) -> None:
+    def _adopt_restored_state(self, turn: DecisionEffects[Record]) -> None:
         """Remove all members and restart the retention time of all offsets, after a restore from a
         backup.
 
-        The `RestoreMark` is cleared last, so all of this is repeated after an interruption.
+        The `BackupRestoreMarker` is cleared last, so all of this is repeated after an interruption.
         """
         self.remove_all_members(turn)
         renew_restored_offsets(self.offsets, self._context.topics().topics, turn)
-        turn.append(RestoreMark(is_set=False))
+        turn.append(BackupRestoreMarker(is_set=False))
 
-    def _apply_retention(self, turn: Turn[Record]) -> None:
+    def _apply_retention(self, turn: DecisionEffects[Record]) -> None:
         """Delete the expired offsets of some of the groups. A pass over all groups starts every
         check interval.
         """

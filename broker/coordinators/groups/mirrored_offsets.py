@@ -24,16 +24,16 @@ from typing import Final, NamedTuple
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.kind import GroupContext
 from broker.coordinators.groups.offsets import OffsetStore
-from broker.coordinators.groups.pending import PendingOffsets
+from broker.coordinators.groups.pending import PendingTransactionalOffsets
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord, Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-RENEWALS_PER_RETENTION: Final = 8
+RENEWALS_PER_RETENTION_PERIOD: Final = 8
 
 
-class OffsetCopy(NamedTuple):
+class MirroredOffsetUpdate(NamedTuple):
     """A committed offset from the source cluster, with the period in which the link read it."""
 
     topic: str
@@ -57,16 +57,20 @@ class MirroredOffsets:
     """Copies and renews mirrored offsets for the groups of one partition of __consumer_offsets."""
 
     def __init__(
-        self, store: OffsetStore, pending: PendingOffsets, surroundings: GroupContext
+        self, store: OffsetStore, pending: PendingTransactionalOffsets, surroundings: GroupContext
     ) -> None:
         self._store = store
         self._pending = pending
         self._topics = surroundings.topics
-        self._renewal_ms = surroundings.settings.offsets_retention_ms // RENEWALS_PER_RETENTION
+        self._renewal_ms = (
+            surroundings.settings.offsets_retention_ms // RENEWALS_PER_RETENTION_PERIOD
+        )
         self._confirmed: dict[str, int] = {}
         """The wall time at which the link had copied all offsets of each topic."""
 
-    def copy(self, group: Group, copies: Sequence[OffsetCopy], turn: Turn[Record]) -> bool:
+    def copy(
+        self, group: Group, copies: Sequence[MirroredOffsetUpdate], turn: DecisionEffects[Record]
+    ) -> bool:
         """Append a record for each copied offset that has changed or is due for renewal.
 
         An offset is not overwritten if a local client uses it: the group subscribes to the topic,
@@ -109,7 +113,7 @@ class MirroredOffsets:
                     turn.append(OffsetRecord(group.group_id, copy.topic, copy.partition, new))
         return matches_source
 
-    def stamp_commits_with_mirror_period(self, turn: Turn[Record]) -> None:
+    def stamp_commits_with_mirror_period(self, turn: DecisionEffects[Record]) -> None:
         """Add the current period to the commits in `turn`, so that the link does not overwrite
         them.
 
@@ -133,13 +137,13 @@ class MirroredOffsets:
             )
             turn.records[position] = replace(record, committed=marked)
 
-    def confirm(self, topics: Iterable[str], turn: Turn[Record]) -> None:
+    def confirm(self, topics: Iterable[str], turn: DecisionEffects[Record]) -> None:
         """Note that the link has copied all offsets that the source has in `topics`."""
         confirmed = self._confirmed | dict.fromkeys(topics, turn.moment.timestamp_ms)
         mirrored = self._topics().mirror_period_by_topic
         self._confirmed = {name: confirmed[name] for name in confirmed.keys() & mirrored.keys()}
 
-    def renew(self, group_id: str, turn: Turn[Record]) -> set[str]:
+    def renew(self, group_id: str, turn: DecisionEffects[Record]) -> set[str]:
         """Renew a group's offsets in the mirrored topics that have no recent confirmation.
 
         Returns the names of those topics.

@@ -14,18 +14,23 @@ from dataclasses import replace
 from itertools import chain
 
 from broker.coordinators.groups.group import Group
-from broker.coordinators.groups.pending import PendingOffsets
+from broker.coordinators.groups.pending import PendingTransactionalOffsets
 from broker.coordinators.groups.requests import CommitRequest, FetchedOffset, FetchRequest
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import TEXT_BYTES_MAX, CommittedOffset, OffsetRecord, Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.groups.stored import (
+    RECORD_STRING_BYTES_MAX,
+    CommittedOffset,
+    OffsetRecord,
+    Record,
+)
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
 from storage.process.slicing import paced, pause
 
 _TIMESTAMP_MAX = 2**63 - 1
-_METADATA_LENGTH_MAX = TEXT_BYTES_MAX // 4
+_OFFSET_METADATA_LENGTH_MAX = RECORD_STRING_BYTES_MAX // 4
 """The largest number of characters that always fit a record, at four bytes each."""
 
 
@@ -82,7 +87,7 @@ class OffsetStore:
 
 
 def append_offsets(
-    request: CommitRequest, turn: Turn[Record], settings: GroupSettings
+    request: CommitRequest, turn: DecisionEffects[Record], settings: GroupSettings
 ) -> list[ErrorCode]:
     """Append the offsets of a commit that `check_offset_commit` has allowed.
 
@@ -91,7 +96,7 @@ def append_offsets(
     expire_ms = None
     if request.retention_ms is not None:
         expire_ms = min(timestamp_ms + request.retention_ms, _TIMESTAMP_MAX)
-    length_max = min(settings.offset_metadata_max_bytes, _METADATA_LENGTH_MAX)
+    length_max = min(settings.offset_metadata_max_bytes, _OFFSET_METADATA_LENGTH_MAX)
     codes = []
     for offset in paced(request.offsets):
         if len(offset.metadata) > length_max:
@@ -114,7 +119,7 @@ def append_offsets(
 
 
 def fetch(
-    store: OffsetStore, pending: PendingOffsets, request: FetchRequest
+    store: OffsetStore, pending: PendingTransactionalOffsets, request: FetchRequest
 ) -> list[FetchedOffset]:
     """Return the committed offsets of the requested partitions, or all offsets of the group."""
     group_id = request.group_id
@@ -146,9 +151,9 @@ def fetch(
 
 def forget_topics(
     store: OffsetStore,
-    pending: PendingOffsets,
+    pending: PendingTransactionalOffsets,
     deleted: Mapping[Uuid, str],
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     *,
     just_now: bool,
 ) -> None:
@@ -177,7 +182,7 @@ def forget_topics(
 
 
 def renew_restored_offsets(
-    store: OffsetStore, topics: Mapping[str, tuple[Uuid, int]], turn: Turn[Record]
+    store: OffsetStore, topics: Mapping[str, tuple[Uuid, int]], turn: DecisionEffects[Record]
 ) -> None:
     """Restart the retention of all offsets, and delete those of topics that were not restored.
 
@@ -232,7 +237,7 @@ def check_offset_commit(
 def expire_offsets_and_group(
     group: Group,
     store: OffsetStore,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
     spared: Container[str] = (),
 ) -> int:

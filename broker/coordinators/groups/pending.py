@@ -19,7 +19,7 @@ OFFSETS_PER_TRANSACTION_END_CALL: Final = 1_000
 """The most offsets that one call of `end` removes. Applying them takes about 2 ms."""
 
 
-class PendingOffsets:
+class PendingTransactionalOffsets:
     """Maps producer → (group, partition) → its newest record, or None if it was overwritten."""
 
     __slots__ = ("_next_number", "_producers_by_group", "_records")

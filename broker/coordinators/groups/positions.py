@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.remote_ends import OffsetBounds, RemoteOffsetCache
+from broker.replication.remote_ends import LogStartAndHighWatermark, RemoteOffsetCache
 from broker.replication.state.partition_machine import Role
 from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
 
 
-def group_positions(
+def committed_offsets_by_group(
     groups: GroupCoordinator,
 ) -> Iterator[tuple[str, str, list[tuple[int, int | None]]] | None]:
     """Yield (group, topic, [(partition, offset)]), for each topic of each group.
@@ -62,7 +62,7 @@ def partition_lag(
     If `offset` is None, the lag is that of a consumer that has read nothing.
     """
     offset = offset or 0
-    if (replica := _in_sync_replica(replicas, topic, index)) is not None:
+    if (replica := _local_in_sync_replica(replicas, topic, index)) is not None:
         return lag_of(
             offset,
             replica.consumer_view.start_offset,
@@ -73,14 +73,14 @@ def partition_lag(
     return None if report is None else lag_of(offset, *report)
 
 
-def log_bounds(
+def start_offset_and_watermark(
     replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int
-) -> OffsetBounds | None:
+) -> LogStartAndHighWatermark | None:
     """Return the start offset and the high watermark of a partition, or None if unknown.
 
     They come from the local replica if it is in sync, or else from the leader's last report.
     """
-    replica = _in_sync_replica(replicas, topic, index)
+    replica = _local_in_sync_replica(replicas, topic, index)
     return (
         remote.bounds(topic, index)
         if replica is None
@@ -88,7 +88,7 @@ def log_bounds(
     )
 
 
-def _in_sync_replica(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
+def _local_in_sync_replica(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
     partition = replicas.maybe_partition(topic, index)
     if partition is None or partition.machine.role is Role.OFFLINE:
         return None

@@ -17,30 +17,30 @@ from struct import Struct
 from typing import Final
 
 from broker.control.restore_mark import RESTORE_MARK_KEY
-from broker.coordinators.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
+from broker.coordinators.groups.all_kinds import EAGERLY_LOADED_KINDS, GroupKindClasses, all_kinds
 from broker.coordinators.groups.kind import RecordFormat
 from broker.coordinators.groups.stored import (
-    TEXT_BYTES_MAX,
+    RECORD_STRING_BYTES_MAX,
+    BackupRestoreMarker,
     CommittedOffset,
     GroupStateRecord,
     OffsetRecord,
     Record,
-    RestoreMark,
 )
 from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
 from ottla.protocol.messages.offset_commit_value import OffsetCommitValue
 
-_KEY_HEADER: Final = Struct(">hh")
-_INT32: Final = Struct(">i")
-_VALUE_HEADER: Final = Struct(">hqiB")
-_INT64: Final = Struct(">q")
-_TOPIC_ID_TAG: Final = b"\1\0\x10"
+_KEY_HEADER_STRUCT: Final = Struct(">hh")
+_INT32_STRUCT: Final = Struct(">i")
+_VALUE_HEADER_STRUCT: Final = Struct(">hqiB")
+_INT64_STRUCT: Final = Struct(">q")
+_TOPIC_ID_TAG_PREFIX: Final = b"\1\0\x10"
 """The start of the tagged fields: one field, with number 0 and 16 bytes."""
-_MIRROR_TAGS: Final = Struct(">3s16s3sq")
+_MIRROR_TAGS_STRUCT: Final = Struct(">3s16s3sq")
 _FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
-_MIRROR_PERIOD_TAG: Final = b"\x90\x4e\x08"
+_MIRROR_PERIOD_TAG_PREFIX: Final = b"\x90\x4e\x08"
 """The start of the period's tagged field: number 10,000, far above Kafka's, with 8 bytes."""
 KEY_PREFIXES_KEEPING_OLD_VALUES: Final = (VERSION_STRUCT.pack(8),)
 """The key prefix of consumers' current assignments.
@@ -52,18 +52,20 @@ _OFFSET_KEY_VERSION: Final = 1
 _OFFSET_VALUE_VERSION: Final = 3
 _OFFSET_VALUE_WITH_EXPIRY: Final = 1
 _OFFSET_VALUE_WITH_TOPIC_ID: Final = 4
-_FORMATS: Final[dict[str, RecordFormat]] = {}
-_FORMAT_OF_KEY: Final[dict[int, RecordFormat]] = {}
+_RECORD_FORMAT_BY_KIND: Final[dict[str, RecordFormat]] = {}
+_RECORD_FORMAT_BY_KEY_VERSION: Final[dict[int, RecordFormat]] = {}
 
 
-def _add_formats(kinds: Kinds) -> None:
+def _add_formats(kinds: GroupKindClasses) -> None:
     """Register the record formats of these group types. Rare types are added on first use."""
     for kind in kinds:
-        _FORMATS[kind.name] = kind.record_format
-        _FORMAT_OF_KEY.update(dict.fromkeys(kind.record_format.KEY_VERSIONS, kind.record_format))
+        _RECORD_FORMAT_BY_KIND[kind.name] = kind.record_format
+        _RECORD_FORMAT_BY_KEY_VERSION.update(
+            dict.fromkeys(kind.record_format.KEY_VERSIONS, kind.record_format)
+        )
 
 
-_add_formats(COMMON_KINDS)
+_add_formats(EAGERLY_LOADED_KINDS)
 
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
@@ -72,10 +74,10 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
         value = None if record.committed is None else _encode_offset(record.committed)
         return _encode_key(record), value
     if isinstance(record, GroupStateRecord):
-        if record.kind not in _FORMATS:
+        if record.kind not in _RECORD_FORMAT_BY_KIND:
             _add_formats(all_kinds())
-        return _FORMATS[record.kind].encode(record)
-    if isinstance(record, RestoreMark):
+        return _RECORD_FORMAT_BY_KIND[record.kind].encode(record)
+    if isinstance(record, BackupRestoreMarker):
         return RESTORE_MARK_KEY, b"" if record.is_set else None
     raise TypeError(f"a {type(record).__name__} is not a record of __consumer_offsets")
 
@@ -96,10 +98,10 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
         offset_key = OffsetCommitKey.decode(key, key_version, 2)
         return OffsetRecord(offset_key.group, offset_key.topic, offset_key.partition, committed)
     if key == RESTORE_MARK_KEY:
-        return RestoreMark(value is not None)
-    if key_version not in _FORMAT_OF_KEY:
+        return BackupRestoreMarker(value is not None)
+    if key_version not in _RECORD_FORMAT_BY_KEY_VERSION:
         _add_formats(all_kinds())
-    record_format = _FORMAT_OF_KEY.get(key_version)
+    record_format = _RECORD_FORMAT_BY_KEY_VERSION.get(key_version)
     return None if record_format is None else record_format.decode(key, value)
 
 
@@ -111,11 +113,11 @@ def _decode_key_fast(key: bytes) -> tuple[str, str, int] | None:
     keys."""
     try:
         # The layout is: version int16, length int16, group, length int16, topic, partition int32.
-        group_end = 4 + _KEY_HEADER.unpack_from(key)[1]
+        group_end = 4 + _KEY_HEADER_STRUCT.unpack_from(key)[1]
         topic_end = group_end + 2 + VERSION_STRUCT.unpack_from(key, group_end)[0]
         if not 4 <= group_end <= topic_end - 2 or topic_end + 4 != len(key):
             return None
-        partition: int = _INT32.unpack_from(key, topic_end)[0]
+        partition: int = _INT32_STRUCT.unpack_from(key, topic_end)[0]
         return (
             str(key[4:group_end], "utf-8"),
             str(key[group_end + 2 : topic_end], "utf-8"),
@@ -129,21 +131,21 @@ def _decode_offset_fast(data: bytes) -> CommittedOffset | None:
     """Decode the most frequent format of a value: with a topic id, and metadata below 127 bytes.
 
     Returns None for all others."""
-    if len(data) < _VALUE_HEADER.size:
+    if len(data) < _VALUE_HEADER_STRUCT.size:
         return None
-    version, offset, leader_epoch, size = _VALUE_HEADER.unpack_from(data)
+    version, offset, leader_epoch, size = _VALUE_HEADER_STRUCT.unpack_from(data)
     if version != _OFFSET_VALUE_WITH_TOPIC_ID or not 0 < size < 128:
         return None
     # The header has 15 bytes, and `size` is the length of the metadata plus 1. After the metadata,
     # 27 bytes follow: the timestamp (8), the tag (3) and the topic id (16).
     end = 14 + size
-    if len(data) != end + 27 or data[end + 8 : end + 11] != _TOPIC_ID_TAG:
+    if len(data) != end + 27 or data[end + 8 : end + 11] != _TOPIC_ID_TAG_PREFIX:
         return None
     try:
         metadata = str(data[15:end], "utf-8")
     except UnicodeDecodeError:
         return None
-    timestamp_ms = _INT64.unpack_from(data, end)[0]
+    timestamp_ms = _INT64_STRUCT.unpack_from(data, end)[0]
     return CommittedOffset(
         offset, leader_epoch, metadata, timestamp_ms, None, Uuid(data[end + 11 :])
     )
@@ -151,10 +153,12 @@ def _decode_offset_fast(data: bytes) -> CommittedOffset | None:
 
 def _encode_key(record: OffsetRecord) -> bytes:
     group, topic = record.group_id.encode(), record.topic.encode()
-    if max(len(group), len(topic)) > TEXT_BYTES_MAX:
-        raise ValueError(f"a group id or a topic name has more than {TEXT_BYTES_MAX} bytes")
-    start = _KEY_HEADER.pack(_OFFSET_KEY_VERSION, len(group)) + group
-    return start + VERSION_STRUCT.pack(len(topic)) + topic + _INT32.pack(record.partition)
+    if max(len(group), len(topic)) > RECORD_STRING_BYTES_MAX:
+        raise ValueError(
+            f"a group id or a topic name has more than {RECORD_STRING_BYTES_MAX} bytes"
+        )
+    start = _KEY_HEADER_STRUCT.pack(_OFFSET_KEY_VERSION, len(group)) + group
+    return start + VERSION_STRUCT.pack(len(topic)) + topic + _INT32_STRUCT.pack(record.partition)
 
 
 def _encode_offset(committed: CommittedOffset) -> bytes:
@@ -165,15 +169,15 @@ def _encode_offset(committed: CommittedOffset) -> bytes:
     metadata = committed.metadata.encode()
     is_plain = committed.expire_timestamp_ms is None and committed.mirror_period is None
     if not is_plain or committed.topic_id == NIL_UUID or len(metadata) >= 127:
-        return _encode_any_offset(committed)
-    start = _VALUE_HEADER.pack(
+        return _encode_offset_slow(committed)
+    start = _VALUE_HEADER_STRUCT.pack(
         _OFFSET_VALUE_WITH_TOPIC_ID, committed.offset, committed.leader_epoch, len(metadata) + 1
     )
-    timestamp = _INT64.pack(committed.commit_timestamp_ms)
-    return start + metadata + timestamp + _TOPIC_ID_TAG + committed.topic_id
+    timestamp = _INT64_STRUCT.pack(committed.commit_timestamp_ms)
+    return start + metadata + timestamp + _TOPIC_ID_TAG_PREFIX + committed.topic_id
 
 
-def _encode_any_offset(committed: CommittedOffset) -> bytes:
+def _encode_offset_slow(committed: CommittedOffset) -> bytes:
     value = OffsetCommitValue(
         offset=committed.offset,
         leader_epoch=committed.leader_epoch,
@@ -190,16 +194,16 @@ def _encode_any_offset(committed: CommittedOffset) -> bytes:
     data = VERSION_STRUCT.pack(version) + value.encode(version)
     if committed.mirror_period is None or version != _OFFSET_VALUE_WITH_TOPIC_ID:
         return data
-    return data.removesuffix(_TOPIC_ID_TAG + committed.topic_id) + _MIRROR_TAGS.pack(
-        _FIRST_OF_TWO_TAGS, committed.topic_id, _MIRROR_PERIOD_TAG, committed.mirror_period
+    return data.removesuffix(_TOPIC_ID_TAG_PREFIX + committed.topic_id) + _MIRROR_TAGS_STRUCT.pack(
+        _FIRST_OF_TWO_TAGS, committed.topic_id, _MIRROR_PERIOD_TAG_PREFIX, committed.mirror_period
     )
 
 
 def _decode_offset(data: bytes) -> CommittedOffset:
     value = OffsetCommitValue.decode(data, read_version(data), 2)
-    has_period = value.topic_id != NIL_UUID and data[-_MIRROR_TAGS.size : -_INT64.size] == (
-        _FIRST_OF_TWO_TAGS + value.topic_id + _MIRROR_PERIOD_TAG
-    )
+    has_period = value.topic_id != NIL_UUID and data[
+        -_MIRROR_TAGS_STRUCT.size : -_INT64_STRUCT.size
+    ] == (_FIRST_OF_TWO_TAGS + value.topic_id + _MIRROR_PERIOD_TAG_PREFIX)
     return CommittedOffset(
         offset=value.offset,
         leader_epoch=value.leader_epoch,
@@ -207,5 +211,5 @@ def _decode_offset(data: bytes) -> CommittedOffset:
         commit_timestamp_ms=value.commit_timestamp,
         expire_timestamp_ms=None if value.expire_timestamp == -1 else value.expire_timestamp,
         topic_id=value.topic_id,
-        mirror_period=_INT64.unpack(data[-_INT64.size :])[0] if has_period else None,
+        mirror_period=_INT64_STRUCT.unpack(data[-_INT64_STRUCT.size :])[0] if has_period else None,
     )

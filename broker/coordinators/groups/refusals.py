@@ -18,11 +18,11 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from broker.coordinators.groups.classic.records import GroupRecord
-from broker.coordinators.groups.machine import GroupMachine
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.groups.machine import GroupStateMachine
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 
-Decide = Callable[[GroupMachine, RequestTicket, Turn[Any]], None]
+MachineRequestHandler = Callable[[GroupStateMachine, RequestTicket, DecisionEffects[Any]], None]
 
 LEADERSHIP_PROOF_RECORD: Final = GroupRecord("", None)
 """A record that changes nothing, since no group with members has an empty id. Its commit proves
@@ -39,7 +39,7 @@ _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
 )
 
 
-def with_leadership_proof(decide: Decide) -> Decide:
+def with_leadership_proof(decide: MachineRequestHandler) -> MachineRequestHandler:
     """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF_RECORD` to fatal
     errors.
 
@@ -47,7 +47,7 @@ def with_leadership_proof(decide: Decide) -> Decide:
     in `turn` are committed.
     """
 
-    def run(machine: GroupMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
+    def run(machine: GroupStateMachine, ticket: RequestTicket, turn: DecisionEffects[Any]) -> None:
         try:
             decide(machine, ticket, turn)
         except ProtocolError as error:

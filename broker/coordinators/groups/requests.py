@@ -131,7 +131,7 @@ class CommitRequest:
     TxnOffsetCommit up to 5)."""
 
     @property
-    def is_anonymous(self) -> bool:
+    def has_no_member_identity(self) -> bool:
         """Whether the request has no member id, no instance id and no generation."""
         is_named = self.member_id != "" or self.instance_id is not None
         return self.generation < 0 and not is_named

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from broker.coordinators.groups.streams_settings import StreamsSettings
-from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
 from ottla.core.configs.config_spec import INT_MAX
 from ottla.core.configs.group_configs import (
     ASSIGNMENT_INTERVAL_MS,
@@ -109,7 +109,7 @@ class GroupSettings(StreamsSettings):
         "The most members that one consumer group may have.",
         minimum=1,
     )
-    consumer_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["consumer"])
+    consumer_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVAL_CONFIGS["consumer"])
     consumer_min_assignment_interval_ms: int = setting(
         "group.consumer.min.assignment.interval.ms",
         0,
@@ -181,7 +181,7 @@ class GroupSettings(StreamsSettings):
         minimum=1,
         maximum=1_000,
     )
-    share_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["share"])
+    share_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVAL_CONFIGS["share"])
     share_min_assignment_interval_ms: int = setting(
         "group.share.min.assignment.interval.ms",
         0,

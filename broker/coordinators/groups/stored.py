@@ -1,7 +1,7 @@
 """The records of committed offsets, and the common parts of group records.
 
-Records are immutable. Request handlers create them, and `GroupMachine.replay` applies them to the
-coordinator's state. A *kind* is a group type, such as classic or consumer.
+Records are immutable. Request handlers create them, and `GroupStateMachine.replay` applies them to
+the coordinator's state. A *kind* is a group type, such as classic or consumer.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from ottla.core.identifiers import NIL_UUID, Uuid
 
-TEXT_BYTES_MAX = 32_767
+RECORD_STRING_BYTES_MAX = 32_767
 """The limit for any string in a key or value, whose formats store the length as int16."""
 
 
@@ -63,7 +63,7 @@ class OffsetRecord(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreMark(Record):
+class BackupRestoreMarker(Record):
     """Marks that the earlier records were restored from another cluster's backup."""
 
     is_set: bool
@@ -75,5 +75,6 @@ def all_fit_in_record(texts: Iterable[str]) -> bool:
     """Whether a key or value can hold each of these strings."""
     # A character has at most four bytes, so short texts need not be encoded.
     return all(
-        len(text) <= TEXT_BYTES_MAX // 4 or len(text.encode()) <= TEXT_BYTES_MAX for text in texts
+        len(text) <= RECORD_STRING_BYTES_MAX // 4 or len(text.encode()) <= RECORD_STRING_BYTES_MAX
+        for text in texts
     )

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ottla.core.configs import group_configs
-from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
 from ottla.core.configs.config_spec import INT_MAX, split_list
 from storage.process.setting_fields import run_time_setting, setting
 
@@ -72,7 +72,7 @@ class StreamsSettings:
         minimum=1,
         maximum=INT_MAX,
     )
-    streams_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["streams"])
+    streams_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVAL_CONFIGS["streams"])
     streams_min_assignment_interval_ms: int = setting(
         "group.streams.min.assignment.interval.ms",
         0,
@@ -123,7 +123,7 @@ class StreamsSettings:
         maximum=INT_MAX,
     )
 
-    def streams_rules(self, configs: Mapping[str, str]) -> StreamsGroupSettings:
+    def streams_group_settings(self, configs: Mapping[str, str]) -> StreamsGroupSettings:
         """Return the settings of one group, with its overrides from `configs` applied.
 
         Each override is clamped to this broker's minimum and maximum.

@@ -17,7 +17,7 @@ def earlier_deadline(one_ms: int | None, other_ms: int | None) -> int | None:
     return min(one_ms, other_ms)
 
 
-class Deadlines(Generic[KeyT]):
+class DeadlineQueue(Generic[KeyT]):
     """A priority queue of keys by deadline. All times are monotonic ms.
 
     The entry of a key may be earlier than its true deadline, but never later. Postponing a deadline
@@ -71,7 +71,7 @@ class Deadlines(Generic[KeyT]):
         return key
 
 
-class Sweep:
+class PeriodicKeyScan:
     """A periodic scan of all keys. A round begins `interval_ms` after the previous one ends."""
 
     __slots__ = ("_interval_ms", "_remaining_keys", "due_ms")

@@ -19,8 +19,8 @@ from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
 from broker.control.topic_creation import CreationFailureLog, not_created_text, too_few_brokers_text
 from broker.coordinators.runtime.topic_settings import (
-    MIN_ISR,
     OFFSETS_TOPIC,
+    TRANSACTION_LOG_MIN_ISR,
     MetadataSource,
     settings_of,
 )
@@ -29,7 +29,7 @@ from controller.partitions.cordons import cordoned_brokers, uncordon_step
 from ottla.core.configs.broker_configs import CORDONED_LOG_DIRS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import brokers_text, inspection_step
+from ottla.core.health.remedies import broker_list_text, inspection_step
 from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
@@ -88,7 +88,7 @@ class InternalTopic:
         controller: TopicCreator,
         *,
         replication_setting: str = "offsets.topic.replication.factor",
-        min_isr: int = MIN_ISR,
+        min_isr: int = TRANSACTION_LOG_MIN_ISR,
         settings: Mapping[str, str] | None = None,
     ) -> None:
         """Describe the topic, which is created on first use.
@@ -170,7 +170,7 @@ class InternalTopic:
         yield Problem.with_steps(
             ProblemKind.INTERNAL_TOPIC_MISSING,
             f"clients wait for {self.name}, which could not be created: too few brokers remain, "
-            f"because {CORDONED_LOG_DIRS.name} names all directories of {brokers_text(cordoned)}",
+            f"because {CORDONED_LOG_DIRS.name} names all directories of {broker_list_text(cordoned)}",
             *map(uncordon_step, live_first[:lacking]),
             manual_step(Action.ADD_BROKER, "start more brokers").only_if("if the cordon must stay"),
         )

@@ -31,20 +31,20 @@ from ottla.record.batch import (
 from ottla.record.control import ControlRecordType, control_record_type
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 
-Entry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
+ReplayEntry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
 """A record to replay: (base offset of its batch, key, value, producer id). The producer id is None
 unless the record's transaction is open.
 """
 _ValuesByKey: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
 
-_HEADER: Final = struct.Struct(">qi4xb4xhi16xq6xi")
+_BATCH_HEADER_STRUCT: Final = struct.Struct(">qi4xb4xhi16xq6xi")
 """Base offset, length, magic, attributes, last offset delta, producer id, record count."""
 _SLOW_PATH_ATTRIBUTES: Final = COMPRESSION_MASK | CONTROL_BIT
 _BYTES_BETWEEN_YIELDS: Final = 8 * 1024
 OLD_VALUES_PER_KEY_MAX: Final = 4
 
 
-class LatestRecords:
+class LatestRecordsByKey:
     """The latest record of each key, and the records of open transactions.
 
     A key that starts with one of `with_history` also keeps up to `OLD_VALUES_PER_KEY_MAX` earlier
@@ -85,7 +85,7 @@ class LatestRecords:
         its records has a key, no headers, and the timestamp of the batch. This is one loop that
         reads varints in place, since a call for each batch or varint would double the time.
         """
-        with_history, unpack = self._with_history, _HEADER.unpack_from
+        with_history, unpack = self._with_history, _BATCH_HEADER_STRUCT.unpack_from
         pause_at = position + _BYTES_BETWEEN_YIELDS
         with contextlib.suppress(IndexError, struct.error):  # the end of `data`
             while True:
@@ -174,7 +174,7 @@ class LatestRecords:
                         self._latest.pop(key, None)
                         self._latest[key] = later
 
-    def entries(self) -> Iterator[Entry]:
+    def entries(self) -> Iterator[ReplayEntry]:
         """Yield what a machine must replay, in order."""
         for key, (offset, value) in self._latest.items():
             for earlier in self._history.get(key, ()) if value is not None else ():

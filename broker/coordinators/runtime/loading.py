@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from broker.coordinators.runtime.latest_records import Entry, LatestRecords
-from broker.coordinators.runtime.machine import Coordinator
+from broker.coordinators.runtime.latest_records import LatestRecordsByKey, ReplayEntry
+from broker.coordinators.runtime.machine import CoordinatorStateMachine
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
@@ -49,7 +49,7 @@ class LoadResult:
 
 
 async def replay_log(
-    machine: Coordinator[Any],
+    machine: CoordinatorStateMachine[Any],
     partition: ReplicatedPartition,
     leader_epoch: int,
     *,
@@ -58,18 +58,18 @@ async def replay_log(
 ) -> LoadResult:
     """Replay `partition` into `machine` up to the log end, in slices of time.
 
-    If the topic `is_compacted`, only the latest record of each key is replayed. `LatestRecords`
-    explains `with_history`.
+    If the topic `is_compacted`, only the latest record of each key is replayed.
+    `LatestRecordsByKey` explains `with_history`.
 
     Raises ProtocolError if the leadership changes, the log cannot be read, or a batch waits for its
     repair. Raises DecodeError if a record is invalid, or if a newer release wrote it.
     """
     offset = partition.log_start_offset
-    replay = _Replay(machine)
-    latest = LatestRecords(with_history)
+    replay = _RecordReplayer(machine)
+    latest = LatestRecordsByKey(with_history)
 
     def read() -> bytes:
-        _check_epoch(partition, leader_epoch)
+        _check_still_leader(partition, leader_epoch)
         batches = partition.read(
             offset, READ_BYTES_MAX, committed_only=False, at_least_one=True, to_log_end=True
         )
@@ -88,15 +88,15 @@ async def replay_log(
         if offset == before:
             raise DecodeError(f"the log does not continue after offset {offset}")
     await Work(partial(replay.entries, latest.entries()))
-    _check_epoch(partition, leader_epoch)
+    _check_still_leader(partition, leader_epoch)
     count = latest.record_count if is_compacted else replay.record_count
     return LoadResult(offset, count, replay.skipped_count)
 
 
-class _Replay:
+class _RecordReplayer:
     """Decodes records, passes them to a machine and counts them."""
 
-    def __init__(self, machine: Coordinator[Any]) -> None:
+    def __init__(self, machine: CoordinatorStateMachine[Any]) -> None:
         self._machine = machine
         self.record_count = 0
         self.skipped_count = 0
@@ -117,7 +117,7 @@ class _Replay:
             offset = max(offset, header.next_offset)
         return offset
 
-    def entries(self, entries: Iterable[Entry]) -> None:
+    def entries(self, entries: Iterable[ReplayEntry]) -> None:
         for offset, key, value, producer_id in paced(entries):
             try:
                 record = None if key is None else self._machine.decode(key, value)
@@ -134,7 +134,7 @@ class _Replay:
 
 
 def _replay_marker(
-    machine: Coordinator[Any], data: bytes, position: int, header: BatchHeader
+    machine: CoordinatorStateMachine[Any], data: bytes, position: int, header: BatchHeader
 ) -> None:
     for record in iter_records(data, position, header):
         kind = control_record_type(record.key)
@@ -144,7 +144,7 @@ def _replay_marker(
                 pause(STEPS_BEFORE_FIRST_PAUSE)
 
 
-async def wait_loaded(
+async def wait_replayed_committed(
     partition: ReplicatedPartition, leader_epoch: int, result: LoadResult
 ) -> None:
     """Wait until all replayed records are committed.
@@ -152,10 +152,10 @@ async def wait_loaded(
     Raises ProtocolError if the leadership changes.
     """
     await partition.wait_committed(result.end_offset, leader_epoch)
-    _check_epoch(partition, leader_epoch)
+    _check_still_leader(partition, leader_epoch)
 
 
-def _check_epoch(partition: ReplicatedPartition, leader_epoch: int) -> None:
+def _check_still_leader(partition: ReplicatedPartition, leader_epoch: int) -> None:
     if not partition.is_leader or partition.leader_epoch != leader_epoch:
         raise ProtocolError(
             ErrorCode.NOT_LEADER_OR_FOLLOWER,

@@ -4,8 +4,8 @@ A coordinator, or *machine*, is the state of one partition of an internal topic.
 function that handles one request or deadline. Its *ticket* identifies the request, and its *turn*
 collects the records and responses.
 
-A coordinator is pure: it receives the time in its `Turn` and does no I/O. Only `replay` changes the
-state that is in its log. The runtime handles a request in four steps:
+A coordinator is pure: it receives the time in its `DecisionEffects` and does no I/O. Only `replay`
+changes the state that is in its log. The runtime handles a request in four steps:
 
     decide(machine, ticket, turn)     reads the state, fills `turn.records` and `turn.responses`
     the runtime appends the records   only if the leader epoch is still the same
@@ -58,7 +58,7 @@ class DecisionTime:
 
 
 @dataclass(slots=True)
-class Turn(Generic[RecordT]):
+class DecisionEffects(Generic[RecordT]):
     """Collects the effects of handling one request or deadline: records, responses and metrics.
 
     The runtime applies them in the order of the numbered fields.
@@ -81,7 +81,7 @@ class Turn(Generic[RecordT]):
     once the transaction's marker commits them."""
     on_replayed: Callable[[int], None] | None = None
     """Receives the offset after `records`, in the step that replays them."""
-    read_end_offset: int | None = None
+    depends_on_end_offset: int | None = None
     """If set, the decision read only records below this offset, so its responses wait only until
     those records are committed.
     """
@@ -101,7 +101,7 @@ class Turn(Generic[RecordT]):
         self.counts.append((what, label, number))
 
 
-class Coordinator(Protocol[RecordT]):
+class CoordinatorStateMachine(Protocol[RecordT]):
     """The state of one partition."""
 
     def encode(self, record: RecordT) -> tuple[bytes, bytes | None]:
@@ -138,7 +138,7 @@ class Coordinator(Protocol[RecordT]):
         """
         ...
 
-    def abandon(self, ticket: RequestTicket, turn: Turn[RecordT]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: DecisionEffects[RecordT]) -> None:
         """Handle the loss of a waiting request's connection. Its response cannot be sent."""
         ...
 
@@ -146,7 +146,7 @@ class Coordinator(Protocol[RecordT]):
         """Return when `on_deadline` must be called, in monotonic ms; O(1)."""
         ...
 
-    def on_deadline(self, turn: Turn[RecordT]) -> None:
+    def on_deadline(self, turn: DecisionEffects[RecordT]) -> None:
         """Do a bounded part of the work whose deadline has passed. Later calls do the rest."""
         ...
 

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import Work, paced, pause
 
-REQUESTS_MAX: Final = 256
+CONCURRENT_SUBMISSIONS_MAX: Final = 256
 """The most groups or transactions of one request that are submitted at the same time."""
 KeyT = TypeVar("KeyT")
 ResultT = TypeVar("ResultT")
@@ -101,13 +101,14 @@ def submit_each(
 ) -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
     """Submit a request for each key, and yield each key with its result or its error.
 
-    The first `REQUESTS_MAX` requests are submitted before this returns, and each further one when
-    an earlier one is done. Members' heartbeats therefore never wait behind all of them.
+    The first `CONCURRENT_SUBMISSIONS_MAX` requests are submitted before this returns, and each
+    further one when an earlier one is done. Members' heartbeats therefore never wait behind all of
+    them.
     """
-    futures = deque(submit(key) for key in paced(keys[:REQUESTS_MAX]))
+    futures = deque(submit(key) for key in paced(keys[:CONCURRENT_SUBMISSIONS_MAX]))
 
     async def outcomes() -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
-        for next_position, key in enumerate(keys, REQUESTS_MAX):
+        for next_position, key in enumerate(keys, CONCURRENT_SUBMISSIONS_MAX):
             outcome: ResultT | ProtocolError
             try:
                 outcome = await futures.popleft()

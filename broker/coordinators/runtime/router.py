@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, Generic
 
 from broker.coordinators.runtime.internal_topic import InternalTopic, wait_until
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import MachineT
 from controller.metadata.state import PartitionMetadata
@@ -22,7 +22,7 @@ _FIRST_LEADER_EPOCH: Final = 0
 """The leader epoch of a new partition. Its log is short, so it loads quickly."""
 
 
-class Router(Generic[MachineT]):
+class ShardRouter(Generic[MachineT]):
     """Finds the shard of a key, and submits decisions to it.
 
     The broker that creates the topic tells clients at once which broker is their coordinator. That
@@ -48,7 +48,7 @@ class Router(Generic[MachineT]):
         return topic.partitions[coordinator_partition(key, len(topic.partitions))]
 
     def submit(
-        self, key: str, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
+        self, key: str, decide: Callable[[MachineT, RequestTicket, DecisionEffects[Any]], None]
     ) -> asyncio.Future[Any]:
         """Call `CoordinatorRuntime.submit` for the partition of `key`.
 
@@ -56,12 +56,12 @@ class Router(Generic[MachineT]):
         fails with NOT_COORDINATOR if the topic does not exist.
         """
         partition = self.partition_of(key)
-        if partition is None or self._is_opening(partition):
-            return asyncio.ensure_future(self._submit_later(key, decide))
+        if partition is None or self._is_new_partition_opening(partition):
+            return asyncio.ensure_future(self._submit_once_open(key, decide))
         return self._runtime.submit(partition.index, decide)
 
-    async def _submit_later(
-        self, key: str, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
+    async def _submit_once_open(
+        self, key: str, decide: Callable[[MachineT, RequestTicket, DecisionEffects[Any]], None]
     ) -> Any:
         partition = await self.wait_partition(key)
         return await self._runtime.submit(partition.index, decide)
@@ -74,7 +74,7 @@ class Router(Generic[MachineT]):
 
         def is_ready() -> bool:
             partition = self.partition_of(key)
-            return partition is not None and not self._is_opening(partition)
+            return partition is not None and not self._is_new_partition_opening(partition)
 
         await wait_until(is_ready)
         partition = self.partition_of(key)
@@ -82,7 +82,7 @@ class Router(Generic[MachineT]):
             raise ProtocolError(ErrorCode.NOT_COORDINATOR, f"{self._topic.name} does not exist yet")
         return partition
 
-    def _is_opening(self, partition: PartitionMetadata) -> bool:
+    def _is_new_partition_opening(self, partition: PartitionMetadata) -> bool:
         return (
             partition.leader_id is not None
             and partition.leader_id == self._node_id

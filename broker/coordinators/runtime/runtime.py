@@ -23,11 +23,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Generic
 
-from broker.coordinators.runtime.deadlines import Deadlines
-from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_loaded
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.deadlines import DeadlineQueue
+from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_replayed_committed
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
-from broker.coordinators.runtime.shard import MachineT, Shard, ShardLimits
+from broker.coordinators.runtime.shard import CoordinatorShard, MachineT, ShardLimits
 from broker.replication.interfaces import TransactionMarker
 from ottla.core import checked
 from ottla.core.clock import Clock
@@ -39,7 +39,7 @@ logger = logging.getLogger(__name__)
 CONCURRENT_LOADS_MAX: Final = 4
 """The most shards that load at once. More would not be faster on one core, but need more memory."""
 _INITIAL_WARNINGS_MAX: Final = 10
-_FAILURES_PER_WARNING: Final = 120
+_LOAD_FAILURES_PER_WARNING: Final = 120
 """After the first `_INITIAL_WARNINGS_MAX` failed loads, only one in this many is logged.
 
 A damaged batch can prevent the load for days, and then causes a warning every ten minutes.
@@ -66,8 +66,8 @@ class CoordinatorRuntime(Generic[MachineT]):
 
         `make_machine(index)` returns an empty state. `partition_at` may raise ProtocolError.
         `is_compacted` means that a record replaces all earlier records of its key, so a load skips
-        those. `LatestRecords` explains `with_history`. `after_step(index, machine)` is called after
-        each decision, and must not submit another.
+        those. `LatestRecordsByKey` explains `with_history`. `after_step(index, machine)` is called
+        after each decision, and must not submit another.
         """
         self._replay_log = partial(replay_log, is_compacted=is_compacted, with_history=with_history)
         self.topic = topic
@@ -75,7 +75,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         self._partition_at = partition_at
         self._clock = clock
         self._limits = limits or ShardLimits()
-        self._shards: dict[int, Shard[MachineT]] = {}
+        self._shards: dict[int, CoordinatorShard[MachineT]] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
         """The metrics of the machines: (what, label) → how many."""
         # How long each successful load of a shard took.
@@ -84,7 +84,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         self.loaded_records = 0
         self._last_ticket: RequestTicket = 0
         self._after_step = after_step
-        self._deadlines: Deadlines[int] = Deadlines()
+        self._deadlines: DeadlineQueue[int] = DeadlineQueue()
         self._wake = asyncio.Event()
         self._asleep_until_ms = _NEVER_MS
 
@@ -110,7 +110,7 @@ class CoordinatorRuntime(Generic[MachineT]):
                 "this broker leads %s-%d but cannot use it: %s", self.topic, index, error
             )
             return
-        self._shards[index] = Shard(
+        self._shards[index] = CoordinatorShard(
             index,
             leader_epoch,
             partition,
@@ -146,7 +146,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         shard = self._shards.get(index)
         return shard is not None and producer_id in shard.pending_marker_producers
 
-    def machine_at(self, index: int) -> MachineT | None:
+    def active_state_machine(self, index: int) -> MachineT | None:
         """Return the state of a partition, for reading only; None if it is not active."""
         shard = self._shards.get(index)
         return None if shard is None else shard.machine
@@ -158,7 +158,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     # ---- requests
 
     def submit(
-        self, index: int, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
+        self, index: int, decide: Callable[[MachineT, RequestTicket, DecisionEffects[Any]], None]
     ) -> asyncio.Future[Any]:
         """Run `decide` on the machine of partition `index`, and return a future of the response.
 
@@ -174,7 +174,9 @@ class CoordinatorRuntime(Generic[MachineT]):
         )
 
     def end_transaction(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
-        """End a producer's transaction in partition `index`; see `Shard.end_transaction`."""
+        """End a producer's transaction in partition `index`; see
+        `CoordinatorShard.end_transaction`.
+        """
         return self._call_shard(
             index, lambda shard, ticket, future: shard.end_transaction(ticket, future, marker)
         )
@@ -182,7 +184,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     def _call_shard(
         self,
         index: int,
-        call: Callable[[Shard[MachineT], RequestTicket, asyncio.Future[Any]], None],
+        call: Callable[[CoordinatorShard[MachineT], RequestTicket, asyncio.Future[Any]], None],
     ) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         shard = self._shards.get(index)
@@ -197,7 +199,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         call(shard, self._last_ticket, future)
         return future
 
-    def tell(self, index: int, decide: Callable[[MachineT, Turn[Any]], None]) -> bool:
+    def tell(self, index: int, decide: Callable[[MachineT, DecisionEffects[Any]], None]) -> bool:
         """Run a decision that no request waits for. Return False if the partition is not active
         here.
         """
@@ -211,20 +213,22 @@ class CoordinatorRuntime(Generic[MachineT]):
         deadlines = [shard.next_deadline() for shard in self._shards.values()]
         return min((deadline for deadline in deadlines if deadline is not None), default=None)
 
-    def on_deadline(self, now_ms: int) -> list[Shard[MachineT]]:
+    def on_deadline(self, now_ms: int) -> list[CoordinatorShard[MachineT]]:
         """Do a bounded part of the due work. Returns the shards that it has visited."""
         # Pop due partitions until `pop_due` returns None.
         indexes = iter(partial(self._deadlines.pop_due, now_ms), None)
         due = [self._shards[index] for index in indexes if index in self._shards]
         # This self-check runs only with CHECK_OTTLA_STATE=1. It raises if a due shard was missed.
         if checked.is_on:
-            checked.compare(self.topic, [], self._missed_deadlines(due, now_ms))
+            checked.compare(self.topic, [], self._overdue_shard_indexes(due, now_ms))
         for shard in due:
             shard.on_deadline(now_ms)
             self._schedule(shard)
         return due
 
-    def _missed_deadlines(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
+    def _overdue_shard_indexes(
+        self, due: list[CoordinatorShard[MachineT]], now_ms: int
+    ) -> list[int]:
         """Return the shards that are due but are not in `due`.
 
         Any such shard is a bug in the scheduling.
@@ -234,12 +238,12 @@ class CoordinatorRuntime(Generic[MachineT]):
         )
         return [shard.index for shard in others if (shard.next_deadline() or _NEVER_MS) <= now_ms]
 
-    def _after_shard_step(self, shard: Shard[MachineT]) -> None:
+    def _after_shard_step(self, shard: CoordinatorShard[MachineT]) -> None:
         self._schedule(shard)
         if self._after_step is not None and shard.machine is not None:
             self._after_step(shard.index, shard.machine)
 
-    def _schedule(self, shard: Shard[MachineT]) -> None:
+    def _schedule(self, shard: CoordinatorShard[MachineT]) -> None:
         """Schedule a shard's deadline. Call this whenever it may have become earlier."""
         if (deadline := shard.next_deadline()) is not None:
             self._deadlines.schedule_no_later_than(shard.index, deadline)
@@ -254,7 +258,7 @@ class CoordinatorRuntime(Generic[MachineT]):
                 while True:
                     now_ms = self._clock.now_ms()
                     for shard in self.on_deadline(now_ms):
-                        if shard.wants_load(now_ms):
+                        if shard.is_load_due(now_ms):
                             shard.is_loading = True
                             tasks.create_task(self._load(shard, slots))
                     await self._sleep(now_ms)
@@ -277,7 +281,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         finally:
             self._asleep_until_ms = _NEVER_MS
 
-    async def _load(self, shard: Shard[MachineT], slots: asyncio.Semaphore) -> None:
+    async def _load(self, shard: CoordinatorShard[MachineT], slots: asyncio.Semaphore) -> None:
         """Load one shard, or plan the next attempt if that fails. Raises only if cancelled."""
         started_ms = self._clock.now_ms()
         machine = self._make_machine(shard.index)
@@ -286,17 +290,17 @@ class CoordinatorRuntime(Generic[MachineT]):
                 result = await self._replay_log(machine, shard.partition, shard.leader_epoch)
             # Wait outside the semaphore. The wait may depend on a replica that is down, and must
             # not keep other shards from loading.
-            await wait_loaded(shard.partition, shard.leader_epoch, result)
+            await wait_replayed_committed(shard.partition, shard.leader_epoch, result)
         except (OttlaError, OSError) as error:
-            self._load_failed(shard, error)
+            self._on_load_failed(shard, error)
         except Exception as error:
             logger.exception("%s-%d: loading failed", self.topic, shard.index)
-            self._load_failed(shard, error)
+            self._on_load_failed(shard, error)
         else:
-            self._load_succeeded(shard, machine, result, self._clock.now_ms() - started_ms)
+            self._on_load_succeeded(shard, machine, result, self._clock.now_ms() - started_ms)
 
-    def _load_succeeded(
-        self, shard: Shard[MachineT], machine: MachineT, result: LoadResult, took_ms: int
+    def _on_load_succeeded(
+        self, shard: CoordinatorShard[MachineT], machine: MachineT, result: LoadResult, took_ms: int
     ) -> None:
         shard.is_loading = False
         self.loads.note(took_ms * 1_000_000)
@@ -316,7 +320,7 @@ class CoordinatorRuntime(Generic[MachineT]):
             result.skipped_count,
         )
 
-    def _load_failed(self, shard: Shard[MachineT], error: Exception) -> None:
+    def _on_load_failed(self, shard: CoordinatorShard[MachineT], error: Exception) -> None:
         shard.is_loading = False
         if shard.is_closed:
             return
@@ -325,7 +329,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         self._schedule(shard)
         if (
             shard.failure_count > _INITIAL_WARNINGS_MAX
-            and shard.failure_count % _FAILURES_PER_WARNING
+            and shard.failure_count % _LOAD_FAILURES_PER_WARNING
         ):
             return
         logger.warning(

@@ -23,7 +23,12 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from broker.coordinators.runtime.deadlines import earlier_deadline
-from broker.coordinators.runtime.machine import Coordinator, DecisionTime, RequestTicket, Turn
+from broker.coordinators.runtime.machine import (
+    CoordinatorStateMachine,
+    DecisionEffects,
+    DecisionTime,
+    RequestTicket,
+)
 from broker.coordinators.runtime.replicated_partition import (
     ReplicatedPartition,
     to_coordinator_error,
@@ -54,7 +59,7 @@ PRODUCER_FENCING_ERRORS: Final = frozenset(
     {ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
 
-MachineT = TypeVar("MachineT", bound=Coordinator[Any])
+MachineT = TypeVar("MachineT", bound=CoordinatorStateMachine[Any])
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +91,7 @@ class _PendingCommit:
     is_resolved: bool = False
 
 
-class Shard(Generic[MachineT]):
+class CoordinatorShard(Generic[MachineT]):
     """A state machine with three states. All methods run on the event loop and return at once.
 
         LOADING   `machine` is None: the log is being replayed, or will be at `retry_at_ms`
@@ -131,7 +136,7 @@ class Shard(Generic[MachineT]):
         clock: Clock,
         limits: ShardLimits,
         counts: Counter[tuple[str, str]],
-        on_progress: Callable[[Shard[MachineT]], None] = lambda shard: None,
+        on_progress: Callable[[CoordinatorShard[MachineT]], None] = lambda shard: None,
     ) -> None:
         """Create a shard that has yet to load.
 
@@ -175,7 +180,7 @@ class Shard(Generic[MachineT]):
         self,
         ticket: RequestTicket,
         future: asyncio.Future[Any],
-        decide: Callable[[MachineT, RequestTicket, Turn[Any]], None],
+        decide: Callable[[MachineT, RequestTicket, DecisionEffects[Any]], None],
     ) -> None:
         """Run one request, at once unless the shard is busy. `future` receives the outcome.
 
@@ -198,9 +203,9 @@ class Shard(Generic[MachineT]):
         self._waiting[ticket] = future
         self._queue(partial(self._run_step, machine, partial(decide, machine, ticket), ticket))
         if ticket in self._waiting:
-            future.add_done_callback(partial(self._on_done, ticket))
+            future.add_done_callback(partial(self._abandon_if_cancelled, ticket))
 
-    def tell(self, decide: Callable[[MachineT, Turn[Any]], None]) -> bool:
+    def tell(self, decide: Callable[[MachineT, DecisionEffects[Any]], None]) -> bool:
         """Run a decision that has no response. Return False if the shard is not active."""
         machine = self.machine
         if machine is None or self.is_closed or not self._is_leader():
@@ -211,7 +216,7 @@ class Shard(Generic[MachineT]):
     def _is_leader(self) -> bool:
         return self.partition.is_leader and self.partition.leader_epoch == self.leader_epoch
 
-    def _on_done(self, ticket: RequestTicket, future: asyncio.Future[Any]) -> None:
+    def _abandon_if_cancelled(self, ticket: RequestTicket, future: asyncio.Future[Any]) -> None:
         """If the client has cancelled a waiting request, report that to the machine."""
         if not future.cancelled() or self._waiting.pop(ticket, None) is None:
             return
@@ -243,12 +248,15 @@ class Shard(Generic[MachineT]):
                 pause(STEPS_BEFORE_FIRST_PAUSE)
 
     def _run_step(
-        self, machine: MachineT, decide: Callable[[Turn[Any]], None], ticket: RequestTicket | None
+        self,
+        machine: MachineT,
+        decide: Callable[[DecisionEffects[Any]], None],
+        ticket: RequestTicket | None,
     ) -> None:
         """Decide, append and replay; no other step runs in between."""
         if machine is not self.machine:
             return  # The machine was discarded while the step waited, and the request has failed.
-        turn: Turn[Any] = Turn(self._decision_time())
+        turn: DecisionEffects[Any] = DecisionEffects(self._decision_time())
         try:
             decide(turn)
         except ProtocolError as error:
@@ -263,7 +271,7 @@ class Shard(Generic[MachineT]):
 
     @no_pauses
     def _apply_turn(
-        self, machine: MachineT, turn: Turn[Any], ticket: RequestTicket | None
+        self, machine: MachineT, turn: DecisionEffects[Any], ticket: RequestTicket | None
     ) -> Steps[None]:
         """Append, replay and respond. Yields only between the parts of a large decision."""
         if turn.records:
@@ -273,10 +281,11 @@ class Shard(Generic[MachineT]):
         for what, label, number in turn.counts:
             self._counts[what, label] += number
         self._respond(
-            turn.responses, self.tail if turn.read_end_offset is None else turn.read_end_offset
+            turn.responses,
+            self.tail if turn.depends_on_end_offset is None else turn.depends_on_end_offset,
         )
 
-    def _append(self, machine: MachineT, turn: Turn[Any]) -> Steps[ProtocolError | None]:
+    def _append(self, machine: MachineT, turn: DecisionEffects[Any]) -> Steps[ProtocolError | None]:
         """Append all records, then replay them.
 
         Return an error if the log refused the records because of their producer. Nothing has
@@ -325,7 +334,7 @@ class Shard(Generic[MachineT]):
         TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH.
         """
 
-        def decide(machine: MachineT, ticket: RequestTicket, turn: Turn[Any]) -> None:
+        def decide(machine: MachineT, ticket: RequestTicket, turn: DecisionEffects[Any]) -> None:
             self.pending_marker_producers.remove(marker.producer_id)
             try:
                 appended = self.partition.append_marker(marker)
@@ -435,7 +444,9 @@ class Shard(Generic[MachineT]):
                 self._is_deadline_queued = True
                 self.tell(partial(self._apply_deadlines, self._decision_time()))
 
-    def _apply_deadlines(self, moment: DecisionTime, machine: MachineT, turn: Turn[Any]) -> None:
+    def _apply_deadlines(
+        self, moment: DecisionTime, machine: MachineT, turn: DecisionEffects[Any]
+    ) -> None:
         """Let the machine apply the deadlines that had passed at `moment`, when the step was
         queued.
 
@@ -454,7 +465,7 @@ class Shard(Generic[MachineT]):
 
     # ---- life cycle
 
-    def wants_load(self, now_ms: int) -> bool:
+    def is_load_due(self, now_ms: int) -> bool:
         return self.machine is None and not self.is_loading and self.retry_at_ms <= now_ms
 
     def activate(self, machine: MachineT, end_offset: int) -> None:
@@ -469,7 +480,7 @@ class Shard(Generic[MachineT]):
 
         The delay grows with each failure.
         """
-        wait_ms = self._backoff.next_ms()
+        wait_ms = self._backoff.next_delay_ms()
         self.failure_count += 1
         self.retry_at_ms = self._clock.now_ms() + wait_ms
         return wait_ms

@@ -37,10 +37,10 @@ logger = logging.getLogger(__name__)
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
-MIN_ISR: Final = 2
+TRANSACTION_LOG_MIN_ISR: Final = 2
 """Kafka's default of transaction.state.log.min.isr."""
 CHECK_INTERVAL_SECONDS: Final = 1.0
-CHANGE_TIMEOUT_MS: Final = 5_000
+CONFIG_CHANGE_TIMEOUT_MS: Final = 5_000
 _RECORD_OVERHEAD_BYTES: Final = 132 * 1024
 """The space for the headers of a batch and a record, and for four names of 32 KiB: group, protocol
 type, protocol and leader.
@@ -68,7 +68,7 @@ class MetadataSource(Protocol):
     def state(self) -> ClusterState: ...
 
 
-class Settings(Protocol):
+class ConfigAlterer(Protocol):
     """The part of broker.control.config_admin.ConfigAdmin that changes settings."""
 
     async def alter(
@@ -81,7 +81,9 @@ class Settings(Protocol):
     ) -> None: ...
 
 
-def settings_of(name: str, replica_count: int, min_isr: int = MIN_ISR) -> Mapping[str, str]:
+def settings_of(
+    name: str, replica_count: int, min_isr: int = TRANSACTION_LOG_MIN_ISR
+) -> Mapping[str, str]:
     """Return the settings of the coordinators' topic `name`.
 
     `min_isr` is the minimum of in-sync replicas of `__transaction_state` or `__share_group_state`.
@@ -99,16 +101,16 @@ def record_bytes_max(state: ClusterState, name: str) -> int:
     return max(batch_bytes - _RECORD_OVERHEAD_BYTES, batch_bytes // 2)
 
 
-class TopicSettings:
+class MissingTopicSettingsAdder:
     """Adds missing settings to the topics whose partition 0 is led by broker `node_id`."""
 
     def __init__(
         self,
         node_id: int,
         metadata: MetadataSource,
-        settings: Settings,
-        min_isr: int = MIN_ISR,
-        share_min_isr: int = MIN_ISR,
+        settings: ConfigAlterer,
+        min_isr: int = TRANSACTION_LOG_MIN_ISR,
+        share_min_isr: int = TRANSACTION_LOG_MIN_ISR,
     ) -> None:
         self._node_id = node_id
         self._metadata = metadata
@@ -130,7 +132,7 @@ class TopicSettings:
             return
         changes = [ConfigChange(key, ConfigOperation.SET, value) for key, value in missing.items()]
         try:
-            await self._settings.alter(TOPIC, name, changes, timeout_ms=CHANGE_TIMEOUT_MS)
+            await self._settings.alter(TOPIC, name, changes, timeout_ms=CONFIG_CHANGE_TIMEOUT_MS)
         except ProtocolError as error:
             logger.warning("%s lacks the settings %s: %s", name, ", ".join(missing), error)
         else:

@@ -12,8 +12,9 @@ If a marker arrives while the request to the coordinator is under way, the respo
 marker may have ended this very transaction, and a batch after it would stay open for ever. The
 marker therefore invalidates the admission, and the leader asks the coordinator again. Rejecting the
 batch instead would cost more time, because clients retry only after a pause, franz-go after
-seconds. After `ATTEMPTS_MAX` requests the batch is refused with a code that lets the client retry.
-The admission stays valid if the marker's epoch proves that it ends an earlier transaction.
+seconds. After `VERIFICATION_ATTEMPTS_MAX` requests the batch is refused with a code that lets the
+client retry. The admission stays valid if the marker's epoch proves that it ends an earlier
+transaction.
 
 With transaction.version 2, every transaction begins with sequence 0. If the partition does not know
 the producer, a later sequence means that the first batch is still on its way. The later batch gets
@@ -35,8 +36,8 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
-from broker.coordinators.transactions.interfaces import TopicPartition, TransactionGate
-from broker.replication.interfaces import Appended, TransactionVerification
+from broker.coordinators.transactions.interfaces import PartitionVerificationChannel, TopicPartition
+from broker.replication.interfaces import LeaderAppendResult, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.log.message_rules import PreparedBatch
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 
 WAITING_BATCHES_MAX: Final = 64
 """Limit for the waiting batches of one producer at one partition. Clients send five at a time."""
-ATTEMPTS_MAX: Final = 3
+VERIFICATION_ATTEMPTS_MAX: Final = 3
 """How often the coordinator is asked about a batch if a marker arrives each time."""
 REFUSED_BATCHES_MAX: Final = 10_000
 RESEND_WAIT_SECONDS: Final = 30.0
@@ -66,7 +67,7 @@ _UNTRANSLATED_CODES: Final = frozenset(
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     }
 )
-_RETRIED_CODES: Final = frozenset(
+_CLIENT_RETRIABLE_CODES: Final = frozenset(
     {
         ErrorCode.NOT_ENOUGH_REPLICAS,
         ErrorCode.CONCURRENT_TRANSACTIONS,
@@ -116,7 +117,7 @@ class VerifyingPartition(Protocol):
         acks: int,
         expected_leader_epoch: int | None = None,
         prepared: PreparedBatch | None = None,
-    ) -> Appended: ...
+    ) -> LeaderAppendResult: ...
 
     def begin_admission(
         self, producer_id: int, producer_epoch: int
@@ -127,7 +128,7 @@ _Key: TypeAlias = tuple[Uuid, int, int]  # topic id, partition, producer id
 
 
 @dataclass(frozen=True, slots=True)
-class BatchOrigin:
+class BatchProducerInfo:
     """The producer of a batch. A response of the coordinator is valid for all batches of one
     origin."""
 
@@ -144,9 +145,9 @@ class BatchOrigin:
 class _WaitingBatch:
     batch: memoryview
     prepared: PreparedBatch | None
-    origin: BatchOrigin
+    origin: BatchProducerInfo
     sequence: int
-    appended: asyncio.Future[Appended]
+    appended: asyncio.Future[LeaderAppendResult]
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +163,7 @@ class _RefusedBatch:
 
 
 def _check_first_sequence(
-    partition: VerifyingPartition, origin: BatchOrigin, sequence: int
+    partition: VerifyingPartition, origin: BatchProducerInfo, sequence: int
 ) -> None:
     """Raise OUT_OF_ORDER_SEQUENCE_NUMBER if the transaction's first batch is still missing."""
     if not origin.is_implicit or sequence == 0:
@@ -174,7 +175,9 @@ def _check_first_sequence(
         )
 
 
-def _is_stored(partition: VerifyingPartition, origin: BatchOrigin, refused: _RefusedBatch) -> bool:
+def _is_refused_batch_in_log(
+    partition: VerifyingPartition, origin: BatchProducerInfo, refused: _RefusedBatch
+) -> bool:
     """Whether the log has a refused batch, which another leader may have accepted meanwhile."""
     producer = partition.usable_log.producers.get(origin.producer_id)
     if producer is None or producer.producer_epoch != refused.producer_epoch:
@@ -185,11 +188,11 @@ def _is_stored(partition: VerifyingPartition, origin: BatchOrigin, refused: _Ref
 class TransactionVerifier:
     """The batches that wait for their admission at this broker's partitions."""
 
-    def __init__(self, gate: TransactionGate, *, verifies: bool) -> None:
+    def __init__(self, gate: PartitionVerificationChannel, *, verifies: bool) -> None:
         """Create empty queues. `verifies` is the setting transaction.partition.verification.enable.
 
         If it is False, the coordinator is asked only about batches that implicitly add their
-        partition to the transaction (`BatchOrigin.is_implicit`).
+        partition to the transaction (`BatchProducerInfo.is_implicit`).
         """
         self._gate = gate
         self.verifies = verifies
@@ -200,10 +203,10 @@ class TransactionVerifier:
         self,
         partition: VerifyingPartition,
         batch: memoryview,
-        origin: BatchOrigin,
+        origin: BatchProducerInfo,
         sequence: int,
         prepared: PreparedBatch | None = None,
-    ) -> Appended | asyncio.Future[Appended]:
+    ) -> LeaderAppendResult | asyncio.Future[LeaderAppendResult]:
         """Append a transactional batch at once, or after the coordinator has responded.
 
         `batch` is borrowed for the call. `sequence` is the first sequence in it. The errors are
@@ -226,7 +229,7 @@ class TransactionVerifier:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS, "too many batches wait for their transaction"
             )
-        future: asyncio.Future[Appended] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[LeaderAppendResult] = asyncio.get_running_loop().create_future()
         copy = memoryview(bytearray(batch))
         # `prepared` may refer to the borrowed buffer. Make it refer to the copy instead.
         if prepared is not None and prepared.outcome is batch:
@@ -235,7 +238,7 @@ class TransactionVerifier:
         return future
 
     def _begin_verification(
-        self, partition: VerifyingPartition, origin: BatchOrigin
+        self, partition: VerifyingPartition, origin: BatchProducerInfo
     ) -> TransactionVerification | None:
         """Begin an admission. Returns None if the coordinator need not be asked."""
         if not (self.verifies or origin.is_implicit):
@@ -249,7 +252,7 @@ class TransactionVerifier:
         key: _Key,
         partition: VerifyingPartition,
         admission: TransactionVerification,
-        origin: BatchOrigin,
+        origin: BatchProducerInfo,
         attempts: int = 1,
     ) -> None:
         topic_partition: TopicPartition = (partition.topic, partition.index)
@@ -271,7 +274,7 @@ class TransactionVerifier:
             is_admitted = partition.admissions.is_admitted(admission)
             partition.admissions.end(admission)
             if code is ErrorCode.NONE and not is_admitted:
-                if attempts < ATTEMPTS_MAX and self._retry_verification(
+                if attempts < VERIFICATION_ATTEMPTS_MAX and self._retry_verification(
                     key, partition, admission, origin, attempts
                 ):
                     return
@@ -292,7 +295,7 @@ class TransactionVerifier:
         key: _Key,
         partition: VerifyingPartition,
         before: TransactionVerification,
-        origin: BatchOrigin,
+        origin: BatchProducerInfo,
         attempts: int,
     ) -> bool:
         """Ask the coordinator once more. Returns False if that is impossible, or if the leader
@@ -314,7 +317,7 @@ class TransactionVerifier:
         self,
         key: _Key,
         partition: VerifyingPartition,
-        origin: BatchOrigin,
+        origin: BatchProducerInfo,
         leader_epoch: int | None,
         refusal: ProtocolError | None,
     ) -> None:
@@ -339,7 +342,7 @@ class TransactionVerifier:
                     if not waiting.appended.done():
                         waiting.appended.set_result(appended)
                     continue
-            if refusal.code in _RETRIED_CODES:
+            if refusal.code in _CLIENT_RETRIABLE_CODES:
                 self._note_refused(key, origin, waiting.sequence)
             if not waiting.appended.done():
                 waiting.appended.set_exception(refusal)
@@ -363,7 +366,7 @@ class TransactionVerifier:
     # ---- order after a refusal
 
     def _check_order_after_refusal(
-        self, key: _Key, partition: VerifyingPartition, origin: BatchOrigin, sequence: int
+        self, key: _Key, partition: VerifyingPartition, origin: BatchProducerInfo, sequence: int
     ) -> None:
         """Raise NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
 
@@ -380,7 +383,7 @@ class TransactionVerifier:
         ):
             del self._refused[key]
         elif sequence > refused.sequence and not (
-            self._was_resent(key, refused) or _is_stored(partition, origin, refused)
+            self._was_resent(key, refused) or _is_refused_batch_in_log(partition, origin, refused)
         ):
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -395,7 +398,7 @@ class TransactionVerifier:
             for waiting in self._waiting.get(key, ())
         )
 
-    def _note_refused(self, key: _Key, origin: BatchOrigin, sequence: int) -> None:
+    def _note_refused(self, key: _Key, origin: BatchProducerInfo, sequence: int) -> None:
         """Remember the producer's earliest refused batch in its newest epoch."""
         earlier = self._refused.pop(key, None)
         if earlier is not None and earlier.producer_epoch >= origin.producer_epoch:

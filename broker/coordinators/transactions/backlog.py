@@ -15,7 +15,7 @@ BACKLOG_THRESHOLD: Final = 500
 """New transactions wait while at least this many completions are active."""
 ACTIVE_COMPLETIONS_MAX: Final = 1_000
 STALLED_COMPLETIONS_MAX: Final = 10_000
-DELAY_MS_MAX: Final = 3_000
+NEW_TRANSACTION_DELAY_MS_MAX: Final = 3_000
 """The longest delay of a new transaction.
 
 It is shorter than the time-outs of clients' requests, and of a partition leader's request to the
@@ -23,7 +23,7 @@ coordinator.
 """
 
 
-class Backlog:
+class CompletionBacklog:
     """Tracks the transactions whose markers this broker is writing (*completions*).
 
     A completion is *active* during its first attempt, and *stalled* if a partition was unavailable.
@@ -70,10 +70,10 @@ class Backlog:
             if not self.is_behind:
                 self._caught_up.set()
 
-    async def wait(self, delay_ms_max: int = DELAY_MS_MAX) -> bool:
+    async def wait(self, delay_ms_max: int = NEW_TRANSACTION_DELAY_MS_MAX) -> bool:
         """Wait until the backlog is below `BACKLOG_THRESHOLD`. Returns False after a time-out."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(min(delay_ms_max, DELAY_MS_MAX) / 1000):
+            async with asyncio.timeout(min(delay_ms_max, NEW_TRANSACTION_DELAY_MS_MAX) / 1000):
                 while self.is_behind:
                     self._caught_up.clear()
                     await self._caught_up.wait()

@@ -33,9 +33,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 if TYPE_CHECKING:
     from broker.generated.transactions_pb2_grpc import TransactionsAsyncStub
 
-CALL_SECONDS_MAX: Final = 10.0
+RPC_TIMEOUT_SECONDS: Final = 10.0
 VERIFICATION_TIMEOUT_SECONDS: Final = 5.0
-CONCURRENT_RETRY_MS: Final = 10
+CONCURRENT_TXN_RETRY_MS: Final = 10
 CONCURRENT_TRANSACTION_WAIT_MS_MAX: Final = 500
 """How long a batch waits here for the end of the previous transaction (KIP-890). A client would
 retry only after its own, longer pause. Usually the coordinator does this waiting, but a coordinator
@@ -45,7 +45,7 @@ of release 0.4 or earlier does not.
 ResponseT = TypeVar("ResponseT")
 
 
-class LocalWriter(Protocol):
+class LocalMarkerWriter(Protocol):
     """The part of marker_writer.MarkerWriter that the channel needs."""
 
     async def write(
@@ -70,13 +70,15 @@ class LocalCoordinator(Protocol):
 
 
 class TransactionChannel:
-    """Implements `MarkerChannel` and `TransactionGate`. `coordinator` is set once it exists."""
+    """Implements `MarkerChannel` and `PartitionVerificationChannel`. `coordinator` is set once it
+    exists.
+    """
 
     def __init__(
         self,
         node_id: int,
         cluster_id: str,
-        writer: LocalWriter,
+        writer: LocalMarkerWriter,
         channels: InternalChannels,
     ) -> None:
         self.coordinator: LocalCoordinator | None = None
@@ -120,7 +122,7 @@ class TransactionChannel:
         )
         response = await self._call(
             broker_id,
-            lambda stub: stub.WriteMarkers(request, timeout=CALL_SECONDS_MAX),
+            lambda stub: stub.WriteMarkers(request, timeout=RPC_TIMEOUT_SECONDS),
         )
         if len(response.codes) != len(writes):
             raise _unreachable_error(broker_id, "its response does not match the request")
@@ -140,7 +142,9 @@ class TransactionChannel:
         *,
         verify_only: bool,
     ) -> asyncio.Future[dict[TopicPartition, ErrorCode]]:
-        """Ask the coordinator to verify or add partitions. See `TransactionGate` for the result."""
+        """Ask the coordinator to verify or add partitions. See `PartitionVerificationChannel` for
+        the result.
+        """
         admitted: asyncio.Future[dict[TopicPartition, ErrorCode]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -179,7 +183,7 @@ class TransactionChannel:
                         code, result = error.code, None
                     if code is not ErrorCode.CONCURRENT_TRANSACTIONS or loop.time() >= until_s:
                         break
-                    await asyncio.sleep(CONCURRENT_RETRY_MS / 1000)
+                    await asyncio.sleep(CONCURRENT_TXN_RETRY_MS / 1000)
         except TimeoutError:
             result = None
         finally:

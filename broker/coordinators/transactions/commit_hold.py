@@ -16,29 +16,29 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
-from broker.coordinators.transactions.machine import TransactionMachine
+from broker.coordinators.transactions.machine import TransactionStateMachine
 from broker.coordinators.transactions.records import StoredTransaction
 from broker.coordinators.transactions.requests import PreparedTransaction
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
-DRAIN_MS_MAX: Final = 1_000
+EARLIER_COMMITS_WAIT_MS_MAX: Final = 1_000
 """How long a hold waits for the commits that were decided before it."""
-HOLD_MS_MAX: Final = 2_000
+PAUSE_MS_MAX: Final = 2_000
 """The time from the call of `hold` until the hold expires."""
 POLL_MS: Final = 2
-USED_HOLD_TOKENS_MAX: Final = 64
+USED_PAUSE_TOKENS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
-class _Hold:
+class _ActivePause:
     token: Hashable
     draining: dict[str, tuple[int, StoredTransaction]]
     """The earlier commits that are not complete: transactional id → (partition, transaction)."""
     expiry_timer: asyncio.TimerHandle
 
 
-class CommitHold:
+class CommitMarkerPause:
     """Divides the commits of this broker into those before a hold and those after it.
 
     `hold` first waits until every commit that is already decided has all its markers. Such a commit
@@ -55,14 +55,16 @@ class CommitHold:
     """
 
     def __init__(
-        self, runtime: CoordinatorRuntime[TransactionMachine], complete_soon: Callable[[], None]
+        self,
+        runtime: CoordinatorRuntime[TransactionStateMachine],
+        complete_soon: Callable[[], None],
     ) -> None:
         self._runtime = runtime
         self._complete_soon = complete_soon
-        self._hold: _Hold | None = None
+        self._hold: _ActivePause | None = None
         self._stuck_commits: dict[str, tuple[int, StoredTransaction]] = {}
         """The commits that were still incomplete when an earlier hold stopped waiting for them."""
-        self._used_tokens: deque[Hashable] = deque(maxlen=USED_HOLD_TOKENS_MAX)
+        self._used_tokens: deque[Hashable] = deque(maxlen=USED_PAUSE_TOKENS_MAX)
         """The tokens of recent holds. A repeated or late call must not begin a second hold that is
         mistaken for the first.
         """
@@ -90,16 +92,16 @@ class CommitHold:
         self._stuck_commits = _unfinished_commits(self._stuck_commits, machines)
         if self._stuck_commits:
             raise _incomplete_commit_error(self._stuck_commits)
-        self._end_hold()
+        self._end_pause()
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + DRAIN_MS_MAX / 1000
+        deadline = loop.time() + EARLIER_COMMITS_WAIT_MS_MAX / 1000
         decided = {
             name: (index, stored)
             for index, machine in machines.items()
             for name, stored in machine.decided_commits()
         }
-        hold = self._hold = _Hold(
-            token, decided, loop.call_later(HOLD_MS_MAX / 1000, self._end_hold)
+        hold = self._hold = _ActivePause(
+            token, decided, loop.call_later(PAUSE_MS_MAX / 1000, self._end_pause)
         )
         try:
             unfinished = decided
@@ -113,7 +115,7 @@ class CommitHold:
                 unfinished = _unfinished_commits(unfinished, machines)
         except BaseException:
             if self._hold is hold:
-                self._end_hold()
+                self._end_pause()
             raise
         # `decided` is also `hold.draining`. Emptying it shows `release` that the wait has
         # succeeded.
@@ -131,21 +133,21 @@ class CommitHold:
             if token not in self._used_tokens:
                 self._used_tokens.append(token)
             raise _unavailable_error("the hold of commits has lapsed, or another has replaced it")
-        self._end_hold()
+        self._end_pause()
         if hold.draining:
             raise _incomplete_commit_error(hold.draining)
         return self._leader_epochs()
 
-    def _end_hold(self) -> None:
+    def _end_pause(self) -> None:
         if self._hold is not None:
             self._hold.expiry_timer.cancel()
             self._hold = None
             self._complete_soon()
 
-    def _machines(self) -> dict[int, TransactionMachine]:
+    def _machines(self) -> dict[int, TransactionStateMachine]:
         machines = {}
         for index in self._runtime.indexes:
-            machine = self._runtime.machine_at(index)
+            machine = self._runtime.active_state_machine(index)
             if machine is None:
                 raise ProtocolError(
                     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -159,7 +161,7 @@ class CommitHold:
 
 
 def _unfinished_commits(
-    commits: dict[str, tuple[int, StoredTransaction]], machines: dict[int, TransactionMachine]
+    commits: dict[str, tuple[int, StoredTransaction]], machines: dict[int, TransactionStateMachine]
 ) -> dict[str, tuple[int, StoredTransaction]]:
     """Return the commits that are not complete yet.
 

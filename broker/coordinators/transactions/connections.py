@@ -20,9 +20,9 @@ PRODUCERS_MAX: Final = 20_000
 """The most producers that are remembered, at about 250 bytes each. Beyond it, the producer that has
 been silent longest is forgotten.
 """
-LATE_REQUESTS_MAX: Final = 2
+REFUSALS_BEFORE_POOLED: Final = 2
 """A producer is treated as pooled once more than this many requests were refused in one epoch."""
-RETRIES_MAX: Final = 10
+POOLED_PRODUCER_RETRIES_MAX: Final = 10
 """How many times in a row a pooled producer is asked to retry. This takes librdkafka up to 8 s."""
 
 
@@ -34,7 +34,7 @@ class _Producer:
     refusals_in_a_row: int = 0
 
 
-class ProducerConnections:
+class NewestProducerConnections:
     """The newest connection on which each producer has reached one coordinator of this broker.
 
     Connections are numbered in the order in which the broker accepted them. Only requests with the
@@ -72,12 +72,15 @@ class ProducerConnections:
 
     def is_pooled(self, transactional_id: str, identity: ProducerIdentity) -> bool:
         """Whether a producer that `admit` has just refused keeps returning to older connections."""
-        return self._producers[_key(transactional_id, identity)].refusals > LATE_REQUESTS_MAX
+        return self._producers[_key(transactional_id, identity)].refusals > REFUSALS_BEFORE_POOLED
 
     def is_stuck(self, transactional_id: str, identity: ProducerIdentity) -> bool:
         """Whether the retries of a producer that `admit` has just refused keep missing its newest
         connection. The pool may have dropped that connection, or prefer another one."""
-        return self._producers[_key(transactional_id, identity)].refusals_in_a_row > RETRIES_MAX
+        return (
+            self._producers[_key(transactional_id, identity)].refusals_in_a_row
+            > POOLED_PRODUCER_RETRIES_MAX
+        )
 
 
 def _key(transactional_id: str, identity: ProducerIdentity) -> int:

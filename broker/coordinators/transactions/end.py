@@ -16,12 +16,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.transactions.identities import (
+    accepts_previous_identity,
     check_producer,
     identity_after_completion,
     identity_of,
-    may_continue_from,
 )
 from broker.coordinators.transactions.records import (
     EPOCH_MAX,
@@ -31,14 +31,14 @@ from broker.coordinators.transactions.records import (
     Record,
     StoredTransaction,
 )
-from broker.coordinators.transactions.requests import EndRequest, NeedsProducerId
+from broker.coordinators.transactions.requests import EndTransactionRequest, NeedsProducerId
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def prepare(
+def to_prepared_state(
     stored: StoredTransaction,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     *,
     is_commit: bool,
     is_bumped: bool,
@@ -56,7 +56,10 @@ def prepare(
 
 
 def decide_end(
-    stored: StoredTransaction | None, request: EndRequest, ticket: RequestTicket, turn: Turn[Record]
+    stored: StoredTransaction | None,
+    request: EndTransactionRequest,
+    ticket: RequestTicket,
+    turn: DecisionEffects[Record],
 ) -> None:
     """Decide the end of a transaction. The result is the producer's next identity, or
     NeedsProducerId.
@@ -72,7 +75,7 @@ def decide_end(
             raise ProtocolError(
                 ErrorCode.CONCURRENT_TRANSACTIONS, "the previous transaction is being completed"
             )
-        is_retry = may_continue_from(stored, request.identity)
+        is_retry = accepts_previous_identity(stored, request.identity)
     current = stored if is_retry and stored else check_producer(stored, request.identity)
     state = current.state
     done = (
@@ -123,19 +126,19 @@ def _may_abort_without_transaction(stored: StoredTransaction, *, is_retry: bool)
 
 def _prepare(
     current: StoredTransaction,
-    request: EndRequest,
+    request: EndTransactionRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     *,
     bumps: bool,
 ) -> None:
     next_producer_id = NO_PRODUCER_ID
-    if bumps and current.is_exhausted:
+    if bumps and current.is_epoch_exhausted:
         if request.fresh_producer_id is None:
             turn.respond(ticket, NeedsProducerId())
             return
         next_producer_id = request.fresh_producer_id
-    prepared = prepare(
+    prepared = to_prepared_state(
         current,
         turn,
         is_commit=request.is_commit,
@@ -146,7 +149,7 @@ def _prepare(
     turn.respond(ticket, identity_after_completion(prepared))
 
 
-def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
+def to_completed_state(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
     """Return the transaction as it is after all its markers are committed.
 
     As in Kafka, it keeps its start time.

@@ -2,14 +2,14 @@
 
     identity in the request       what it means                  response
     the stored one                the producer                   served
-    the previous one              a response was lost            served, see `may_continue_from`
+    the previous one              a response was lost            served, see `accepts_previous_identity`
     an older one, another id      the producer was replaced      PRODUCER_FENCED,
                                                                  INVALID_PRODUCER_ID_MAPPING
     the stored id, a later epoch  the log lacks its end          PRODUCER_FENCED
 
 A request can have a later epoch than the log for two reasons. First, another coordinator may have
 taken over and raised the epoch. A fatal error is sent only after a dummy record is committed (see
-`TransactionMachine`), which this outdated coordinator cannot do. The producer therefore gets a
+`TransactionStateMachine`), which this outdated coordinator cannot do. The producer therefore gets a
 retriable error and finds the new coordinator. Second, a power failure may have lost the record with
 that epoch, and then no retry can succeed.
 
@@ -46,7 +46,7 @@ def identity_after_completion(stored: StoredTransaction) -> ProducerIdentity:
     return identity_of(stored)
 
 
-def may_continue_from(stored: StoredTransaction, identity: ProducerIdentity) -> bool:
+def accepts_previous_identity(stored: StoredTransaction, identity: ProducerIdentity) -> bool:
     """Whether a producer with the previous `identity` may continue with the stored identity.
 
     The stored identity must have been created for the same producer: by its InitProducerId, or by

@@ -39,7 +39,7 @@ class MarkerChannel(Protocol):
         ...
 
 
-class TransactionGate(Protocol):
+class PartitionVerificationChannel(Protocol):
     """How the leader of a partition reaches the coordinator of a transaction."""
 
     def admit(

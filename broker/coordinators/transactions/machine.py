@@ -1,8 +1,8 @@
 """All transactional ids of one partition of __transaction_state, rebuilt by replaying its log.
 
-The runtime calls one method of `TransactionMachine` per request. A *ticket* identifies the request,
-and a *turn* collects the resulting records and responses. A transaction is *prepared* once its
-commit or abort is decided. The coordinator then *claims* it, which means that a task takes on
+The runtime calls one method of `TransactionStateMachine` per request. A *ticket* identifies the
+request, and a *turn* collects the resulting records and responses. A transaction is *prepared* once
+its commit or abort is decided. The coordinator then *claims* it, which means that a task takes on
 writing its markers. An id is *restored* if it was copied from the backup of another cluster, the
 *old cluster*.
 
@@ -17,18 +17,18 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from broker.coordinators.runtime.deadlines import Deadlines, Sweep, earlier_deadline
-from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
+from broker.coordinators.runtime.deadlines import DeadlineQueue, PeriodicKeyScan, earlier_deadline
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
 from broker.coordinators.transactions import records, restored
-from broker.coordinators.transactions.end import complete, decide_end, prepare
+from broker.coordinators.transactions.end import decide_end, to_completed_state, to_prepared_state
 from broker.coordinators.transactions.identities import identity_of
-from broker.coordinators.transactions.partitions import decide_add
-from broker.coordinators.transactions.producer import decide_init
-from broker.coordinators.transactions.records import Record, RestoreMark, StoredTransaction
+from broker.coordinators.transactions.partitions import decide_add_partitions
+from broker.coordinators.transactions.producer import decide_init_producer_id
+from broker.coordinators.transactions.records import BackupRestoreMarker, Record, StoredTransaction
 from broker.coordinators.transactions.requests import (
-    AddRequest,
-    EndRequest,
-    InitRequest,
+    AddPartitionsRequest,
+    EndTransactionRequest,
+    InitProducerRequest,
     PreparedTransaction,
     ProducerIdentity,
     TransactionListing,
@@ -54,10 +54,10 @@ _FATAL_PRODUCER_ERRORS: Final = frozenset(
 
 
 @contextmanager
-def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
+def _with_leadership_proof(turn: DecisionEffects[Record]) -> Iterator[None]:
     """Append `LEADERSHIP_PROOF_RECORD` if the result is fatal for the producer.
 
-    See `TransactionMachine`.
+    See `TransactionStateMachine`.
     """
     try:
         yield
@@ -72,7 +72,7 @@ def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
         turn.append(LEADERSHIP_PROOF_RECORD)  # verifying gives a code for each partition
 
 
-class TransactionMachine:
+class TransactionStateMachine:
     """The `Coordinator` of transactions, which the runtime runs.
 
     Every request is a method (request, ticket, turn), as the runtime requires. `claim` is a
@@ -103,13 +103,13 @@ class TransactionMachine:
         self.transactions: dict[str, StoredTransaction] = {}
         # The mark of the last restore from a backup. The old cluster's producer ids are below its
         # `producer_id_end`.
-        self.mark = RestoreMark()
+        self.mark = BackupRestoreMarker()
         self._settings = settings
         self._prepared: dict[str, None] = {}
         """Ids in PREPARE_*, in the order in which they were decided."""
         self._unclaimed: dict[str, None] = {}
         """The ids in PREPARE_* whose markers nobody is writing. Claims are not in the log."""
-        self._deadlines: Deadlines[str] = Deadlines()
+        self._deadlines: DeadlineQueue[str] = DeadlineQueue()
         self._open_since: dict[str, tuple[int, int]] = {}
         """For each open transaction, its start timestamp and the monotonic time when it was first
         seen.
@@ -120,7 +120,7 @@ class TransactionMachine:
         A transaction that was loaded from the log has no entry.
         """
         self._is_live = False
-        self._sweep = Sweep(settings.cleanup_interval_ms)
+        self._sweep = PeriodicKeyScan(settings.cleanup_interval_ms)
         """Tracks which ids the periodic search for unused ids has yet to check."""
 
     # ---- the log
@@ -176,7 +176,9 @@ class TransactionMachine:
 
     # ---- requests
 
-    def init(self, request: InitRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def init(
+        self, request: InitProducerRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Handle InitProducerId.
 
         A restored id starts anew, unless a producer of the old cluster asks.
@@ -187,27 +189,31 @@ class TransactionMachine:
                 if request.expected is not None:
                     raise restored.restored_producer_error()
                 stored = None
-            decide_init(stored, request, ticket, turn)
+            decide_init_producer_id(stored, request, ticket, turn)
 
-    def add(self, request: AddRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def add(
+        self, request: AddPartitionsRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Add partitions to a transaction, or verify that it contains them."""
         stored = self.transactions.get(request.transactional_id)
         with _with_leadership_proof(turn):
             self._check_not_restored(stored, request.identity)
-            decide_add(stored, request, ticket, turn, self._settings)
+            decide_add_partitions(stored, request, ticket, turn, self._settings)
         for record in turn.records:
             if record.transaction is not None:
                 self._schedule(record.transactional_id, record.transaction, turn.moment)
-                turn.on_replayed = partial(self._record_added_offset, record.transactional_id)
+                turn.on_replayed = partial(self._remember_add_end_offset, record.transactional_id)
         # Nothing was appended. The response then needs to wait only until this transaction's own
         # last record is committed, not for the later records of other transactions.
         if not turn.records:
-            turn.read_end_offset = self._added_offsets.get(request.transactional_id)
+            turn.depends_on_end_offset = self._added_offsets.get(request.transactional_id)
 
-    def _record_added_offset(self, transactional_id: str, end_offset: int) -> None:
+    def _remember_add_end_offset(self, transactional_id: str, end_offset: int) -> None:
         self._added_offsets[transactional_id] = end_offset
 
-    def end(self, request: EndRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def end(
+        self, request: EndTransactionRequest, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Handle EndTxn."""
         stored = self.transactions.get(request.transactional_id)
         if stored and stored.is_restored and restored.is_repeated_commit(stored, request):
@@ -217,12 +223,14 @@ class TransactionMachine:
             self._check_not_restored(stored, request.identity)
             decide_end(stored, request, ticket, turn)
 
-    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Does nothing, because no request is kept waiting inside this machine."""
 
     # ---- restores
 
-    def adopt(self, ticket: RequestTicket, turn: Turn[Record], *, new: Sequence[Record]) -> None:
+    def adopt(
+        self, ticket: RequestTicket, turn: DecisionEffects[Record], *, new: Sequence[Record]
+    ) -> None:
         """Append the restored transactional ids that are not in use, and the restore mark.
 
         The expiry time of each id restarts.
@@ -261,7 +269,7 @@ class TransactionMachine:
     def has_unclaimed_prepared(self) -> bool:
         return bool(self._unclaimed)
 
-    def claim(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def claim(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Respond with the prepared transactions that need markers. Later calls omit them."""
         turn.respond(
             ticket, [PreparedTransaction(name, self.transactions[name]) for name in self._unclaimed]
@@ -290,27 +298,29 @@ class TransactionMachine:
         return [item for item in decided if item[1].state is TransactionState.PREPARE_COMMIT]
 
     def completed(
-        self, done: PreparedTransaction, ticket: RequestTicket, turn: Turn[Record]
+        self, done: PreparedTransaction, ticket: RequestTicket, turn: DecisionEffects[Record]
     ) -> None:
         """Complete a transaction whose markers are all committed. The result is False if it has
         changed since `done` was read."""
         stored = self.transactions.get(done.transactional_id)
         is_unchanged = stored == done.transaction
         if stored is not None and is_unchanged:
-            finished = complete(stored, turn.moment.timestamp_ms)
+            finished = to_completed_state(stored, turn.moment.timestamp_ms)
             turn.append(Record(done.transactional_id, finished))
         turn.respond(ticket, is_unchanged)
 
     # ---- tools
 
-    def describe(self, transactional_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def describe(
+        self, transactional_id: str, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         """Respond with a StoredTransaction. Raises TRANSACTIONAL_ID_NOT_FOUND for an unknown id."""
         stored = self.transactions.get(transactional_id)
         if stored is None:
             raise ProtocolError(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
         turn.respond(ticket, stored)
 
-    def list_transactions(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def list_transactions(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Respond with a list of TransactionListing."""
         timestamp_ms = turn.moment.timestamp_ms
         turn.respond(
@@ -354,7 +364,7 @@ class TransactionMachine:
     def next_deadline(self) -> int | None:
         return earlier_deadline(self._deadlines.next_deadline(), self._sweep.due_ms)
 
-    def on_deadline(self, turn: Turn[Record]) -> None:
+    def on_deadline(self, turn: DecisionEffects[Record]) -> None:
         moment = turn.moment
         for _ in range(IDS_PER_DEADLINE_CALL):
             name = self._deadlines.pop_due(moment.now_ms)
@@ -367,7 +377,9 @@ class TransactionMachine:
                 # The deadline belonged to an earlier transaction.
                 self._schedule(name, stored, moment)
                 continue
-            turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
+            turn.append(
+                Record(name, to_prepared_state(stored, turn, is_commit=False, is_bumped=True))
+            )
             turn.count("timed_out")
             turn.note(
                 f"transactional id {name}: open for more than {stored.timeout_ms} ms, aborted"
@@ -376,7 +388,7 @@ class TransactionMachine:
         if self._sweep.is_due(moment.now_ms) and not turn.records:
             self._expire_unused_ids(turn)
 
-    def on_time_jump(self, turn: Turn[Record]) -> None:
+    def on_time_jump(self, turn: DecisionEffects[Record]) -> None:
         """Schedule all time-outs and the expiry of ids again, after a test has moved the
         wall time.
         """
@@ -384,15 +396,17 @@ class TransactionMachine:
             self._schedule(name, stored, turn.moment)
         self._sweep.restart(turn.moment.now_ms)
 
-    def abort_or_forget_all(self, turn: Turn[Record]) -> None:
+    def abort_or_forget_all(self, turn: DecisionEffects[Record]) -> None:
         """Abort open transactions and remove idle ids, because a test resets the cluster."""
         for name, stored in self.transactions.items():
             if stored.state is TransactionState.ONGOING:
-                turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
+                turn.append(
+                    Record(name, to_prepared_state(stored, turn, is_commit=False, is_bumped=True))
+                )
             elif stored.state.is_idle:
                 turn.append(Record(name, None))
 
-    def _expire_unused_ids(self, turn: Turn[Record]) -> None:
+    def _expire_unused_ids(self, turn: DecisionEffects[Record]) -> None:
         """Remove ids that nobody has used for `id_expiration_ms`. Each call checks a part of
         them."""
         oldest_ms = turn.moment.expiry_timestamp_ms - self._settings.id_expiration_ms

@@ -23,9 +23,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
 
-WRITES_PER_CALL: Final = 500
-PARTITIONS_PER_WRITE: Final = 2_000
-PARTITIONS_PER_CALL: Final = 8_000
+MARKER_WRITES_PER_RPC: Final = 500
+PARTITIONS_PER_MARKER_WRITE: Final = 2_000
+PARTITIONS_PER_RPC: Final = 8_000
 """The most partitions in one call. It is below the receiver's limit, and keeps a call with the
 longest topic names below the size limit of a message.
 """
@@ -43,14 +43,14 @@ _MARKER_WRITTEN_CODES: Final = frozenset(
 )
 
 
-class StateSource(Protocol):
+class MetadataSource(Protocol):
     """The part of broker.control.metadata_cache.MetadataCache that provides the metadata."""
 
     @property
     def state(self) -> ClusterState: ...
 
 
-class _Outbox:
+class _BrokerMarkerQueue:
     """Queues the markers for one broker, and sends them with one call at a time.
 
     A single task makes the calls, and each response wakes all callers of `write` whose markers it
@@ -89,7 +89,7 @@ class _Outbox:
 
     async def _send_all(self) -> None:
         while self._waiting:
-            await self._send_next_call()
+            await self._send_next_rpc()
 
     def _pop_writes(
         self,
@@ -98,13 +98,13 @@ class _Outbox:
         count = partitions = 0
         for write, _ in self._waiting:
             partitions += len(write.partitions)
-            if count == WRITES_PER_CALL or (count and partitions > PARTITIONS_PER_CALL):
+            if count == MARKER_WRITES_PER_RPC or (count and partitions > PARTITIONS_PER_RPC):
                 break
             count += 1
         taken, self._waiting = self._waiting[:count], self._waiting[count:]
         return taken
 
-    async def _send_next_call(self) -> None:
+    async def _send_next_rpc(self) -> None:
         batch = self._pop_writes()
         try:
             results = await self._channel.write_markers(
@@ -147,13 +147,13 @@ class MarkerSender:
     def __init__(
         self,
         channel: MarkerChannel,
-        metadata: StateSource,
+        metadata: MetadataSource,
         note_missed: StoreMissedMarkers | None = None,
     ) -> None:
         self._store_missed_callback = note_missed
         self._channel = channel
         self._metadata = metadata
-        self._outboxes: dict[int, _Outbox] = {}
+        self._outboxes: dict[int, _BrokerMarkerQueue] = {}
 
     async def write_all(
         self,
@@ -196,7 +196,7 @@ class MarkerSender:
                     prepared.transactional_id,
                     len(unconfirmed),
                 )
-            await asyncio.sleep(backoff.next_seconds())
+            await asyncio.sleep(backoff.next_delay_seconds())
             if not is_current():
                 return False
 
@@ -204,7 +204,7 @@ class MarkerSender:
         self, stored: StoredTransaction, marker: TransactionMarker
     ) -> bool:
         """Let the controller store the markers of deleted topics. Returns False if that fails."""
-        missed = [*_missed_markers(self._metadata.state, stored, marker)]
+        missed = [*_markers_for_deleted_topics(self._metadata.state, stored, marker)]
         if missed and self._store_missed_callback is not None:
             try:
                 await self._store_missed_callback(missed)
@@ -236,10 +236,12 @@ class MarkerSender:
         responses = await asyncio.gather(
             *(
                 self._outbox(leader_id).write(
-                    MarkerWrite(marker, tuple(partitions[first : first + PARTITIONS_PER_WRITE]))
+                    MarkerWrite(
+                        marker, tuple(partitions[first : first + PARTITIONS_PER_MARKER_WRITE])
+                    )
                 )
                 for leader_id, partitions in by_leader.items()
-                for first in range(0, len(partitions), PARTITIONS_PER_WRITE)
+                for first in range(0, len(partitions), PARTITIONS_PER_MARKER_WRITE)
             ),
             return_exceptions=True,
         )
@@ -254,14 +256,14 @@ class MarkerSender:
                 if code in _MARKER_WRITTEN_CODES:
                     unconfirmed.discard(partition)
 
-    def _outbox(self, broker_id: int) -> _Outbox:
+    def _outbox(self, broker_id: int) -> _BrokerMarkerQueue:
         outbox = self._outboxes.get(broker_id)
         if outbox is None:
-            outbox = self._outboxes[broker_id] = _Outbox(broker_id, self._channel)
+            outbox = self._outboxes[broker_id] = _BrokerMarkerQueue(broker_id, self._channel)
         return outbox
 
 
-def _missed_markers(
+def _markers_for_deleted_topics(
     state: ClusterState, stored: StoredTransaction, marker: TransactionMarker
 ) -> Iterator[MissedMarker]:
     """Yield the markers for deleted topics to which the transaction may have written."""

@@ -16,13 +16,13 @@ COMMIT_WAIT_MS: Final = 5_000
 """How long a marker may wait for the high watermark. After that, the coordinator sends it again."""
 
 
-class Partitions(Protocol):
+class PartitionLookup(Protocol):
     """The part of broker.replication.manager.ReplicaManager that finds a partition."""
 
     def partition(self, topic: str, index: int) -> Any: ...
 
 
-class Groups(Protocol):
+class GroupTransactionEnder(Protocol):
     """The part of GroupCoordinator that ends a transaction in __consumer_offsets."""
 
     def end_transaction(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]: ...
@@ -37,8 +37,8 @@ class MarkerWriter:
 
     def __init__(
         self,
-        replicas: Partitions,
-        groups: Groups,
+        replicas: PartitionLookup,
+        groups: GroupTransactionEnder,
         is_mirrored: Callable[[str], bool] = lambda topic: False,
     ) -> None:
         self._is_mirrored = is_mirrored

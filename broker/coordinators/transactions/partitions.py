@@ -11,20 +11,20 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.transactions.identities import check_producer
 from broker.coordinators.transactions.records import Record, StoredTransaction
-from broker.coordinators.transactions.requests import AddRequest
+from broker.coordinators.transactions.requests import AddPartitionsRequest
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def decide_add(
+def decide_add_partitions(
     stored: StoredTransaction | None,
-    request: AddRequest,
+    request: AddPartitionsRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: TransactionSettings,
 ) -> None:
     """Add or verify partitions. The result is an ErrorCode for each partition.

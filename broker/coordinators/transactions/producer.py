@@ -6,7 +6,7 @@ transaction is under way.
 
     state       the request names no id      it names the stored   it names the previous ones and
                 (the producer has started)   id and epoch          may continue
-                                                                   (`may_continue_from`)
+                                                                   (`accepts_previous_identity`)
     none        a new id, epoch 0            the same              the same
     idle        the next epoch               the next epoch        the stored epoch
     ONGOING     CONCURRENT_TRANSACTIONS, and the transaction is    PRODUCER_FENCED
@@ -31,24 +31,28 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import RequestTicket, Turn
-from broker.coordinators.transactions.end import prepare
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
+from broker.coordinators.transactions.end import to_prepared_state
 from broker.coordinators.transactions.identities import (
+    accepts_previous_identity,
     identity_of,
-    may_continue_from,
     producer_fenced_error,
 )
 from broker.coordinators.transactions.records import NO_PRODUCER_ID, Record, StoredTransaction
-from broker.coordinators.transactions.requests import InitRequest, NeedsProducerId, ProducerIdentity
+from broker.coordinators.transactions.requests import (
+    InitProducerRequest,
+    NeedsProducerId,
+    ProducerIdentity,
+)
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def decide_init(
+def decide_init_producer_id(
     stored: StoredTransaction | None,
-    request: InitRequest,
+    request: InitProducerRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
 ) -> None:
     """Decide the identity of a producer. The result is a ProducerIdentity, or NeedsProducerId.
 
@@ -71,7 +75,7 @@ def decide_init(
         raise ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "a transaction is being completed")
     wants_next_epoch = expected is None or expected == identity_of(stored)
     if stored.state is TransactionState.ONGOING and wants_next_epoch:
-        turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
+        turn.append(Record(name, to_prepared_state(stored, turn, is_commit=False, is_bumped=True)))
         turn.note(f"transactional id {name} starts again: its open transaction is aborted")
         turn.respond(
             ticket,
@@ -79,12 +83,12 @@ def decide_init(
         )
         return
     if expected is not None and not wants_next_epoch:
-        if not may_continue_from(stored, expected):
+        if not accepts_previous_identity(stored, expected):
             raise producer_fenced_error(stored, expected)
         if not stored.has_fencing_epoch:
             _assign_identity(stored, identity_of(stored), request, ticket, turn)
             return
-    if not stored.is_exhausted:
+    if not stored.is_epoch_exhausted:
         identity = ProducerIdentity(stored.producer_id, stored.producer_epoch + 1)
     elif request.fresh_producer_id is None:
         turn.respond(ticket, NeedsProducerId())
@@ -97,9 +101,9 @@ def decide_init(
 def _assign_identity(
     stored: StoredTransaction,
     identity: ProducerIdentity,
-    request: InitRequest,
+    request: InitProducerRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
 ) -> None:
     """Give the producer its new `identity`."""
     is_another = identity.producer_id != stored.producer_id

@@ -28,7 +28,7 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.record.batch import read_header
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 from storage.producers.state import Producer
 
 if TYPE_CHECKING:
@@ -50,14 +50,14 @@ _ENTRIES_PER_BACKOFF_MS: Final = 50
 """After a search for idle entries has freed too little, the next one waits 1 ms per this many
 entries. That is 10 s for 500,000 entries.
 """
-PROBLEM_DURATION_MS: Final = 15 * 60_000
+PROBLEM_REPORT_DURATION_MS: Final = 15 * 60_000
 """How long the problem is reported after the limit was last reached."""
 _ENTRIES_PER_LOOP_ITERATION: Final = 2_000
 _SHORT_EXPIRATION_MS: Final = 3_600_000
 _LIMIT_SETTING: Final = "ottla.producer.state.max.entries"
 
 
-class ProducerLimit:
+class ProducerStateLimit:
     """The producer state of all replicas of a broker. `partitions` returns the replicas.
 
     `ageing` runs the regular expiry of producers, and counts them.
@@ -120,10 +120,10 @@ class ProducerLimit:
             )
 
     def problems(self) -> Iterator[Problem]:
-        """Yield a problem if the limit was reached within `PROBLEM_DURATION_MS`."""
+        """Yield a problem if the limit was reached within `PROBLEM_REPORT_DURATION_MS`."""
         if (
             self._limit_reached_ms is None
-            or self._clock.now_ms() - self._limit_reached_ms >= PROBLEM_DURATION_MS
+            or self._clock.now_ms() - self._limit_reached_ms >= PROBLEM_REPORT_DURATION_MS
         ):
             return
         if self._ageing.producer_expiration_ms < self._reached_expiration_ms:
@@ -170,8 +170,8 @@ class ProducerLimit:
             if partition.log is not None and (size := len(partition.log.producers)):
                 sizes[partition] = size
 
-        # `for_each` lets other tasks run in between.
-        await for_each(self._partitions(), count)
+        # `for_each_in_slices` lets other tasks run in between.
+        await for_each_in_slices(self._partitions(), count)
         self.entries = sum(sizes.values())
         if self.entries >= self.entries_max:
             largest = max(sizes, key=sizes.__getitem__)
@@ -179,9 +179,9 @@ class ProducerLimit:
             self._limit_reached_ms = self._clock.now_ms()
             self._reached_expiration_ms = self._ageing.producer_expiration_ms
             if self._limit_reached_ms >= self._search_due_ms:
-                await self._forget_idle([*sizes])
+                await self._evict_idle_producers([*sizes])
 
-    async def _forget_idle(self, partitions: Sequence[Partition]) -> None:
+    async def _evict_idle_producers(self, partitions: Sequence[Partition]) -> None:
         """Forget the longest-idle entries, until a tenth of the limit is free or no idle entry is
         left.
         """

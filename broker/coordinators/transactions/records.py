@@ -7,7 +7,7 @@ Values are written in version 1, which has the fields of KIP-890, as Kafka does 
 transaction.version 2. Version 0 can also be read.
 
 From metadata.version 28 on, restoring another cluster's backup (a *restore point*) adds one
-`RestoreMark` record to each partition, which Kafka's tools skip:
+`BackupRestoreMarker` record to each partition, which Kafka's tools skip:
 
     key     version int16 = 30000
     value   end of the old producer ids int64 | key of the manifest, UTF-8
@@ -32,9 +32,9 @@ NO_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**15 - 1
 USABLE_EPOCH_MAX: Final = EPOCH_MAX - 1
 """The last epoch that a producer gets. The one above it is reserved for fencing the producer."""
-TEXT_BYTES_MAX: Final = 32_767
+TRANSACTIONAL_ID_BYTES_MAX: Final = 32_767
 """Limit for a transactional id, because the key's format has an int16 for its length."""
-RESTORED_TIMEOUT_MS: Final = 0
+RESTORED_ID_TIMEOUT_SENTINEL: Final = 0
 """The time-out value that marks an id as restored from a backup. No producer may request it."""
 
 TRANSACTION_VERSION_0: Final = 0
@@ -72,10 +72,10 @@ class StoredTransaction:
     @property
     def is_restored(self) -> bool:
         """Whether the id was restored from another cluster's backup (see restored.py)."""
-        return self.timeout_ms == RESTORED_TIMEOUT_MS
+        return self.timeout_ms == RESTORED_ID_TIMEOUT_SENTINEL
 
     @property
-    def is_exhausted(self) -> bool:
+    def is_epoch_exhausted(self) -> bool:
         """Whether no producer may get a further epoch of this producer id."""
         return self.producer_epoch >= USABLE_EPOCH_MAX
 
@@ -89,7 +89,7 @@ class StoredTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreMark:
+class BackupRestoreMarker:
     """Marks that the partition has all its transactional ids from this restore point."""
 
     producer_id_end: int = 0
@@ -104,7 +104,7 @@ class Record:
     transactional_id: str
     transaction: StoredTransaction | None
     """The id's state, or None for a tombstone."""
-    mark: RestoreMark | None = None
+    mark: BackupRestoreMarker | None = None
     """The mark of a restore. If it is set, the other fields are empty."""
 
 
@@ -147,7 +147,7 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     """
     if key == RESTORE_MARK_KEY and value is not None:
         manifest_key = value[8:].decode(errors="replace")
-        return Record("", None, RestoreMark(int.from_bytes(value[:8]), manifest_key))
+        return Record("", None, BackupRestoreMarker(int.from_bytes(value[:8]), manifest_key))
     if read_version(key) != _KEY_VERSION:
         return None
     transactional_id = TransactionLogKey.decode(key, _KEY_VERSION, 2).transactional_id

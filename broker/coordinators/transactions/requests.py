@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.records import StoredTransaction
-from controller.decisions.expressions import compile_expression
+from controller.decisions.expressions import compile_regex
 from ottla.core.errors import ErrorCode, ProtocolError
 
-PATTERN_LENGTH_MAX: Final = 4_096
+ID_PATTERN_LENGTH_MAX: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class NeedsProducerId:
 
 
 @dataclass(frozen=True, slots=True)
-class InitRequest:
+class InitProducerRequest:
     transactional_id: str
     timeout_ms: int
     expected: ProducerIdentity | None = None
@@ -43,7 +43,7 @@ class InitRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class AddRequest:
+class AddPartitionsRequest:
     transactional_id: str
     identity: ProducerIdentity
     partitions: tuple[TopicPartition, ...]
@@ -52,7 +52,7 @@ class AddRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class EndRequest:
+class EndTransactionRequest:
     transactional_id: str
     identity: ProducerIdentity
     is_commit: bool
@@ -97,13 +97,13 @@ def compile_id_pattern(pattern: str | None) -> Any:
     """
     if not pattern:
         return None
-    if len(pattern) > PATTERN_LENGTH_MAX:
+    if len(pattern) > ID_PATTERN_LENGTH_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REGULAR_EXPRESSION,
-            f"the pattern has {len(pattern)} characters; {PATTERN_LENGTH_MAX} are allowed",
+            f"the pattern has {len(pattern)} characters; {ID_PATTERN_LENGTH_MAX} are allowed",
         )
     try:
-        return compile_expression(pattern)
+        return compile_regex(pattern)
     except ValueError as error:
         raise ProtocolError(
             ErrorCode.INVALID_REGULAR_EXPRESSION, f"{pattern!r} is not an RE2 expression"

@@ -15,20 +15,20 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.transactions.end import complete
-from broker.coordinators.transactions.identities import identity_of, may_continue_from
+from broker.coordinators.transactions.end import to_completed_state
+from broker.coordinators.transactions.identities import accepts_previous_identity, identity_of
 from broker.coordinators.transactions.records import (
     EPOCH_MAX,
-    RESTORED_TIMEOUT_MS,
+    RESTORED_ID_TIMEOUT_SENTINEL,
     TRANSACTION_VERSION_2,
     StoredTransaction,
 )
-from broker.coordinators.transactions.requests import EndRequest
+from broker.coordinators.transactions.requests import EndTransactionRequest
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def restored_outcome(
+def state_after_restore(
     stored: StoredTransaction, *, is_whole: bool, is_final: bool
 ) -> StoredTransaction:
     """Return the state with which a transactional id is restored.
@@ -47,17 +47,17 @@ def restored_outcome(
     if not state.is_idle:
         if state is not TransactionState.PREPARE_COMMIT or not is_whole:
             stored = replace(stored, state=TransactionState.PREPARE_ABORT)
-        stored = complete(stored, stored.update_timestamp_ms)
+        stored = to_completed_state(stored, stored.update_timestamp_ms)
     producer_epoch = stored.producer_epoch if is_proven else EPOCH_MAX
-    return replace(stored, producer_epoch=producer_epoch, timeout_ms=RESTORED_TIMEOUT_MS)
+    return replace(stored, producer_epoch=producer_epoch, timeout_ms=RESTORED_ID_TIMEOUT_SENTINEL)
 
 
-def is_repeated_commit(stored: StoredTransaction, request: EndRequest) -> bool:
+def is_repeated_commit(stored: StoredTransaction, request: EndTransactionRequest) -> bool:
     is_committed = stored.state is TransactionState.COMPLETE_COMMIT and not stored.has_fencing_epoch
     if not (request.is_commit and is_committed):
         return False
     if stored.client_version >= TRANSACTION_VERSION_2:
-        return may_continue_from(stored, request.identity)
+        return accepts_previous_identity(stored, request.identity)
     return request.identity == identity_of(stored)
 
 

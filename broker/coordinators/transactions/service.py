@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 import grpc
 import grpc.aio
 
-from broker.coordinators.transactions.channel import LocalCoordinator, LocalWriter
+from broker.coordinators.transactions.channel import LocalCoordinator, LocalMarkerWriter
 from broker.coordinators.transactions.records import EPOCH_MAX
 from broker.generated.transactions_pb2 import (
     AdmitRequest,
@@ -35,7 +35,7 @@ _Context: TypeAlias = (
     "| grpc.aio.ServicerContext[WriteMarkersRequest, WriteMarkersResponse]"
 )
 
-PARTITIONS_MAX: Final = 20_000
+PARTITIONS_PER_RPC_MAX: Final = 20_000
 """The most partitions in one call."""
 
 
@@ -46,7 +46,11 @@ class TransactionService(TransactionsServicer):
     """
 
     def __init__(
-        self, node_id: int, cluster_id: str, writer: LocalWriter, coordinator: LocalCoordinator
+        self,
+        node_id: int,
+        cluster_id: str,
+        writer: LocalMarkerWriter,
+        coordinator: LocalCoordinator,
     ) -> None:
         self._node_id = node_id
         self._cluster_id = cluster_id
@@ -64,7 +68,7 @@ class TransactionService(TransactionsServicer):
         count = sum(len(marker.partitions) for marker in request.markers)
         await self._check(request.cluster_id, request.receiver_id, count, context)
         for marker in request.markers:
-            await self._check_epoch(marker.producer_epoch, context)
+            await self._check_epoch_fits_int16(marker.producer_epoch, context)
         # All markers are appended before the first wait, so one round of replication serves all.
         codes = await asyncio.gather(*(self._write(message) for message in request.markers))
         return WriteMarkersResponse(codes=codes)
@@ -87,7 +91,7 @@ class TransactionService(TransactionsServicer):
         context: grpc.aio.ServicerContext[AdmitRequest, AdmitResponse],
     ) -> AdmitResponse:
         await self._check(request.cluster_id, request.receiver_id, len(request.partitions), context)
-        await self._check_epoch(request.producer_epoch, context)
+        await self._check_epoch_fits_int16(request.producer_epoch, context)
         partitions = [(p.topic, p.partition) for p in request.partitions]
         try:
             codes = await self._coordinator.admit(
@@ -112,12 +116,12 @@ class TransactionService(TransactionsServicer):
             await context.abort(
                 grpc.StatusCode.PERMISSION_DENIED, "the call is for another broker or cluster"
             )
-        if partition_count > PARTITIONS_MAX:
+        if partition_count > PARTITIONS_PER_RPC_MAX:
             await context.abort(
-                grpc.StatusCode.INVALID_ARGUMENT, f"more than {PARTITIONS_MAX} partitions"
+                grpc.StatusCode.INVALID_ARGUMENT, f"more than {PARTITIONS_PER_RPC_MAX} partitions"
             )
 
-    async def _check_epoch(self, producer_epoch: int, context: _Context) -> None:
+    async def _check_epoch_fits_int16(self, producer_epoch: int, context: _Context) -> None:
         """Reject an epoch outside the int16 range that Kafka's formats allow."""
         if not 0 <= producer_epoch <= EPOCH_MAX:
             await context.abort(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from ottla.core.configs.broker_configs import TRANSACTION_PARTITION_VERIFICATION
 from ottla.core.configs.config_spec import INT_MAX
-from storage.process.setting_fields import explicit_setting_names, run_time_setting, setting
+from storage.process.setting_fields import explicit_setting_names_field, run_time_setting, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +83,11 @@ class TransactionSettings:
     """Size limit of one batch of records. A larger record gets its own batch."""
     partitions_max: int = 10_000
     """The most partitions of one transaction, because a single record contains all of them."""
-    given: frozenset[str] = explicit_setting_names()
+    given: frozenset[str] = explicit_setting_names_field()
     """The names of the settings that the operator has set explicitly."""
 
     @property
-    def chosen_topic_settings(self) -> dict[str, str]:
+    def explicit_topic_settings(self) -> dict[str, str]:
         """The topic's min.insync.replicas, if the operator has set it.
 
         That value applies to a new topic with any number of replicas.

@@ -1,14 +1,14 @@
 """The interface of the transaction coordinator, which request handlers and other brokers call.
 
-A *decision* is a function that handles one request on the `TransactionMachine` of a partition. Its
-*ticket* identifies the request, and its *turn* collects records and responses.
+A *decision* is a function that handles one request on the `TransactionStateMachine` of a partition.
+Its *ticket* identifies the request, and its *turn* collects records and responses.
 
 A transaction is *decided* once its PREPARE_COMMIT or PREPARE_ABORT record is appended. This module
 then *claims* it, so that only one task works on it. The task runs the *completion*: it writes the
 markers, and then the COMPLETE_* record. The *backlog* is the set of running completions. A *hold*
 delays commit markers while a backup is taken (commit_hold.py).
 
-`ProducerIds` hands out producer ids from blocks that the controller allocates.
+`ProducerIdBlock` hands out producer ids from blocks that the controller allocates.
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ from typing import Any, Final, Protocol
 
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.responses import failed_future
-from broker.coordinators.runtime.router import Router
+from broker.coordinators.runtime.router import ShardRouter
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC, MetadataSource
-from broker.coordinators.transactions.backlog import Backlog
-from broker.coordinators.transactions.commit_hold import CommitHold
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.backlog import CompletionBacklog
+from broker.coordinators.transactions.commit_hold import CommitMarkerPause
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from broker.coordinators.transactions.interfaces import MarkerChannel, TopicPartition
-from broker.coordinators.transactions.machine import TransactionMachine
+from broker.coordinators.transactions.machine import TransactionStateMachine
 from broker.coordinators.transactions.marker_sender import MarkerSender, StoreMissedMarkers
 from broker.coordinators.transactions.records import (
-    TEXT_BYTES_MAX,
     TRANSACTION_VERSION_0,
     TRANSACTION_VERSION_2,
+    TRANSACTIONAL_ID_BYTES_MAX,
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import (
-    AddRequest,
-    EndRequest,
-    InitRequest,
+    AddPartitionsRequest,
+    EndTransactionRequest,
+    InitProducerRequest,
     NeedsProducerId,
     PreparedTransaction,
     ProducerIdentity,
@@ -51,7 +51,7 @@ from broker.coordinators.transactions.requests import (
 )
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
-from broker.coordinators.transactions.waiting_requests import WaitingRequests
+from broker.coordinators.transactions.waiting_requests import ConcurrentTxnRequestQueue
 from broker.replication.interfaces import LeadershipChange
 from controller.metadata.state import PartitionMetadata
 from ottla.core.backoff import Backoff
@@ -62,11 +62,11 @@ from storage.process.memory import budget
 logger = logging.getLogger(__name__)
 
 TOPIC: Final = TRANSACTIONS_TOPIC
-RETRY_SECONDS: Final = 0.1
+COMPLETION_RETRY_SECONDS: Final = 0.1
 """The pause after a completion that was refused or not committed."""
 UNEXPECTED_ERROR_RETRY_SECONDS: Final = 5.0
 
-_Decide = Callable[[TransactionMachine, RequestTicket, Turn[Any]], None]
+_Decide = Callable[[TransactionStateMachine, RequestTicket, DecisionEffects[Any]], None]
 
 
 class Replicas(Protocol):
@@ -114,34 +114,34 @@ class TransactionCoordinator:
             controller,
             replication_setting="transaction.state.log.replication.factor",
             min_isr=settings.topic_min_isr,
-            settings=settings.chosen_topic_settings,
+            settings=settings.explicit_topic_settings,
         )
-        self.runtime: CoordinatorRuntime[TransactionMachine] = CoordinatorRuntime(
+        self.runtime: CoordinatorRuntime[TransactionStateMachine] = CoordinatorRuntime(
             TOPIC,
-            lambda index: TransactionMachine(settings),
+            lambda index: TransactionStateMachine(settings),
             lambda index: replicas.partition(TOPIC, index),
             clock,
             ShardLimits(settings.commit_timeout_ms, settings.record_bytes_max),
             is_compacted=True,
             after_step=self._queue_if_decided,
         )
-        self._router = Router(self.topic, self.runtime, node_id)
+        self._router = ShardRouter(self.topic, self.runtime, node_id)
         self._sender = MarkerSender(channel, metadata, note_missed)
         self.on_offsets_sent: Callable[[str], None] = lambda transactional_id: None
         """Called when a group's coordinator asks about the offsets of a transaction."""
         # Tracks each producer's newest connection, to detect late requests from an older one.
-        self.connections = ProducerConnections()
-        self.offset_connections = ProducerConnections()
+        self.connections = NewestProducerConnections()
+        self.offset_connections = NewestProducerConnections()
         """The connections of TxnOffsetCommit requests. A producer may have a separate connection to
         the group's coordinator, even if that is the same broker.
         """
         self._has_decided = asyncio.Event()
         self._partitions_to_complete: set[int] = set()
         """Partitions with unclaimed transactions. `_has_decided` is set while there are any."""
-        self.commit_hold = CommitHold(self.runtime, self._requeue_all_partitions)
+        self.commit_hold = CommitMarkerPause(self.runtime, self._requeue_all_partitions)
         # Requests that begin a transaction while the previous one is still being completed.
-        self._waiting = WaitingRequests()
-        self._backlog = Backlog()
+        self._waiting = ConcurrentTxnRequestQueue()
+        self._backlog = CompletionBacklog()
         """The completions that are under way, as (partition, leader epoch, transactional id)."""
         replicas.add_leadership_listener(self._on_leadership)
 
@@ -149,7 +149,7 @@ class TransactionCoordinator:
         """Load partitions, apply time-outs and write markers until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.runtime.run())
-            tasks.create_task(self._complete_all())
+            tasks.create_task(self._start_all_completions())
 
     def partition_of(self, transactional_id: str) -> PartitionMetadata | None:
         """Return the partition that owns the id, or None while __transaction_state is missing."""
@@ -183,9 +183,11 @@ class TransactionCoordinator:
             )
 
         def decide(fresh: int | None) -> _Decide:
-            request = InitRequest(transactional_id, timeout_ms, expected, fresh)
+            request = InitProducerRequest(transactional_id, timeout_ms, expected, fresh)
 
-            def init(machine: TransactionMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
+            def init(
+                machine: TransactionStateMachine, ticket: RequestTicket, turn: DecisionEffects[Any]
+            ) -> None:
                 if transactional_id not in machine.transactions:
                     # This raises a retriable error if the broker is short of memory.
                     budget.check_may_add_state("transactional ids")
@@ -193,7 +195,7 @@ class TransactionCoordinator:
 
             return init
 
-        return await self._with_producer_id(transactional_id, decide)
+        return await self._retry_with_new_producer_id(transactional_id, decide)
 
     def add_partitions(
         self,
@@ -204,14 +206,14 @@ class TransactionCoordinator:
         client_version: int = TRANSACTION_VERSION_0,
         verify_only: bool = False,
     ) -> asyncio.Future[list[ErrorCode]]:
-        """Add or verify partitions. The result has a code for each; see `decide_add`.
+        """Add or verify partitions. The result has a code for each; see `decide_add_partitions`.
 
         If the previous transaction is being completed, the request waits for that. While the
         backlog is too large, the response to the request that begins a transaction is delayed. The
         request itself is still handled without that delay, because the producer's EndTxn must not
         overtake it.
         """
-        request = AddRequest(
+        request = AddPartitionsRequest(
             transactional_id, identity, tuple(partitions), client_version, verify_only
         )
         submit = partial(
@@ -237,7 +239,7 @@ class TransactionCoordinator:
 
     def _stored_transaction(self, transactional_id: str) -> StoredTransaction | None:
         partition = self.partition_of(transactional_id)
-        machine = None if partition is None else self.runtime.machine_at(partition.index)
+        machine = None if partition is None else self.runtime.active_state_machine(partition.index)
         return None if machine is None else machine.transactions.get(transactional_id)
 
     def admit(
@@ -251,7 +253,7 @@ class TransactionCoordinator:
     ) -> asyncio.Future[list[ErrorCode]]:
         """Verify or add partitions for a partition's leader (KIP-890).
 
-        See `TransactionGate.admit`.
+        See `PartitionVerificationChannel.admit`.
         """
         if any(topic == OFFSETS_TOPIC for topic, _ in partitions):
             self.on_offsets_sent(transactional_id)
@@ -274,12 +276,14 @@ class TransactionCoordinator:
         """End a transaction. Returns the producer's next identity. See `decide_end` for errors."""
 
         def decide(fresh: int | None) -> _Decide:
-            request = EndRequest(transactional_id, identity, is_commit, client_version, fresh)
+            request = EndTransactionRequest(
+                transactional_id, identity, is_commit, client_version, fresh
+            )
             return lambda m, ticket, turn: m.end(request, ticket, turn)
 
-        return await self._with_producer_id(transactional_id, decide)
+        return await self._retry_with_new_producer_id(transactional_id, decide)
 
-    async def _with_producer_id(
+    async def _retry_with_new_producer_id(
         self, transactional_id: str, decide: Callable[[int | None], _Decide]
     ) -> ProducerIdentity:
         """Run a decision. If it needs a new producer id, run it again with one.
@@ -314,7 +318,9 @@ class TransactionCoordinator:
         """
         listings: list[TransactionListing] = []
         indexes = self.runtime.indexes
-        futures = [self.runtime.submit(i, TransactionMachine.list_transactions) for i in indexes]
+        futures = [
+            self.runtime.submit(i, TransactionStateMachine.list_transactions) for i in indexes
+        ]
         for result in await asyncio.gather(*futures, return_exceptions=True):
             if isinstance(result, list):
                 listings += result
@@ -327,7 +333,7 @@ class TransactionCoordinator:
     # ---- routing
 
     def _submit(self, transactional_id: str, decide: _Decide) -> asyncio.Future[Any]:
-        if not transactional_id or len(transactional_id.encode()) > TEXT_BYTES_MAX:
+        if not transactional_id or len(transactional_id.encode()) > TRANSACTIONAL_ID_BYTES_MAX:
             return failed_future(
                 ErrorCode.INVALID_REQUEST, "a transactional id has 1 to 32767 bytes of UTF-8"
             )
@@ -339,7 +345,7 @@ class TransactionCoordinator:
 
     # ---- completion
 
-    def _queue_if_decided(self, index: int, machine: TransactionMachine) -> None:
+    def _queue_if_decided(self, index: int, machine: TransactionStateMachine) -> None:
         """Queue the partition for completions if it has unclaimed transactions.
 
         The runtime calls this after each decision. It therefore finds every decided transaction,
@@ -351,7 +357,7 @@ class TransactionCoordinator:
 
     def _requeue_partition(self, index: int, transactional_id: str | None = None) -> None:
         """Let the partition's decided transactions be claimed again: all, or only this id's."""
-        if (machine := self.runtime.machine_at(index)) is not None:
+        if (machine := self.runtime.active_state_machine(index)) is not None:
             machine.unclaim(transactional_id)
             self._queue_if_decided(index, machine)
 
@@ -359,7 +365,7 @@ class TransactionCoordinator:
         for index in self.runtime.indexes:
             self._requeue_partition(index)
 
-    async def _complete_all(self) -> None:
+    async def _start_all_completions(self) -> None:
         """Start the completion of every transaction whose end is decided."""
         async with asyncio.TaskGroup() as tasks:
             while True:
@@ -367,10 +373,10 @@ class TransactionCoordinator:
                 self._has_decided.clear()
                 while self._partitions_to_complete:
                     tasks.create_task(
-                        self._complete_partition(self._partitions_to_complete.pop(), tasks)
+                        self._start_partition_completions(self._partitions_to_complete.pop(), tasks)
                     )
 
-    async def _complete_partition(self, index: int, tasks: asyncio.TaskGroup) -> None:
+    async def _start_partition_completions(self, index: int, tasks: asyncio.TaskGroup) -> None:
         """Claim the decided transactions of a partition, and start their completions.
 
         The claim is submitted right after the decision, so both wait for the same round of
@@ -380,17 +386,17 @@ class TransactionCoordinator:
         leader_epoch = self.runtime.leader_epoch(index) or 0
         try:
             decided: list[PreparedTransaction] = await self.runtime.submit(
-                index, TransactionMachine.claim
+                index, TransactionStateMachine.claim
             )
         except ProtocolError:  # not committed in time, or the partition is loaded again
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(COMPLETION_RETRY_SECONDS)
             self._requeue_partition(index)
             return
         for prepared in decided:
             key = (index, leader_epoch, prepared.transactional_id)
             if self.commit_hold.is_held(prepared) or not await self._backlog.add(key):
                 continue
-            machine = self.runtime.machine_at(index)
+            machine = self.runtime.active_state_machine(index)
             if machine is not None and machine.is_prepared(prepared):
                 tasks.create_task(self._complete(key, prepared))
             else:
@@ -406,7 +412,7 @@ class TransactionCoordinator:
                 logger.info("transactional id %s: %s", transactional_id, error)
             self._waiting.release(transactional_id)
             self._backlog.note_stalled(key)
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(COMPLETION_RETRY_SECONDS)
         except Exception:
             logger.exception("transactional id %s: not completed", transactional_id)
             await asyncio.sleep(UNEXPECTED_ERROR_RETRY_SECONDS)
@@ -440,7 +446,7 @@ PRODUCER_IDS_PREFETCH_THRESHOLD: Final = 100
 """A broker replaces its block in advance once fewer producer ids than this are left."""
 
 
-class ProducerIds:
+class ProducerIdBlock:
     """The unused rest of this broker's block of producer ids.
 
     No producer id is used twice. A block is committed in the metadata before its first id is used.
@@ -461,11 +467,11 @@ class ProducerIds:
         self._prefetch_wanted = asyncio.Event()
 
     @property
-    def _is_low(self) -> bool:
+    def _needs_new_block(self) -> bool:
         return self._end - self._next < PRODUCER_IDS_PREFETCH_THRESHOLD or self._is_outdated()
 
     @property
-    def has_id(self) -> bool:
+    def has_unused_id(self) -> bool:
         """Whether `maybe_take` would return an id."""
         return self._next < self._end and not self._is_outdated()
 
@@ -497,7 +503,7 @@ class ProducerIds:
 
     def wake(self) -> None:
         """Make `prefetch_blocks` check whether it should allocate a block."""
-        if self._is_low:
+        if self._needs_new_block:
             self._prefetch_wanted.set()
 
     async def prefetch_blocks(
@@ -511,15 +517,15 @@ class ProducerIds:
         while True:
             self._prefetch_wanted.clear()
             backoff = Backoff(first_ms=200, max_ms=5_000)
-            while self._is_low and is_wanted():
+            while self._needs_new_block and is_wanted():
                 try:
                     async with self._lock:
-                        if self._is_low:
+                        if self._needs_new_block:
                             await self._replace_block(allocate)
                     break
                 except (ProtocolError, TimeoutError) as error:
                     logger.debug("cannot allocate producer ids in advance: %s", error)
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
             await self._prefetch_wanted.wait()
 
     async def _replace_block(self, allocate: Callable[[], Awaitable[tuple[int, int]]]) -> None:

@@ -13,7 +13,7 @@ _Submit: TypeAlias = Callable[[], asyncio.Future[Any]]
 _Request: TypeAlias = tuple[_Submit, asyncio.Future[asyncio.Future[Any]]]
 
 
-class WaitingRequests:
+class ConcurrentTxnRequestQueue:
     """Delays requests that would otherwise fail with CONCURRENT_TRANSACTIONS.
 
     A client retries that error only after 20 to 300 ms, so waiting here is faster. A waiting

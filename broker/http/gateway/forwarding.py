@@ -15,17 +15,17 @@ from typing import Any, Final
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.exchange import Exchange
-from broker.api.network.framing import SIZE_BYTES
+from broker.api.network.framing import SIZE_PREFIX_BYTES
 from broker.api.network.listener import Server
-from broker.api.network.pending import Failed
+from broker.api.network.pending import CapturedException
 from broker.api.network.transfer import ResponsePart
 from broker.api.security.session import Session
-from broker.control.commands import run_while_client_waits
+from broker.control.commands import run_with_disconnect_check
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 
-SESSIONS_MAX: Final = 1_000
+CACHED_SESSIONS_MAX: Final = 1_000
 """How many sessions are kept, so that the authorizer remembers its decisions about their users."""
 
 
@@ -39,7 +39,7 @@ class ForwardedRequestHandler:
     def __init__(self, server: Server, metadata: MetadataCache) -> None:
         self._server = server
         self._metadata = metadata
-        self.session = lru_cache(SESSIONS_MAX)(_new_session)
+        self.session = lru_cache(CACHED_SESSIONS_MAX)(_new_session)
 
     async def serve(self, forward: Forward) -> tuple[memoryview, int]:
         """Serve a request. Returns the response without its length prefix, and the throttle time in
@@ -50,7 +50,7 @@ class ForwardedRequestHandler:
         """
         if not self._server.is_serving:
             raise not_serving_error()
-        self._check_admitted(forward.principal)
+        self._check_user_not_revoked(forward.principal)
         dispatcher = self._server.dispatcher
         session = self.session(
             forward.principal, forward.host, forward.listener_name, frozenset(forward.groups)
@@ -66,15 +66,17 @@ class ForwardedRequestHandler:
                 raise CloseConnection("the request has no response")
             parts = dispatcher.encode(exchange, response_buffer)
             response = (
-                response_buffer if parts is None else await asyncio.to_thread(_join_parts, parts)
+                response_buffer
+                if parts is None
+                else await asyncio.to_thread(_read_and_join_response_parts, parts)
             )
         except (CloseConnection, DecodeError, OSError) as error:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
-        self._check_admitted(forward.principal)  # the user may have been cut off meanwhile
+        self._check_user_not_revoked(forward.principal)  # the user may have been cut off meanwhile
         throttle_ms = max(exchange.throttle_ms, getattr(exchange.reply, "throttle_time_ms", 0))
-        return memoryview(response)[SIZE_BYTES:], throttle_ms
+        return memoryview(response)[SIZE_PREFIX_BYTES:], throttle_ms
 
-    def _check_admitted(self, principal: str) -> None:
+    def _check_user_not_revoked(self, principal: str) -> None:
         """Raise NETWORK_EXCEPTION if the user is cut off.
 
         The forwarding broker checks this too, but its metadata may not contain the cut-off yet.
@@ -91,8 +93,8 @@ class ForwardedRequestHandler:
             # If the caller is cancelled, the handler's task still runs to its end, but sends no
             # further commands to the controller. The same happens when a Kafka client disconnects.
             abandoned = asyncio.Event()
-            if exchange.route.api_entry.is_command:
-                pending = run_while_client_waits(abandoned.is_set, pending)
+            if exchange.route.api_entry.needs_controller:
+                pending = run_with_disconnect_check(abandoned.is_set, pending)
             task = self._server.start_task(pending)
             if task is None:
                 raise not_serving_error()
@@ -107,8 +109,8 @@ class ForwardedRequestHandler:
             try:
                 response = await pending
             except Exception as error:
-                response = Failed(error)
-        if isinstance(response, Failed):
+                response = CapturedException(error)
+        if isinstance(response, CapturedException):
             response = self._server.dispatcher.failure(exchange, response.error)
         exchange.reply = response
 
@@ -123,7 +125,7 @@ def _new_session(principal: str, host: str, listener_name: str, groups: frozense
     return session
 
 
-def _join_parts(parts: list[ResponsePart]) -> bytes:
+def _read_and_join_response_parts(parts: list[ResponsePart]) -> bytes:
     """Join the parts of a response, reading those that are slices of log files.
 
     This function blocks on the disk.

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.api.network.listener import Server
-from broker.confirmation.verdict import UNCONFIRMED, Verdict
+from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE, Verdict
 from broker.generated.gateway_pb2 import (
     ConsoleSession,
     Forward,
@@ -37,23 +37,23 @@ from broker.generated.gateway_pb2 import (
 )
 from broker.http.gateway import reports
 from broker.http.gateway.forwarding import ForwardedRequestHandler, not_serving_error
-from broker.rpc.link_service import LinkService
+from broker.rpc.link_service import InterBrokerCallService
 from broker.rpc.links import BrokerLinks
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker
-from broker.tls.certificates import Reloadable
-from controller.metadata.rules import level_fault
+from broker.tls.certificates import ReloadingPemValue
+from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
     from broker.api.security.session import Session
-    from broker.schemas.follower import SchemaFollower
+    from broker.schemas.follower import SchemasTopicReplayer
     from broker.schemas.store import SchemaStore
 
-CALLS_MAX: Final = 4_096
+CONCURRENT_CALLS_PER_BROKER_MAX: Final = 4_096
 """The most calls of one other broker that are served at once. Many wait for replicas or records."""
 THROTTLE_SECONDS_MAX: Final = 2.0
 """The longest time for which a throttled request is delayed.
@@ -71,9 +71,9 @@ class QuotaExceeded(Exception):
         self.seconds = math.ceil(seconds)
 
 
-class _Schemas(NamedTuple):
+class _SchemaStoreAndFollower(NamedTuple):
     store: SchemaStore
-    follower: SchemaFollower
+    follower: SchemasTopicReplayer
 
 
 class Gateway:
@@ -84,7 +84,7 @@ class Gateway:
     Calls raise ProtocolError NETWORK_EXCEPTION if the broker does not respond.
     """
 
-    def __init__(self, broker: Broker, tls: Reloadable[NodeTls]) -> None:
+    def __init__(self, broker: Broker, tls: ReloadingPemValue[NodeTls]) -> None:
         self.broker = broker
         services = broker.services
         self._node_id = services.node_id
@@ -100,12 +100,14 @@ class Gateway:
         """When each throttle ends, in monotonic seconds, by (principal, broker id, API key)."""
         self.on_session: Callable[[ConsoleSession], ConsoleSession] | None = None
         """The handler for console sessions that other brokers send with `share_session`."""
-        self._schemas: _Schemas | None = None
+        self._schemas: _SchemaStoreAndFollower | None = None
         services.schemas = lambda: self._load_schemas().follower
 
     def add_to_server(self, internal: GrpcServer) -> None:
         cluster_id = self.broker.services.cluster_id
-        service = LinkService("Gateway", self._node_id, cluster_id, self._serve, CALLS_MAX)
+        service = InterBrokerCallService(
+            "Gateway", self._node_id, cluster_id, self._serve, CONCURRENT_CALLS_PER_BROKER_MAX
+        )
         service.add_to_server(internal)
 
     def open(self, server: Server) -> None:
@@ -142,7 +144,11 @@ class Gateway:
         verdict = await confirmation.wait(is_read=True)
         if verdict is None:
             return True
-        return self._serves_registry(verdict) if for_registry else verdict.is_metadata_current
+        return (
+            self._may_serve_schema_registry(verdict)
+            if for_registry
+            else verdict.is_metadata_current
+        )
 
     def not_serving_reasons(self) -> Iterator[str]:
         """Yield a reason for `/health/serving` if this broker refuses all HTTP requests.
@@ -151,10 +157,10 @@ class Gateway:
         """
         confirmation = self.broker.confirmation
         verdict = confirmation.current_verdict
-        if verdict and not (confirmation.is_isolated or self._serves_registry(verdict)):
+        if verdict and not (confirmation.is_isolated or self._may_serve_schema_registry(verdict)):
             yield "the broker refuses all HTTP requests, because its metadata may be old"
 
-    def _serves_registry(self, verdict: Verdict) -> bool:
+    def _may_serve_schema_registry(self, verdict: Verdict) -> bool:
         """Whether the registry may be served under this verdict.
 
         The schema registry reads only the schemas topic, and that topic's leader checks for itself
@@ -188,7 +194,9 @@ class Gateway:
                 # A broker of an earlier release would ignore the user's groups, and would therefore
                 # miss ACLs that deny access to those groups.
                 state = self.broker.services.metadata.state
-                if fault := level_fault(state, Level.USER_GROUPS, "the groups of a token need"):
+                if fault := level_too_low_message(
+                    state, Level.USER_GROUPS, "the groups of a token need"
+                ):
                     raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
             request = GatewayRequest(forward=forward)
             forwarded = Forwarded.FromString(await self._call(broker_id, request))
@@ -209,10 +217,10 @@ class Gateway:
         request = GatewayRequest(session=session)
         return ConsoleSession.FromString(await self._call(broker_id, request))
 
-    def _load_schemas(self) -> _Schemas:
+    def _load_schemas(self) -> _SchemaStoreAndFollower:
         """Return the schema registry's store and follower, which are created on first use."""
         if self._schemas is None:
-            from broker.schemas.follower import SchemaFollower
+            from broker.schemas.follower import SchemasTopicReplayer
             from broker.schemas.store import SchemaStore
 
             services, settings = self.broker.services, self.broker.settings
@@ -230,7 +238,7 @@ class Gateway:
                 reserved=services.topic_creation.reserved,
                 confirmation=services.confirmation,
             )
-            self._schemas = _Schemas(store, SchemaFollower(store))
+            self._schemas = _SchemaStoreAndFollower(store, SchemasTopicReplayer(store))
         return self._schemas
 
     async def _call_schemas(self, broker_id: int, request: SchemasRequest) -> SchemasResponse:
@@ -269,10 +277,14 @@ class Gateway:
                 frame, throttle_ms = await forwarding.serve(request.forward)
                 response = Forwarded(frame=bytes(frame), throttle_ms=throttle_ms)
             case "pulse":
-                response = await run_coroutine(reports.build_pulse(self.broker, server.dispatcher))
+                response = await run_coroutine(
+                    reports.build_broker_stats_report(self.broker, server.dispatcher)
+                )
             case "logs":
                 if not await self.is_current():  # the caller may not know of a new leader yet
-                    raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
+                    raise ProtocolError(
+                        ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED_BROKER_MESSAGE
+                    )
                 response = await Work(lambda: reports.describe_logs(self.broker, request.logs))
             case "session" if self.on_session is not None:
                 response = self.on_session(request.session)

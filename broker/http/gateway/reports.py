@@ -17,7 +17,11 @@ from itertools import islice
 from typing import Final
 
 from broker.api.network.dispatch import Dispatcher
-from broker.coordinators.groups.positions import group_positions, log_bounds, partition_lag
+from broker.coordinators.groups.positions import (
+    committed_offsets_by_group,
+    partition_lag,
+    start_offset_and_watermark,
+)
 from broker.generated.gateway_pb2 import Logs, LogsRequest, Pulse
 from broker.server.broker import Broker
 from ottla.core.health.problems import encode_problems
@@ -29,7 +33,7 @@ REPORTED_LAGS_MAX: Final = 20_000
 DISK_QUERY_TIMEOUT_SECONDS: Final = 0.3
 
 
-async def build_pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
+async def build_broker_stats_report(broker: Broker, dispatcher: Dispatcher) -> Pulse:
     state = broker.services.metadata.state
     report = Pulse(
         broker_epoch=broker.client.broker_epoch or 0,
@@ -86,8 +90,8 @@ def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, in
 
     The lag is None if it is unknown. An item (None, None) only lets the caller pause.
     """
-    bounds_of = partial(log_bounds, broker.replicas, broker.remote_ends)
-    for position in group_positions(broker.groups):
+    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
+    for position in committed_offsets_by_group(broker.groups):
         if position is None:
             yield None, None
             continue

@@ -11,7 +11,7 @@ from functools import partial
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.api.network.listener import Server
-from broker.coordinators.groups.positions import log_bounds
+from broker.coordinators.groups.positions import start_offset_and_watermark
 from broker.http.metrics.archive import archive_families
 from broker.http.metrics.confirmation import confirmation_families
 from broker.http.metrics.coordinators import (
@@ -68,14 +68,14 @@ def broker_families(
         "ottla_compaction_waiting_partitions",
         "Led partitions that keep expired tombstones or markers for another replica.",
         sum(
-            bool(partition.compaction.awaited_replicas())
+            bool(partition.compaction.followers_blocking_removal())
             for partition in broker.replicas.partitions
         ),
     )
     yield CounterMetricFamily(
         "ottla_compaction_outdated_replicas",
         "Replicas that were copied anew because they missed a tombstone or marker.",
-        broker.replicas.compaction.outdated_count,
+        broker.replicas.compaction.recopied_log_count,
     )
     if broker.services.scrubber is not None:
         yield from damage_families(broker.services.scrubber, broker.repair)
@@ -90,7 +90,7 @@ def broker_families(
     # The share lags must be collected before `group_families`. Both look up offsets of partitions
     # on other brokers in a cache, and `group_families` ends by requesting the offsets that were
     # missing.
-    bounds_of = partial(log_bounds, broker.replicas, broker.remote_ends)
+    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
     yield from share_lag_families(share_runtime.machines(), metadata.state, bounds_of, left_out)
     yield from group_families(broker.groups, broker.replicas, broker.remote_ends, left_out)
     yield from transaction_families(broker.transactions, clock)

@@ -103,7 +103,7 @@ def controller_families(
     yield from _metadata_families(state, counts)
     if epoch is not None:
         yield from _cluster_families(state, counts, epoch)
-        yield from _offline_families(counts)
+        yield from _offline_partition_families(counts)
         yield from _healing_families(service.mover)
 
 
@@ -183,7 +183,7 @@ def _metadata_families(state: ClusterState, counts: _PartitionCounts) -> Iterato
     )
 
 
-def _offline_families(counts: _PartitionCounts) -> Iterator[Family]:
+def _offline_partition_families(counts: _PartitionCounts) -> Iterator[Family]:
     """Yield the replica counts of partitions without a leader.
 
     A partition's leader normally reports these counts, so the controller fills the gap.

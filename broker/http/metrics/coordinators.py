@@ -14,7 +14,11 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
-from broker.coordinators.groups.positions import group_positions, log_bounds, partition_lag
+from broker.coordinators.groups.positions import (
+    committed_offsets_by_group,
+    partition_lag,
+    start_offset_and_watermark,
+)
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
@@ -150,7 +154,7 @@ def _lag_families(
     offset_lags: list[tuple[str, int]] = []
     partition_lags: list[tuple[str, int]] = []
     pair_count = partitions_visited = partitions_left_out = 0
-    for position in group_positions(groups):
+    for position in committed_offsets_by_group(groups):
         if position is None:
             yield None
             continue
@@ -166,7 +170,7 @@ def _lag_families(
             unknown_count += known_lag is None
             if offset is not None:
                 # The bounds are (log start offset, high watermark), or None if they are unknown.
-                bounds = log_bounds(replicas, remote, topic, index)
+                bounds = start_offset_and_watermark(replicas, remote, topic, index)
                 # The known high watermark may be older than the commit, which would make the lag
                 # negative.
                 offset_lag_by_index[index] = None if bounds is None else max(0, bounds[1] - offset)

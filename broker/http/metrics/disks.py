@@ -52,5 +52,5 @@ def disk_families(disks: Sequence[Headroom]) -> Iterator[Family]:
             "Bytes that have been added to the incoming bytes of the disk.",
             labels=["directory"],
         ),
-        [([disk.path], disk.accepted_bytes) for disk in disks],
+        [([disk.path], disk.incoming_bytes_total) for disk in disks],
     )

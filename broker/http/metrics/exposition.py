@@ -25,11 +25,16 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
-from broker.http.metrics.families import Family, HighCardinalityFamily, Registry, label_text
+from broker.http.metrics.families import (
+    Family,
+    FixedFamiliesCollector,
+    HighCardinalityFamily,
+    label_text,
+)
 
-UNITS: Final = ("seconds", "bytes", "records")
-SAMPLES_PER_PIECE: Final = 20
-LONG_LINES_PER_PIECE: Final = 50
+METRIC_UNIT_SUFFIXES: Final = ("seconds", "bytes", "records")
+SAMPLES_PER_CHUNK: Final = 20
+HIGH_CARDINALITY_CHUNK_LINES: Final = 50
 """The most samples of a `HighCardinalityFamily` in one piece."""
 FAMILY_HEADER_CACHE_SIZE: Final = 1_000
 """How many heads are cached. This exceeds the number of families in both formats."""
@@ -56,26 +61,26 @@ def negotiate_format(accept: str | None) -> tuple[Encoder, str]:
     return choose_encoder(_IGNORED_ACCEPT_PARAMETERS.sub("", accept or ""))
 
 
-def encode_in_pieces(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
+def encode_page_in_chunks(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
     """Yield the page in pieces. A None among the families becomes an empty piece."""
     for family in families:
         if family is None:
             yield b""
         elif isinstance(family, HighCardinalityFamily):
-            yield from _encode_long_family(family, encode)
+            yield from _encode_high_cardinality_family(family, encode)
         else:
             yield from _encode_family(family, encode)
     # An empty registry encodes to the end marker of the page, if the format has one.
-    yield encode(Registry())
+    yield encode(FixedFamiliesCollector())
 
 
 def _encode_family(family: Metric, encode: Encoder) -> Iterator[bytes]:
     piece = _encode_family_head(family.name, family.documentation, family.type, encode)
     samples = family.samples
-    for start in range(0, len(samples), SAMPLES_PER_PIECE):
+    for start in range(0, len(samples), SAMPLES_PER_CHUNK):
         yield (
             piece
-            + "".join(map(_format_sample, samples[start : start + SAMPLES_PER_PIECE])).encode()
+            + "".join(map(_format_sample, samples[start : start + SAMPLES_PER_CHUNK])).encode()
         )
         piece = b""
     if piece:
@@ -87,12 +92,14 @@ def _format_sample(sample: Sample) -> str:
     return f"{sample.name}{labels} {_format_float(sample.value)}\n"
 
 
-def _encode_long_family(family: HighCardinalityFamily, encode: Encoder) -> Iterator[bytes]:
+def _encode_high_cardinality_family(
+    family: HighCardinalityFamily, encode: Encoder
+) -> Iterator[bytes]:
     head = family.head
     yield _encode_family_head(head.name, head.documentation, head.type, encode)
     name = head.name + ("_total" if head.type == "counter" else "")
     samples = iter(family.samples)
-    while chunk := list(islice(samples, LONG_LINES_PER_PIECE)):
+    while chunk := list(islice(samples, HIGH_CARDINALITY_CHUNK_LINES)):
         yield "".join(
             [
                 f"{name}{{{labels}}} {value if isfinite(value) else _format_float(value)}\n"
@@ -105,5 +112,5 @@ def _encode_long_family(family: HighCardinalityFamily, encode: Encoder) -> Itera
 def _encode_family_head(name: str, documentation: str, kind: str, encode: Encoder) -> bytes:
     """Return the lines that precede the samples of a family."""
     unit = name.rpartition("_")[2]
-    family = Metric(name, documentation, kind, unit if unit in UNITS else "")
-    return encode(Registry(family)).removesuffix(_EOF_LINE)
+    family = Metric(name, documentation, kind, unit if unit in METRIC_UNIT_SUFFIXES else "")
+    return encode(FixedFamiliesCollector(family)).removesuffix(_EOF_LINE)

@@ -65,7 +65,7 @@ class HighCardinalityFamily:
 Family: TypeAlias = Metric | HighCardinalityFamily
 
 
-class Registry:
+class FixedFamiliesCollector:
     """A few families in the form that the library's encoders read."""
 
     def __init__(self, *families: Metric) -> None:
@@ -104,7 +104,7 @@ def label_text(*labels: tuple[str, str]) -> str:
     """Return the text that the library writes between the braces for these (name, value) pairs."""
     family = Metric("x", "", "gauge")
     family.add_sample("x", dict(labels), 0)
-    line = generate_latest(Registry(family)).decode()
+    line = generate_latest(FixedFamiliesCollector(family)).decode()
     return line[line.index("{") + 1 : line.rindex("}")]
 
 

@@ -11,7 +11,7 @@ from broker.api.audit.journal import Journal
 from broker.api.network.listener import Server
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.telemetry.receiver import TelemetryReceiver
-from broker.api.telemetry.series import ClientSeries
+from broker.api.telemetry.series import ClientSeriesStore
 from broker.http.metrics.families import (
     Family,
     HighCardinalityFamily,
@@ -137,7 +137,7 @@ def audit_families(journals: Sequence[Journal]) -> Iterator[Family]:
 
 
 def telemetry_families(receiver: TelemetryReceiver, clock: Clock) -> Iterator[Family | None]:
-    receiver.instances.maybe_sweep(clock.now_ms())
+    receiver.instances.maybe_remove_expired(clock.now_ms())
     series = receiver.series
     yield GaugeMetricFamily(
         "ottla_telemetry_instances",
@@ -162,7 +162,7 @@ def telemetry_families(receiver: TelemetryReceiver, clock: Clock) -> Iterator[Fa
     yield from client_families(series)
 
 
-def client_families(series: ClientSeries) -> Iterator[Family]:
+def client_families(series: ClientSeriesStore) -> Iterator[Family]:
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_telemetry_client_info",

@@ -17,15 +17,15 @@ from prometheus_client.core import (
 
 from broker.http.metrics.families import Family, add_duration_histograms, add_samples
 from broker.http.readiness import Readiness
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 from ottla import __version__
 from ottla.core.health.problems import ProblemKind
 from ottla.core.system.operating_system import PROCESS_FOLDER
-from storage.process.measures import LoopLag
+from storage.process.measures import LoopLagMonitor
 from storage.process.memory import UNLIMITED, budget
 
 
-def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[Family]:
+def node_families(node_id: int, readiness: Readiness, lag: LoopLagMonitor) -> Iterator[Family]:
     yield add_samples(
         GaugeMetricFamily(
             "ottla_build_info",
@@ -78,7 +78,7 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
 # When the certificates of this node expire.
 
 
-def certificate_families(certificates: Iterable[Reloadable[Any]]) -> Iterator[Family]:
+def certificate_families(certificates: Iterable[ReloadingPemValue[Any]]) -> Iterator[Family]:
     yield add_samples(
         GaugeMetricFamily(
             "ottla_certificate_expiry_timestamp_seconds",

@@ -17,7 +17,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from broker.http.metrics.exposition import Encoder, encode_in_pieces, negotiate_format
+from broker.http.metrics.exposition import Encoder, encode_page_in_chunks, negotiate_format
 from broker.http.metrics.families import Family, add_duration_histograms
 from broker.http.metrics.node import ProcessMetricsReader
 from broker.http.routes import HttpRequest, HttpResponse
@@ -61,7 +61,7 @@ class MetricsPage:
         chunks: list[bytes] = []
         longest_ns = 0
         slice_began_ns, cpu_began_ns = time.perf_counter_ns(), time.thread_time_ns()
-        for piece in encode_in_pieces(self._families(process_metrics), encode):
+        for piece in encode_page_in_chunks(self._families(process_metrics), encode):
             chunks.append(piece)
             if time.perf_counter_ns() - slice_began_ns >= SLICE_NS:
                 longest_ns = max(longest_ns, self._record_time_slice(slice_began_ns, cpu_began_ns))

@@ -11,7 +11,7 @@ from operator import attrgetter
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.coordinators.transactions.producer_limit import ProducerLimit
+from broker.coordinators.transactions.producer_limit import ProducerStateLimit
 from broker.http.metrics.families import (
     PARTITIONS_MAX,
     TOPICS_MAX,
@@ -133,7 +133,7 @@ def replica_families(
             under_min_isr += not machine.enough_replicas
             largest_lag = 0
             for follower_id, follower in machine.followers.items():
-                lag = _lag(log, follower.log_end_offset)
+                lag = _follower_offset_lag(log, follower.log_end_offset)
                 largest_lag = max(largest_lag, lag)
                 # A replica that a reassignment is still copying does not count as lagging.
                 if follower_id in partition.adding_replicas and follower_id not in partition.isr:
@@ -270,7 +270,7 @@ def _start_offset(partition: Partition, log: Log) -> int:
     return log.log_start_offset if is_offline else partition.consumer_view.start_offset
 
 
-def _lag(log: Log | None, position: int | None) -> int:
+def _follower_offset_lag(log: Log | None, position: int | None) -> int:
     """Return the lag in offsets of a follower whose log ends at `position`.
 
     If the position is unknown, the lag is the length of the whole log.
@@ -284,7 +284,7 @@ def _lag(log: Log | None, position: int | None) -> int:
 # The state of idempotent producers, and its limit.
 
 
-def producer_families(limit: ProducerLimit) -> Iterator[Family]:
+def producer_families(limit: ProducerStateLimit) -> Iterator[Family]:
     yield GaugeMetricFamily(
         "ottla_producer_state_entries",
         "Idempotent producers that the broker remembers, once for each replica.",
@@ -317,7 +317,7 @@ def open_transaction_families(replicas: ReplicaManager, clock: Clock) -> Iterato
     for number, partition in enumerate(replicas.partitions, 1):
         log = partition.log  # only the source cluster can end a mirrored transaction
         if partition.machine.role is Role.LEADER and log is not None and not log.config.is_mirrored:
-            last_write_ms = log.producers.first_open_seen_ms()
+            last_write_ms = log.producers.oldest_open_txn_last_write_ms()
             if last_write_ms is not None and (
                 silent_since_ms is None or last_write_ms < silent_since_ms
             ):

@@ -20,19 +20,19 @@ if TYPE_CHECKING:
     from broker.http.metrics.page import MetricsPage
     from broker.http.readiness import Readiness
     from broker.server.broker import Broker
-    from broker.tls.certificates import Reloadable
+    from broker.tls.certificates import ReloadingPemValue
     from controller.quorum.raft_log import RaftMetadataLog
     from controller.service import ControllerService
     from ottla.core.clock import Clock
     from ottla.core.health.load import BrokerLoad
     from storage.directories.headroom import Headroom
     from storage.manager.manager import LogManager
-    from storage.process.measures import LoopLag
+    from storage.process.measures import LoopLagMonitor
     from storage.work_counts import WorkCounts
 
     Collector: TypeAlias = Callable[[], Iterable[Family | None]]
 
-SCRAPES_MAX: Final = 16
+SCRAPES_PER_ADDRESS_MAX: Final = 16
 """The most concurrent scrapes from one address.
 
 The limit is shared among addresses, so that scrapes leave connections free for health probes.
@@ -51,7 +51,7 @@ class MetricsRoute:
 
     def __init__(self, token: str | None = None) -> None:
         self._token = None if token is None else token.strip().encode()
-        self._scrapes = FairShareBudget(SCRAPES_MAX)
+        self._scrapes = FairShareBudget(SCRAPES_PER_ADDRESS_MAX)
         self._collectors: list[Collector] = []
         self._disks: list[Callable[[], Iterable[Headroom]]] = []
         self._page: MetricsPage | None = None
@@ -60,7 +60,7 @@ class MetricsRoute:
 
     async def respond(self, request: HttpRequest) -> HttpResponse:
         """Respond to a scrape, after checking its token and the limit on concurrent scrapes."""
-        if not self._is_permitted(request):
+        if not self._has_valid_bearer_token(request):
             return HttpResponse(401, b"send http.metrics.token as 'Authorization: Bearer TOKEN'\n")
         if not self._scrapes.allows(request.host):
             return HttpResponse(503, b"too many scrapes wait already; try again later\n")
@@ -73,14 +73,14 @@ class MetricsRoute:
         finally:
             self._scrapes.add(request.host, -1)
 
-    def _is_permitted(self, request: HttpRequest) -> bool:
+    def _has_valid_bearer_token(self, request: HttpRequest) -> bool:
         if self._token is None:
             return True
         scheme, _, sent_token = request.headers.get("authorization", "").partition(" ")
         is_equal = hmac.compare_digest(sent_token.strip().encode(), self._token)
         return scheme.lower() == "bearer" and is_equal and bool(self._token)
 
-    def add_node(self, node_id: int, readiness: Readiness, lag: LoopLag) -> None:
+    def add_node(self, node_id: int, readiness: Readiness, lag: LoopLagMonitor) -> None:
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.node import node_families
 
@@ -88,7 +88,7 @@ class MetricsRoute:
 
         self._collectors.append(collect)
 
-    def add_certificates(self, certificates: Sequence[Reloadable[Any]]) -> None:
+    def add_certificates(self, certificates: Sequence[ReloadingPemValue[Any]]) -> None:
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.node import certificate_families
 

@@ -27,10 +27,10 @@ from broker.http.metrics.families import (
 )
 
 if TYPE_CHECKING:
-    from broker.replication.remote_ends import OffsetBounds
+    from broker.replication.remote_ends import LogStartAndHighWatermark
     from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
-    from broker.shares.delivery.loaded import LoadedPartitions
-    from broker.shares.state.machine import ShareStateMachine
+    from broker.shares.delivery.loaded import LoadedSharePartitions
+    from broker.shares.state.machine import ShareCoordinatorMachine
     from controller.metadata.state import ClusterState
 
 _COUNTERS: Final = (
@@ -53,7 +53,7 @@ _COUNTERS: Final = (
 
 
 def delivery_families(
-    loaded: LoadedPartitions | None, left_out: OmittedSeriesCounts
+    loaded: LoadedSharePartitions | None, left_out: OmittedSeriesCounts
 ) -> Iterator[Family | None]:
     """Yield the delivery metrics of share groups. If there are more than GROUP_TOPICS_MAX (group,
     topic) pairs, the pairs that are being fetched get series first.
@@ -92,9 +92,9 @@ def delivery_families(
 
 
 def share_lag_families(
-    machines: Iterable[ShareStateMachine],
+    machines: Iterable[ShareCoordinatorMachine],
     cluster: ClusterState,
-    bounds_of: Callable[[str, int], OffsetBounds | None],
+    bounds_of: Callable[[str, int], LogStartAndHighWatermark | None],
     left_out: OmittedSeriesCounts,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""

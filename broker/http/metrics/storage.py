@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.http.metrics.families import Family, add_samples
-from storage.directories.free_space import UNLIMITED
+from storage.directories.free_space import UNLIMITED_FREE_BYTES
 from storage.manager.manager import LogManager
 from storage.work_counts import WorkCounts
 
@@ -38,7 +38,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         [
             ([directory.path], directory.free_space.free)
             for directory in logs.directories
-            if directory.free_space.free != UNLIMITED
+            if directory.free_space.free != UNLIMITED_FREE_BYTES
         ],
     )
     yield add_samples(

@@ -1,8 +1,8 @@
 """Collects the `ClusterFacts` from which the web console diagnoses the cluster's health.
 
 tools/local/health.py collects the same kind of facts for `ottla doctor`. Here they come from this
-broker's metadata and from a `Snapshot` of *pulses*: each broker's report of its counters, disks and
-problems. A broker is *silent* if it is unfenced but did not send its pulse.
+broker's metadata and from a `ClusterPollResult` of *pulses*: each broker's report of its counters,
+disks and problems. A broker is *silent* if it is unfenced but did not send its pulse.
 
 `paced` iterates over its argument, and lets the event loop run during a long loop.
 """
@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, VisibleTopics
-from broker.http.site.history import Snapshot
+from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, TopicNameMasker
+from broker.http.site.history import ClusterPollResult
 from broker.http.site.messages import BrokerRow
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, TopicMetadata
@@ -22,23 +22,23 @@ from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.health.definitions import PartitionState, is_voter_absent, lagging_replicas
 from ottla.core.health.problems import ReportedProblem, decode_problems
-from ottla.core.health.unseen import Reason, UncheckedPart
+from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.core.identifiers import uuid_text
 from ottla.core.levels import Level
-from ottla.tools.local.diagnosis.nodes import AUTO_JOIN
+from ottla.tools.local.diagnosis.nodes import AUTO_JOIN_SETTING
 from ottla.tools.local.diagnosis.partitions import UNCLEAN
 from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
 _FILTERABLE_KIND_PREFIXES: Final = ("archive_", "mirror_", "restore_")
-"""The kinds of problems from whose text `VisibleTopics.text` can remove every hidden topic name.
+"""The kinds of problems from whose text `TopicNameMasker.text` can remove every hidden topic name.
 
 A user who may not see every topic gets only the kind of any other problem, without its text.
 """
 
 
 def broker_rows(
-    state: ClusterState, snapshot: Snapshot | None, addresses: Mapping[int, str]
+    state: ClusterState, snapshot: ClusterPollResult | None, addresses: Mapping[int, str]
 ) -> dict[int, BrokerRow]:
     """Return a row with the state of each broker, by broker id. Its counts are still 0."""
     rows = {}
@@ -55,7 +55,7 @@ def broker_rows(
     return rows
 
 
-def count_replicas(rows: Mapping[int, BrokerRow], partitions: Iterable[PartitionState]) -> None:
+def add_replica_counts(rows: Mapping[int, BrokerRow], partitions: Iterable[PartitionState]) -> None:
     """Add each partition to its brokers' counts of replicas, leaders and lagging replicas."""
     for partition in paced(partitions):
         lagging = lagging_replicas(partition)
@@ -65,7 +65,7 @@ def count_replicas(rows: Mapping[int, BrokerRow], partitions: Iterable[Partition
             row.behind += row.broker_id in lagging
 
 
-def metadata_facts(
+def cluster_facts_from_metadata(
     state: ClusterState,
     topics: Iterable[TopicMetadata],
     rows: Mapping[int, BrokerRow],
@@ -99,7 +99,7 @@ def metadata_facts(
                 targets[topic.name, partition.index] = partition.target_replicas
     unfenced_rows = {i: row for i, row in rows.items() if row.state != "fenced"}
     settings = {broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)}
-    settings.setdefault(node_id, {})[AUTO_JOIN] = str(auto_join).lower()
+    settings.setdefault(node_id, {})[AUTO_JOIN_SETTING] = str(auto_join).lower()
     no_response_reason = f"broker {node_id} gets no response from it"
     return ClusterFacts(
         addresses=[
@@ -128,7 +128,7 @@ def _host(address: str) -> str:
 
 
 def add_node_reports(
-    facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
+    facts: ClusterFacts, snapshot: ClusterPollResult, *, visible: TopicNameMasker | None
 ) -> ClusterFacts:
     """Add what the nodes have reported. `visible` is None if the user may see every topic."""
     # `facts.unseen` lists the parts of the cluster that could not be checked.
@@ -151,12 +151,12 @@ def add_node_reports(
             if is_voter_absent(voter.silent_ms if voter.HasField("silent_ms") else None)
         ]
     elif any(address.controller_id is not None for address in facts.addresses):
-        unchecked_parts.append(UncheckedPart("the controllers", Reason.NO_RESPONSE))
+        unchecked_parts.append(UncheckedPart("the controllers", UncheckedReason.NO_RESPONSE))
     problems: list[ReportedProblem] = []
     for node_id, report in sorted(reports.items()):
         if report is None:
             unchecked_parts.append(
-                UncheckedPart(f"the problems of node {node_id}", Reason.OLD_VERSION)
+                UncheckedPart(f"the problems of node {node_id}", UncheckedReason.OLD_VERSION)
             )
         else:
             problems += _visible_problems(f"node {node_id}", report, visible)
@@ -166,7 +166,7 @@ def add_node_reports(
 
 
 def _visible_problems(
-    node: str, report: str, visible: VisibleTopics | None
+    node: str, report: str, visible: TopicNameMasker | None
 ) -> Iterator[ReportedProblem]:
     for problem in decode_problems(report if visible is None else visible.report(report), node):
         if visible is None or problem.kind.startswith(_FILTERABLE_KIND_PREFIXES):

@@ -2,8 +2,9 @@
 
 The data come from *pulses*: each broker's report of its traffic counters, group lags and disks.
 
-One poll of all brokers gives a `Snapshot`, and two consecutive snapshots give a `Sample`, which is
-one point of the plots. `Work` runs a long computation with pauses for the event loop.
+One poll of all brokers gives a `ClusterPollResult`, and two consecutive snapshots give a
+`ClusterTrafficSample`, which is one point of the plots. `Work` runs a long computation with pauses
+for the event loop.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from typing import Final
 
 from broker.generated.gateway_pb2 import Pulse
 from broker.http.gateway.gateway import Gateway
-from broker.http.site.logs import REPORT_SECONDS_MAX, query_all_brokers
-from broker.http.site.samples import Sample, sample_between
+from broker.http.site.logs import BROKER_QUERY_TIMEOUT_SECONDS, query_all_brokers
+from broker.http.site.samples import ClusterTrafficSample, sample_between
 from controller.generated.control_pb2 import DescribeQuorumResponse
 from ottla.core.errors import ProtocolError
 from storage.process.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 
-PERIOD_SECONDS: Final = 2.0
+POLL_INTERVAL_SECONDS: Final = 2.0
 HISTORY_SECONDS: Final = 300.0
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 FIRST_SNAPSHOT_WAIT_SECONDS: Final = 0.6
@@ -36,7 +37,7 @@ FIRST_SNAPSHOT_WAIT_SECONDS: Final = 0.6
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class ClusterPollResult:
     """The brokers' reports from one poll. `silent` lists unfenced brokers that did not respond."""
 
     taken_seconds: float
@@ -62,10 +63,12 @@ class ClusterSampler:
         self._last_request_seconds = 0.0
         self._is_requested = asyncio.Event()
         self._has_snapshot = asyncio.Event()
-        self._latest: Snapshot | None = None
-        self.samples: deque[Sample] = deque(maxlen=int(HISTORY_SECONDS / PERIOD_SECONDS))
+        self._latest: ClusterPollResult | None = None
+        self.samples: deque[ClusterTrafficSample] = deque(
+            maxlen=int(HISTORY_SECONDS / POLL_INTERVAL_SECONDS)
+        )
 
-    async def latest(self) -> Snapshot | None:
+    async def latest(self) -> ClusterPollResult | None:
         """Return the latest snapshot, or None if there is none yet.
 
         Starts the polling if needed.
@@ -87,7 +90,9 @@ class ClusterSampler:
                     await self._take_snapshot()
                 except Exception:  # a failure here must not stop the broker
                     logger.exception("the console cannot collect the pulses of the brokers")
-                await asyncio.sleep(PERIOD_SECONDS if self.samples else PERIOD_SECONDS / 4)
+                await asyncio.sleep(
+                    POLL_INTERVAL_SECONDS if self.samples else POLL_INTERVAL_SECONDS / 4
+                )
             self._is_requested.clear()
             self._has_snapshot.clear()
             self._latest = None
@@ -115,9 +120,9 @@ class ClusterSampler:
         if not broker.client.caught_up:
             return None
         try:
-            async with asyncio.timeout(REPORT_SECONDS_MAX):
+            async with asyncio.timeout(BROKER_QUERY_TIMEOUT_SECONDS):
                 return await broker.services.controller.voters.describe(
-                    int(REPORT_SECONDS_MAX * 1000)
+                    int(BROKER_QUERY_TIMEOUT_SECONDS * 1000)
                 )
         except (ProtocolError, TimeoutError):
             return None
@@ -128,7 +133,7 @@ def _build_snapshot(
     pulses: Mapping[int, Pulse],
     broker_ids: list[int],
     quorum: DescribeQuorumResponse | None,
-) -> Snapshot:
+) -> ClusterPollResult:
     lags: dict[str, dict[str, int]] = {}
     incomplete = set()
     for pulse in pulses.values():
@@ -140,4 +145,4 @@ def _build_snapshot(
             if entry.unknown_partitions or pulse.has_more_lags:
                 incomplete.add(entry.group_id)
     silent = tuple(broker_id for broker_id in broker_ids if broker_id not in pulses)
-    return Snapshot(taken_seconds, pulses, silent, lags, frozenset(incomplete), quorum)
+    return ClusterPollResult(taken_seconds, pulses, silent, lags, frozenset(incomplete), quorum)

@@ -19,13 +19,13 @@ from broker.http.routes import (
     CONSOLE_PATH,
     OPENAPI_PATH,
     REGISTRY_MEDIA_TYPE,
-    is_registry,
-    registry_error,
+    is_schema_registry_path,
+    schema_registry_error_body,
 )
 from broker.http.site.base_path import without_base
-from broker.http.site.sessions import Sessions
+from broker.http.site.sessions import SessionSynchronizer
 from broker.server.settings import NodeSettings
-from broker.server.settings.exposure import exposure_of
+from broker.server.settings.exposure import decide_web_access_policy
 from ottla.core.system.installed_files import FilesReplaced
 from storage.process.interpreter import compute_in_thread
 
@@ -48,9 +48,9 @@ class LazySite:
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings
-        self._exposure = exposure_of(settings)
+        self._exposure = decide_web_access_policy(settings)
         self._base = settings.web.base()
-        self._opened: tuple[Gateway, Listener, Sessions] | None = None
+        self._opened: tuple[Gateway, Listener, SessionSynchronizer] | None = None
         self._is_requested = asyncio.Event()
         self._is_loaded = asyncio.Event()
         self._site: WebSite | None = None
@@ -68,7 +68,7 @@ class LazySite:
         """Start accepting requests. Called once the broker serves clients."""
         for listener in gateway.server.listeners:
             if listener.name == self._exposure.listener_name:
-                self._opened = gateway, listener, Sessions(gateway)
+                self._opened = gateway, listener, SessionSynchronizer(gateway)
 
     def tls(self) -> ssl.SSLContext | None:
         if self._opened is None:
@@ -79,7 +79,7 @@ class LazySite:
     def serves(self, path: str) -> bool:
         path = without_base(path, self._base)
         return (
-            is_registry(path)
+            is_schema_registry_path(path)
             or path in ("/", CONSOLE_PATH, OPENAPI_PATH)
             or path.startswith((CONSOLE_PATH + "/", API_PATH + "/"))
         )
@@ -122,8 +122,8 @@ class LazySite:
         return WebSite(*self._opened, self._exposure, self._settings)
 
     async def _refuse(self, scope: Scope, send: Send, status: int, detail: str) -> None:
-        if is_registry(without_base(scope["path"], self._base)):
-            media_type, body = REGISTRY_MEDIA_TYPE, registry_error(status, detail)
+        if is_schema_registry_path(without_base(scope["path"], self._base)):
+            media_type, body = REGISTRY_MEDIA_TYPE, schema_registry_error_body(status, detail)
         else:
             fields = {"title": HTTPStatus(status).phrase, "status": status, "detail": detail}
             media_type, body = "application/problem+json", json.dumps(fields).encode() + b"\n"

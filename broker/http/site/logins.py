@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.api.network.listener import Listener
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -41,9 +41,9 @@ from ottla.protocol.api import ApiKey
 CACHED_LOGINS_MAX: Final = 1_000
 """The most checks of passwords and tokens that are cached. Each check costs milliseconds."""
 LOGIN_CACHE_MS: Final = 60_000
-SIGN_ON_MECHANISM: Final = "OIDC"
+SSO_MECHANISM_NAME: Final = "OIDC"
 """The name that single sign-on uses in place of a SASL mechanism's name."""
-_CUT_OFF_MESSAGE: Final = "an administrator has cut this user off"
+_ACCESS_REVOKED_MESSAGE: Final = "an administrator has cut this user off"
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +88,7 @@ class Authenticator:
         self._listener = listener
         self._clock = gateway.broker.services.clock
         self._metadata = gateway.broker.services.metadata
-        self._credentials = Credentials(self._metadata)
+        self._credentials = CredentialLookup(self._metadata)
         self._key_deriver = KeyDeriver()
         self._secret = secrets.token_bytes()
         # The cached checks, as (expiry in monotonic ms, task) by a digest of address and header.
@@ -113,7 +113,7 @@ class Authenticator:
         detail = detail or f"send {' or '.join(methods) or 'a client certificate'}"
         return Problem(401, detail, headers={"www-authenticate": ", ".join(schemes) or "TLS"})
 
-    def by_certificate(self, tls: ssl.SSLObject | None, host: str) -> Login | None:
+    def log_in_by_certificate(self, tls: ssl.SSLObject | None, host: str) -> Login | None:
         """Return the login that the client's certificate proves.
 
         Returns None if there is no certificate, or on a SASL listener, where certificates do not
@@ -127,7 +127,7 @@ class Authenticator:
             raise self.refusal(str(error)) from None
         expiry_seconds = ssl.cert_time_to_seconds(str((tls.getpeercert() or {})["notAfter"]))
         if not self._metadata.state.admits(principal):
-            raise self.refusal(_CUT_OFF_MESSAGE)
+            raise self.refusal(_ACCESS_REVOKED_MESSAGE)
         login = self._create_login(
             VerifiedIdentity(principal, expires_timestamp_ms=expiry_seconds * 1000)
         )
@@ -158,7 +158,7 @@ class Authenticator:
         """Whether an administrator has revoked the user's access since this login began."""
         return not self._metadata.state.admits(login.principal, login.cut_off_timestamp_ms + 1)
 
-    async def by_header(self, authorization: str, host: str) -> Login:
+    async def log_in_by_auth_header(self, authorization: str, host: str) -> Login:
         """Authenticate a request by its Authorization header.
 
         Requests with the same header and client address share one check, whose result is cached.
@@ -182,7 +182,7 @@ class Authenticator:
             raise Problem(outcome.status, outcome.detail, headers=outcome.headers)
         return outcome
 
-    async def by_password(self, user: str, password: str, host: str) -> Login:
+    async def log_in_by_password(self, user: str, password: str, host: str) -> Login:
         if not self.accepts_passwords:
             raise self.refusal()
         digest = self._credential_digest(
@@ -200,12 +200,14 @@ class Authenticator:
         step = self._new_bearer_exchange().step(message.encode(errors="replace"))
         return self._create_login(await self._authenticate(step, "OAUTHBEARER", host))
 
-    async def by_provider(self, proving: Awaitable[VerifiedIdentity], host: str) -> Login:
+    async def log_in_by_openid_provider(
+        self, proving: Awaitable[VerifiedIdentity], host: str
+    ) -> Login:
         """Return the login of a user of single sign-on.
 
         `proving` verifies the provider's response.
         """
-        return self._create_login(await self._authenticate(proving, SIGN_ON_MECHANISM, host))
+        return self._create_login(await self._authenticate(proving, SSO_MECHANISM_NAME, host))
 
     async def _check_header(self, authorization: str, host: str) -> Login | Problem:
         scheme, _, value = authorization.partition(" ")
@@ -215,7 +217,7 @@ class Authenticator:
             if scheme.lower() != "basic":
                 return self.refusal()
             user, _, password = base64.b64decode(value.strip()).decode().partition(":")
-            return await self.by_password(user, password, host)
+            return await self.log_in_by_password(user, password, host)
         except (binascii.Error, ValueError):
             return self.refusal("the Authorization header is not user:password in base64")
         except Problem as problem:
@@ -236,7 +238,7 @@ class Authenticator:
             identity = await step
             assert isinstance(identity, VerifiedIdentity)
             await self._apply_login_delay(host, user, is_right=True)
-            self._check_admitted(identity)
+            self._check_user_not_revoked(identity)
         except AuthenticationUnavailable as error:
             reason = f"the login cannot be checked at present: {error}"
             self._gateway.server.client_log.warning(host, f"client at {host}", reason)
@@ -254,7 +256,7 @@ class Authenticator:
         self._audit_login(identity.principal, mechanism, host)
         return identity
 
-    def _check_admitted(self, identity: VerifiedIdentity) -> None:
+    def _check_user_not_revoked(self, identity: VerifiedIdentity) -> None:
         """Raise AuthenticationFailed if the user is cut off, or its token is older than a cut-off.
 
         The caller must create the `Login` without an await after this check. A cut-off that arrived
@@ -263,7 +265,9 @@ class Authenticator:
         """
         state, issued_ms = self._metadata.state, identity.issued_timestamp_ms
         if not state.admits(identity.principal):
-            raise AuthenticationFailed(_CUT_OFF_MESSAGE, f"{identity.principal!r} is cut off")
+            raise AuthenticationFailed(
+                _ACCESS_REVOKED_MESSAGE, f"{identity.principal!r} is cut off"
+            )
         if issued_ms is not None and not state.admits(
             identity.principal, node_timestamp_ms(self._clock, issued_ms)
         ):
@@ -293,7 +297,7 @@ class Authenticator:
             audit.note_login(session, "HTTP", mechanism)
 
     def _count_outcome(self, mechanism: str, *, is_right: bool) -> None:
-        if self._listener.sasl is not None and mechanism != SIGN_ON_MECHANISM:
+        if self._listener.sasl is not None and mechanism != SSO_MECHANISM_NAME:
             self._listener.sasl.outcomes[mechanism, is_right] += 1
 
     def _create_login(self, identity: VerifiedIdentity, credential_digest: bytes = b"") -> Login:

@@ -8,13 +8,13 @@ from typing import Final, TypeVar
 
 from broker.generated.gateway_pb2 import LogsRequest, TopicRange
 from broker.http.gateway.gateway import Gateway
-from broker.http.site.messages import LogFacts
+from broker.http.site.messages import LogOffsetsAndSizes
 from ottla.core.errors import ProtocolError
 from storage.process.slicing import paced
 
 T = TypeVar("T")
 
-REPORT_SECONDS_MAX: Final = 3.0
+BROKER_QUERY_TIMEOUT_SECONDS: Final = 3.0
 
 
 async def query_all_brokers(
@@ -24,7 +24,7 @@ async def query_all_brokers(
 
     async def ask_one(broker_id: int) -> T | None:
         try:
-            async with asyncio.timeout(REPORT_SECONDS_MAX):
+            async with asyncio.timeout(BROKER_QUERY_TIMEOUT_SECONDS):
                 return await ask(broker_id)
         except (ProtocolError, TimeoutError):
             return None
@@ -34,9 +34,9 @@ async def query_all_brokers(
     return dict(zip(broker_ids, await asyncio.gather(*map(ask_one, broker_ids)), strict=True))
 
 
-async def collect_log_facts(
+async def collect_log_offsets_and_sizes(
     gateway: Gateway, ranges: Mapping[str, tuple[int, int]], *, details: bool, with_sizes: bool
-) -> LogFacts:
+) -> LogOffsetsAndSizes:
     """Query all brokers, and merge their reports.
 
     `ranges` maps each topic to (first partition index, index after the last). With `details`, the
@@ -48,7 +48,7 @@ async def collect_log_facts(
     request = LogsRequest()
     for name, (first, end) in paced(ranges.items()):
         request.topics.append(TopicRange(topic=name, first=first, end=end))
-    facts = LogFacts()
+    facts = LogOffsetsAndSizes()
     reports = await query_all_brokers(gateway, lambda broker_id: gateway.logs(broker_id, request))
     for broker_id, report in reports.items():
         for name, logs in zip(ranges, report.topics if report else (), strict=False):

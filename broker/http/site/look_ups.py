@@ -30,18 +30,18 @@ _DEFAULT_OPTIONS_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*
 
 These are options set to false, and a `subject` parameter without a schema context.
 """
-encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+encode_compact_json: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 PermissionCheck = Callable[[Operation, str], bool]
 """A function that returns whether the user may perform an operation on a subject."""
 
 
-def media_type(accept: str) -> str:
+def negotiate_media_type(accept: str) -> str:
     offered = (REGISTRY_MEDIA_TYPE, "application/vnd.schemaregistry+json", "application/json")
     return next((candidate for candidate in offered if candidate in accept), REGISTRY_MEDIA_TYPE)
 
 
-def response_fields(version: Version, *, by_id: bool = False) -> dict[str, Any]:
+def schema_version_json_fields(version: Version, *, by_id: bool = False) -> dict[str, Any]:
     """Return the JSON fields of a schema version for a response.
 
     With `by_id`, the subject, version number and deletion flag are left out, because several
@@ -106,7 +106,7 @@ def simple_lookup_response(
         permitted_version.content.metadata or permitted_version.content.rule_set
     ):  # they might be too large for this path
         return None
-    return encode(response_fields(permitted_version, by_id=by_id)).encode()
+    return encode_compact_json(schema_version_json_fields(permitted_version, by_id=by_id)).encode()
 
 
 def _versions_with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Version]:
@@ -121,7 +121,7 @@ def _versions_with_same_text(state: RegistryState, subject: str, body: bytes) ->
     try:
         fields = {name: value for name, value in json.loads(body).items() if value}
         kind, text = fields.pop("schemaType", "AVRO"), fields.pop("schema")
-        texts = (text,) if kind == "PROTOBUF" else (text, encode(json.loads(text)))
+        texts = (text,) if kind == "PROTOBUF" else (text, encode_compact_json(json.loads(text)))
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return []
     if fields:  # the body has more than a schema and its type

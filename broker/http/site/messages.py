@@ -18,23 +18,25 @@ from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 import msgspec
 from msgspec import Raw, Struct, field
 
-from broker.http.site.samples import Sample
+from broker.http.site.samples import ClusterTrafficSample
 from ottla.core.security.acls import Operation, ResourceType
 
 T = TypeVar("T")
 
-THIS_BROKER_ADDRESS: Final = "this-broker.invalid:1"
+PLACEHOLDER_BOOTSTRAP_ADDRESS: Final = "this-broker.invalid:1"
 """The bootstrap address of the web process's clients. It is never resolved."""
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
-LENGTH_BYTES: Final = 4
+FRAME_LENGTH_PREFIX_BYTES: Final = 4
 SIGN_ON_CALLBACK_PATH: Final = "/login/callback"
 """The console path that is registered at an OpenID provider as the redirect URI."""
 
 
 def encode_frame(request_id: int, call_id: int, message: Struct) -> bytearray:
-    frame = bytearray(LENGTH_BYTES)
-    _ENCODER.encode_into((request_id, call_id, message), frame, LENGTH_BYTES)
-    frame[:LENGTH_BYTES] = (len(frame) - LENGTH_BYTES).to_bytes(LENGTH_BYTES)
+    frame = bytearray(FRAME_LENGTH_PREFIX_BYTES)
+    _ENCODER.encode_into((request_id, call_id, message), frame, FRAME_LENGTH_PREFIX_BYTES)
+    frame[:FRAME_LENGTH_PREFIX_BYTES] = (len(frame) - FRAME_LENGTH_PREFIX_BYTES).to_bytes(
+        FRAME_LENGTH_PREFIX_BYTES
+    )
     return frame
 
 
@@ -128,7 +130,7 @@ class TopicRow(Struct, gc=False, array_like=True):
     """Partitions with a replica that is not in sync."""
 
 
-class LogFacts(Struct):
+class LogOffsetsAndSizes(Struct):
     """Offsets and sizes of logs, without those of brokers that do not respond.
 
     Sizes need the right to describe the cluster.
@@ -145,7 +147,7 @@ class LogFacts(Struct):
     moving: dict[tuple[str, int], tuple[int, ...]] = field(default_factory=dict)
     """The replicas that are being added, for each partition that moves."""
 
-    def bounds_of(self, topic: str, index: int) -> tuple[int, int] | None:
+    def offset_range_of(self, topic: str, index: int) -> tuple[int, int] | None:
         return self.bounds.get(topic, {}).get(index)
 
 
@@ -187,12 +189,12 @@ class Health(Struct):
     findings: list[tuple[str, str]]
     """(problem, remedy), as `ottla doctor` reports them."""
     disks: list[Disk] | None = None
-    samples: list[Sample] | None = None
+    samples: list[ClusterTrafficSample] | None = None
     restore_point: str | None = None
     """The age of the latest restore point, as text. It is also None without an archive."""
 
 
-class Lags(Struct):
+class ConsumerGroupLags(Struct):
     by_group: dict[str, dict[str, int]] = field(default_factory=dict)
     """The lag of each group in each topic, by group id and topic name."""
     incomplete: set[str] = field(default_factory=set)
@@ -312,10 +314,10 @@ class ListTopics(Call[list[TopicRow]]):
     returns = list[TopicRow]
 
 
-class DescribeLogs(Call[LogFacts]):
+class DescribeLogs(Call[LogOffsetsAndSizes]):
     """Returns offsets and sizes of logs. Unlike ListOffsets, it does not wait for a leader."""
 
-    returns = LogFacts
+    returns = LogOffsetsAndSizes
     ranges: dict[str, tuple[int, int]]
     """The partitions of each topic, as (first index, index after the last)."""
     details: bool = True
@@ -326,8 +328,8 @@ class DescribeHealth(Call[Health]):
     returns = Health
 
 
-class DescribeLags(Call[Lags]):
-    returns = Lags
+class DescribeLags(Call[ConsumerGroupLags]):
+    returns = ConsumerGroupLags
 
 
 class DescribeAccess(Call[AccessRules]):

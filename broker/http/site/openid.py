@@ -31,7 +31,7 @@ from joserfc.errors import JoseError
 from broker.api.security.sasl.claims import (
     identity_from_claims,
     lacks_email_or_phone_verification,
-    with_user_info,
+    merge_user_info_claims,
 )
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
@@ -41,7 +41,7 @@ from broker.api.security.sasl.exchange import (
 from broker.api.security.sasl.key_sets import KEY_SET_BYTES_MAX, USER_AGENT
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.server.settings.exposure import is_secure_url
-from broker.settings.node import SignOnSettings
+from broker.settings.node import OpenIdSettings
 from ottla.client.security import client_context
 from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
@@ -49,7 +49,7 @@ from ottla.core.errors import ConfigError
 REQUEST_SECONDS_MAX: Final = 5.0
 """The time limit for one request to the provider, and for each step of that request."""
 CLOCK_SKEW_SECONDS: Final = 60
-_ALGORITHMS: Final = (
+_ACCEPTED_SIGNATURE_ALGORITHMS: Final = (
     *(f"{family}{bits}" for family in ("RS", "PS", "ES") for bits in (256, 384, 512)),
     *("EdDSA", "Ed25519"),
 )
@@ -69,14 +69,14 @@ class LoginAttempt:
         return hashlib.sha256(f"{purpose} {self.secret}".encode(errors="replace")).hexdigest()
 
 
-class Provider:
+class OpenIdProvider:
     """The OpenID provider.
 
     Methods raise AuthenticationUnavailable if the provider cannot be used, and AuthenticationFailed
     if the login is refused.
     """
 
-    def __init__(self, settings: SignOnSettings, *, requires_verified_email: bool = False) -> None:
+    def __init__(self, settings: OpenIdSettings, *, requires_verified_email: bool = False) -> None:
         assert settings.issuer is not None
         assert settings.client_id is not None
         self._settings = settings
@@ -128,7 +128,7 @@ class Provider:
             user_info = self._user_info(provider, tokens)
             if user_info.get("sub") != claims["sub"]:
                 raise _login_error("the provider's UserInfo describes another user")
-            claims = with_user_info(claims, user_info, settings.user_claim)
+            claims = merge_user_info_claims(claims, user_info, settings.user_claim)
         try:
             identity = identity_from_claims(claims, self._principal_settings)
         except AuthenticationFailed as error:
@@ -302,7 +302,7 @@ def _verify_token(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
 
     A set may repeat a key id, and may contain keys of unknown kinds.
     """
-    registry = jws.JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
+    registry = jws.JWSRegistry(algorithms=_ACCEPTED_SIGNATURE_ALGORITHMS, strict_check_header=False)
     registry.max_header_length = registry.max_payload_length = KEY_SET_BYTES_MAX
     key_id = jws.extract_compact(id_token.encode(), registry=registry).headers().get("kid")
     for entry in key_set["keys"]:

@@ -16,7 +16,7 @@ from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterErr
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.positions import UnknownPartitionError
 
-PROBLEM_JSON: Final = "application/problem+json"
+PROBLEM_JSON_MEDIA_TYPE: Final = "application/problem+json"
 DETAIL_CHARACTERS_MAX: Final = 1_000
 
 _STATUS_BY_ERROR_CODE: Final = {
@@ -39,7 +39,7 @@ _STATUS_BY_ERROR_CODE: Final = {
 }
 
 EXPECTED_ERRORS: Final = (OttlaError, TimeoutError)
-"""The exceptions that `problem_of` accepts."""
+"""The exceptions that `problem_from_exception` accepts."""
 
 
 class Problem(OttlaError):
@@ -87,7 +87,7 @@ class Problem(OttlaError):
         return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
 
 
-def problem_of(error: Exception) -> Problem:
+def problem_from_exception(error: Exception) -> Problem:
     match error:
         case Problem():
             return error

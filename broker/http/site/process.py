@@ -18,18 +18,25 @@ from typing import Any, Final
 import msgspec
 
 from broker.http.site import messages
-from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, encode_frame
+from broker.http.site.messages import (
+    FRAME_LENGTH_PREFIX_BYTES,
+    Cancel,
+    Reply,
+    Request,
+    Respond,
+    encode_frame,
+)
 from broker.http.site.problems import Problem
 from ottla import __version__
 from ottla.core.system.child_process import inherited_descriptors, python_command
 
 logger = logging.getLogger(__name__)
 
-RESTART_SECONDS_MIN: Final = 1.0
+RESTART_INTERVAL_SECONDS_MIN: Final = 1.0
 """The shortest time between two starts of the process."""
 SILENT_SECONDS_MAX: Final = 15.0
 """A process that sends nothing for this long after a `Cancel` is stuck, and is killed."""
-START_SECONDS_MAX: Final = 120.0
+FIRST_FRAME_TIMEOUT_SECONDS: Final = 120.0
 """How long a new process may stay silent after a `Cancel`, until it has sent its first frame.
 
 On a busy machine, the start can take longer than `SILENT_SECONDS_MAX`. With that limit, the process
@@ -50,7 +57,7 @@ arena keeps freed memory up to the trim threshold, and the default is eight aren
 """
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.WebMessage])
 
-Inbox = asyncio.Queue[tuple[int, Any] | None]
+RequestCallQueue = asyncio.Queue[tuple[int, Any] | None]
 """The queue of (call id, call) for one request. It receives None when the process has ended."""
 
 
@@ -63,7 +70,7 @@ class WebProcess:
         # Resolves to the stream to the process, or to None if the start fails. The attribute is
         # None while no request has asked for a process.
         self._started: asyncio.Future[asyncio.StreamWriter | None] | None = None
-        self._inboxes: dict[int, Inbox] = {}
+        self._inboxes: dict[int, RequestCallQueue] = {}
         self._request_ids = itertools.count(1)
         self._silence_timeout: asyncio.Timeout | None = None
         self.is_ready = False
@@ -71,7 +78,7 @@ class WebProcess:
 
     @property
     def _silent_seconds_max(self) -> float:
-        return SILENT_SECONDS_MAX if self.is_ready else START_SECONDS_MAX
+        return SILENT_SECONDS_MAX if self.is_ready else FIRST_FRAME_TIMEOUT_SECONDS
 
     async def relay(
         self,
@@ -91,7 +98,7 @@ class WebProcess:
             self._is_requested.set()
         writer = await asyncio.shield(self._started)
         request_id = next(self._request_ids)
-        inbox = self._inboxes[request_id] = Inbox()
+        inbox = self._inboxes[request_id] = RequestCallQueue()
         tasks: set[asyncio.Task[None]] = set()
 
         async def send(call_id: int, message: msgspec.Struct) -> None:
@@ -133,7 +140,7 @@ class WebProcess:
         while True:
             await self._is_requested.wait()
             self._is_requested.clear()
-            next_start = loop.time() + RESTART_SECONDS_MIN
+            next_start = loop.time() + RESTART_INTERVAL_SECONDS_MIN
             try:
                 await self._run_once()
             except OSError as error:
@@ -155,7 +162,7 @@ class WebProcess:
             )
             child_socket.close()
             assert process.stderr is not None
-            stderr_task = asyncio.create_task(_log_errors(process.stderr))
+            stderr_task = asyncio.create_task(_log_child_stderr(process.stderr))
             try:
                 await self._exchange_frames(node_socket)
             finally:
@@ -187,7 +194,7 @@ class WebProcess:
     async def _receive(self, reader: asyncio.StreamReader, silence: asyncio.Timeout) -> None:
         """Put each frame into its request's inbox. Any frame stops the `silence` timeout."""
         for count in itertools.count(1):
-            length = int.from_bytes(await reader.readexactly(LENGTH_BYTES))
+            length = int.from_bytes(await reader.readexactly(FRAME_LENGTH_PREFIX_BYTES))
             request_id, call_id, call = _DECODER.decode(await reader.readexactly(length))
             self.is_ready = True
             if silence.when() is not None and not silence.expired():
@@ -213,6 +220,6 @@ class WebProcess:
             inbox.put_nowait(None)
 
 
-async def _log_errors(stderr: asyncio.StreamReader) -> None:
+async def _log_child_stderr(stderr: asyncio.StreamReader) -> None:
     while text := await stderr.read(64 * 1024):
         logger.error("the web process reports: %s", text.decode(errors="replace").strip())

@@ -31,12 +31,14 @@ _PROXY_HEADERS: Final = (
     "forwarded",
     "x-real-ip",
 )
-_ADDRESS_WITH_PORT: Final = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::\d+)?|(?P<ipv4>[\d.]+):\d+")
-_AUTHORITY: Final = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?", re.ASCII)
+_ADDRESS_WITH_PORT_PATTERN: Final = re.compile(
+    r"\[(?P<ipv6>[^\]]+)\](?::\d+)?|(?P<ipv4>[\d.]+):\d+"
+)
+_URL_AUTHORITY_PATTERN: Final = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Sender:
+class RequestClient:
     """The client of a request, and the scheme and host that the client used."""
 
     address: str
@@ -49,19 +51,21 @@ class Sender:
 
     def origin(self) -> str:
         """Return the client's origin. Raises Problem 400 if the authority is not a host name."""
-        if not _AUTHORITY.fullmatch(self.authority):
+        if not _URL_AUTHORITY_PATTERN.fullmatch(self.authority):
             raise Problem(400, f"the Host header '{self.authority}' is no host name")
         return f"{self.scheme}://{self.authority}"
 
 
-def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Network]) -> Sender:
+def resolve_request_client(
+    peer: str, scheme: str, headers: Headers, trusted: Sequence[Network]
+) -> RequestClient:
     """Return the request's sender, using the headers of a trusted proxy if there is one.
 
     Raises Problem 400 if those headers are invalid, because rights may depend on the address.
     """
     authority = headers.get("host", "")
     if not (trusted and has_proxy_headers(headers) and _is_in_networks(peer, trusted)):
-        return Sender(peer, scheme, authority)
+        return RequestClient(peer, scheme, authority)
     address = peer
     for text in reversed(_header_values(headers, _FORWARDED_FOR)):
         address = _forwarded_address(text)
@@ -70,12 +74,14 @@ def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Networ
     scheme = next(iter(_header_values(headers, _FORWARDED_PROTO)), scheme).lower()
     if scheme not in ("http", "https"):
         raise Problem(400, f"the proxy's X-Forwarded-Proto is '{scheme}'; send http or https")
-    return Sender(
+    return RequestClient(
         address, scheme, next(iter(_header_values(headers, _FORWARDED_HOST)), authority), True
     )
 
 
-def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin: str) -> str | None:
+def proxy_misconfiguration(
+    peer: str, headers: Headers, trusted: Sequence[Network], origin: str
+) -> str | None:
     """Return a proxy misconfiguration that could make `origin` wrong, or None if there is none.
 
     `origin` is the scheme and host that the broker believes the browser has used.
@@ -107,7 +113,7 @@ def _header_values(headers: Headers, name: str) -> list[str]:
 def _forwarded_address(text: str) -> str:
     """Return the IP address in an X-Forwarded-For entry, without the port that some proxies add."""
     host = text
-    if with_port := _ADDRESS_WITH_PORT.fullmatch(text):
+    if with_port := _ADDRESS_WITH_PORT_PATTERN.fullmatch(text):
         host = with_port["ipv6"] or with_port["ipv4"]
     try:
         return str(_parse_ip(host))

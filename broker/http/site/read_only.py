@@ -77,7 +77,7 @@ def _body_position(frame: bytes, key: int, version: int) -> int:
     return position
 
 
-def refusal() -> Problem:
+def read_only_mode_problem() -> Problem:
     return Problem(
         403,
         "this broker's console and HTTP API change nothing, because http.read.only is true; "

@@ -26,7 +26,7 @@ CACHE_ENTRY_OVERHEAD_BYTES: Final = 1_000
 LOG_END_QUERY_SECONDS_MAX: Final = 2.0
 
 
-def asks_for_json(headers: Mapping[str, str]) -> bool:
+def is_registry_client_probe(headers: Mapping[str, str]) -> bool:
     """Whether a request for `/` is a client's test of the registry, not a visit to the console."""
     accept = headers.get("accept", "").lower()
     return ("json" in accept and "html" not in accept) or "json" in headers.get("content-type", "")
@@ -66,7 +66,7 @@ class RegistryRelay:
                     body = await self._simple_lookup_response(request) if is_simple_lookup else None
         accept = request.headers.get("accept", "")
         if body is not None:
-            headers = {"content-type": look_ups.media_type(accept)}
+            headers = {"content-type": look_ups.negotiate_media_type(accept)}
             await respond(Respond(200, headers, body, has_more=False))
             return
         cache_version = (request.schemas_end, request.metadata_offset)
@@ -104,7 +104,7 @@ class RegistryRelay:
             cluster_id = self._gateway.broker.settings.cluster_id
             clusters = {"kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry"}
             fields = {"id": "", "scope": {"path": [], "clusters": clusters}}
-        return look_ups.encode(fields).encode()
+        return look_ups.encode_compact_json(fields).encode()
 
     async def _simple_lookup_response(self, request: Request) -> bytes | None:
         """Return the response to a simple look-up, or None if the web process must respond.

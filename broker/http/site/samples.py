@@ -1,7 +1,7 @@
 """Computes the points of the console's plots: the cluster's rates, latencies and lag.
 
-A *pulse* is one broker's report of its cumulative traffic counters. A `Sample` is computed from the
-differences between two successive pulses of each broker.
+A *pulse* is one broker's report of its cumulative traffic counters. A `ClusterTrafficSample` is
+computed from the differences between two successive pulses of each broker.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-if TYPE_CHECKING:  # the web process needs only `Sample`
+if TYPE_CHECKING:  # the web process needs only `ClusterTrafficSample`
     from broker.generated.gateway_pb2 import Pulse
 
 _NS_PER_MS: Final = 1e6
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class ClusterTrafficSample:
     """The cluster's rates, latencies and lag at one moment.
 
     Rates are per second. Latencies are those of Produce in ms, and are None if there was no
@@ -41,7 +41,7 @@ def sample_between(
     seconds: float,
     taken_seconds: float,
     lag: int,
-) -> Sample:
+) -> ClusterTrafficSample:
     """Return the sample for the time between two rounds of pulses.
 
     A broker whose `broker_epoch` changed between its two pulses is left out, because a restart
@@ -66,7 +66,7 @@ def sample_between(
     if count:
         mean_ms = growth("produce_total_ns") / count / _NS_PER_MS
         p99_ms = _quantile_ns(buckets, rank=0.99 * count) / _NS_PER_MS
-    return Sample(
+    return ClusterTrafficSample(
         taken_seconds=taken_seconds,
         records_in=growth("records_in") / seconds,
         records_out=growth("records_out") / seconds,

@@ -5,9 +5,9 @@ memory. The cookie is therefore small even for a user with hundreds of groups, a
 signing key to distribute or to steal.
 
 A broker sends each login and logout to all other brokers. While a session is in use, the broker
-also compares it with their copies every RECHECK_MS. If any broker reports that the session has
-ended, it ends here too. The comparison repairs a lost message, and restores the session on a broker
-that has restarted.
+also compares it with their copies every SESSION_RESYNC_INTERVAL_MS. If any broker reports that the
+session has ended, it ends here too. The comparison repairs a lost message, and restores the session
+on a broker that has restarted.
 
 A *cut-off* is an administrator's revocation of a user's access, which ends the user's sessions.
 Every broker loads this module at startup, so it imports nothing heavy.
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 SESSIONS_MAX: Final = 5_000
 SESSIONS_PER_USER_MAX: Final = 20
 ENDED_SESSIONS_MAX: Final = 20_000
-RECHECK_MS: Final = 5_000
+SESSION_RESYNC_INTERVAL_MS: Final = 5_000
 SYNC_TIMEOUT_SECONDS: Final = 2.0
 """How long a request waits for another broker, which may hang without being fenced yet."""
 
@@ -80,7 +80,7 @@ class SessionTable:
     def needs_broker_sync(self, session_id: bytes, now_ms: int) -> bool:
         """Whether the session must be compared with the other brokers before it is used."""
         checked_ms = self._checked_ms.get(session_id)
-        is_recent = checked_ms is not None and now_ms - checked_ms < RECHECK_MS
+        is_recent = checked_ms is not None and now_ms - checked_ms < SESSION_RESYNC_INTERVAL_MS
         return not is_recent and session_id not in self._ended
 
     def on_synced_with_brokers(self, session_id: bytes, now_ms: int) -> None:
@@ -98,7 +98,7 @@ class SessionTable:
             self._ended.popitem(last=False)
 
 
-class Sessions:
+class SessionSynchronizer:
     """Synchronizes this broker's session table with the other brokers.
 
     Sessions are shared only from `metadata.version` 27 on. `Authenticator.resume` checks whether a
@@ -110,9 +110,9 @@ class Sessions:
         self._services = gateway.broker.services
         self.table = SessionTable()
         gateway.on_session = self.table.merge
-        self._services.cut_off_effects.end_sessions = self._on_cut_off
+        self._services.closed_by_user_block.end_sessions = self._end_revoked_users_sessions
 
-    def _on_cut_off(self) -> list[str]:
+    def _end_revoked_users_sessions(self) -> list[str]:
         """End the sessions of users who are cut off, so that a later cut-off does not count them
         again.
 

@@ -16,9 +16,9 @@ from typing import Final, TypeVar
 from urllib.parse import quote, unquote
 
 from broker.api.security.sasl.exchange import VerifiedIdentity
-from broker.http.site.openid import LoginAttempt, Provider
+from broker.http.site.openid import LoginAttempt, OpenIdProvider
 from broker.http.site.problems import Problem
-from broker.settings.node import SignOnSettings
+from broker.settings.node import OpenIdSettings
 
 T = TypeVar("T")
 
@@ -29,20 +29,22 @@ THREADS_PER_ADDRESS_MAX: Final = 4
 """Anyone can begin a login, so one address must not occupy all threads."""
 
 
-class SignOn:
-    """Begins and completes logins at the provider. Methods raise Problem or `Provider`'s errors."""
+class SingleSignOnFlow:
+    """Begins and completes logins at the provider. Methods raise Problem or `OpenIdProvider`'s
+    errors.
+    """
 
     ATTEMPT_LIFETIME_SECONDS: Final = 900
 
-    def __init__(self, settings: SignOnSettings, *, requires_verified_email: bool = False) -> None:
-        self._provider = Provider(settings, requires_verified_email=requires_verified_email)
+    def __init__(self, settings: OpenIdSettings, *, requires_verified_email: bool = False) -> None:
+        self._provider = OpenIdProvider(settings, requires_verified_email=requires_verified_email)
         self._threads = ThreadPoolExecutor(THREADS_MAX, "sign-on")
         self._threads_by_address: Counter[str] = Counter()
 
     async def begin(self, redirect_uri: str, target: str, host: str) -> tuple[str, str, str]:
         """Return the provider's URL, and the name and the value of the attempt's cookie."""
         attempt, target = LoginAttempt(redirect_uri), quote(target, errors="replace")
-        url = await self._run(host, lambda: self._provider.login_url(attempt))
+        url = await self._run_in_thread(host, lambda: self._provider.login_url(attempt))
         value = (
             f"{attempt.secret}:{target if len(target) <= REDIRECT_TARGET_CHARACTERS_MAX else ''}"
         )
@@ -60,7 +62,7 @@ class SignOn:
         expected_state = attempt.value("state")
         if not attempt.secret or not hmac.compare_digest(expected_state.encode(), state.encode()):
             raise Problem(403, "this login has expired, or began in another browser; log in again")
-        return await self._run(host, lambda: self._provider.prove(attempt, query))
+        return await self._run_in_thread(host, lambda: self._provider.prove(attempt, query))
 
     @staticmethod
     def target(cookie: str) -> str:
@@ -70,7 +72,7 @@ class SignOn:
     def cookie_name(state: str) -> str:
         return "ottla-login-" + state.encode().hex()[:24]
 
-    async def _run(self, host: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, host: str, work: Callable[[], T]) -> T:
         """Run `work` in a thread.
 
         Raises Problem 429 if the address `host` uses too many threads.

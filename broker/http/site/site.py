@@ -22,17 +22,17 @@ from starlette.types import Receive, Scope, Send
 
 from broker.api.network.listener import Listener
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
-from broker.control.commands import run_while_client_waits
+from broker.control.commands import run_with_disconnect_check
 from broker.http.connection import CONNECTION_STATE_KEY
 from broker.http.gateway.gateway import Gateway, QuotaExceeded
-from broker.http.needs import needs_confirmation
+from broker.http.needs import path_needs_current_metadata
 from broker.http.routes import (
     API_PATH,
     CONSOLE_PATH,
     OPENAPI_PATH,
     REGISTRY_MEDIA_TYPE,
-    is_registry,
-    registry_error,
+    is_schema_registry_path,
+    schema_registry_error_body,
 )
 from broker.http.site import messages, read_only
 from broker.http.site.base_path import without_base
@@ -40,21 +40,31 @@ from broker.http.site.guards import check_host, check_origin
 from broker.http.site.history import ClusterSampler
 from broker.http.site.logins import Authenticator, Login
 from broker.http.site.messages import BODY_BYTES_MAX, SIGN_ON_CALLBACK_PATH, Failure, Reply, Respond
-from broker.http.site.problems import EXPECTED_ERRORS, PROBLEM_JSON, Problem, problem_of
+from broker.http.site.problems import (
+    EXPECTED_ERRORS,
+    PROBLEM_JSON_MEDIA_TYPE,
+    Problem,
+    problem_from_exception,
+)
 from broker.http.site.process import WebProcess
-from broker.http.site.proxies import Sender, has_proxy_headers, proxy_fault, sender_of
-from broker.http.site.registry import RegistryRelay, asks_for_json
-from broker.http.site.sessions import Sessions
-from broker.http.site.views import UserView
-from broker.ports.fair_share import FairShareBudget, owner_of
+from broker.http.site.proxies import (
+    RequestClient,
+    has_proxy_headers,
+    proxy_misconfiguration,
+    resolve_request_client,
+)
+from broker.http.site.registry import RegistryRelay, is_registry_client_probe
+from broker.http.site.sessions import SessionSynchronizer
+from broker.http.site.views import WebCallHandler
+from broker.ports.fair_share import FairShareBudget, fair_share_owner
 from broker.server.settings import NodeSettings
-from broker.server.settings.exposure import Exposure
+from broker.server.settings.exposure import WebAccessPolicy
 from ottla.core.clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
 from storage.process.memory import BufferKind, budget
 
 if TYPE_CHECKING:
-    from broker.http.site.sign_on import SignOn
+    from broker.http.site.sign_on import SingleSignOnFlow
 
 logger = logging.getLogger(__name__)
 
@@ -85,8 +95,8 @@ class WebSite:
         self,
         gateway: Gateway,
         listener: Listener,
-        sessions: Sessions,
-        exposure: Exposure,
+        sessions: SessionSynchronizer,
+        exposure: WebAccessPolicy,
         settings: NodeSettings,
     ) -> None:
         self.gateway = gateway
@@ -96,11 +106,11 @@ class WebSite:
         self.proxies = settings.web.proxy_networks()
         self.logins = Authenticator(gateway, listener)
         self.sessions = sessions
-        self.sign_on: SignOn | None = None
+        self.sign_on: SingleSignOnFlow | None = None
         if settings.web.sign_on.issuer:
             from broker.http.site import sign_on  # loads Authlib
 
-            self.sign_on = sign_on.SignOn(
+            self.sign_on = sign_on.SingleSignOnFlow(
                 settings.web.sign_on,
                 requires_verified_email=settings.sasl.oauth.requires_verified_email,
             )
@@ -110,7 +120,7 @@ class WebSite:
         # cookies of several clusters on one host apart.
         self.cookie_name = f"ottla-{settings.cluster_id[:8]}"
         self._body_budget = FairShareBudget(
-            max(budget.bytes_for(BufferKind.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
+            max(budget.byte_limit_for(BufferKind.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
         )
         self._process = WebProcess(
             messages.Settings(
@@ -124,7 +134,7 @@ class WebSite:
                 read_only=settings.web.read_only,
                 base_path=self.base,
                 has_sign_on=self.sign_on is not None,
-                readers_bytes_max=budget.bytes_for(BufferKind.HTTP_READERS),
+                readers_bytes_max=budget.byte_limit_for(BufferKind.HTTP_READERS),
             )
         )
         self._registry = RegistryRelay(gateway, self._process, exposure.listener_name)
@@ -146,13 +156,13 @@ class WebSite:
             if (location := self._check_and_find_redirect(request, exchange)) is not None:
                 await exchange.respond(Respond(307, {"location": location}, b"", has_more=False))
                 return
-            if needs_confirmation(exchange.path):
+            if path_needs_current_metadata(exchange.path):
                 await self._require_current_metadata(exchange)
-            await exchange.find_user()
+            await exchange.authenticate_user()
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
             # The owner is the user or address against whose limits the connection and body count.
-            owner = owner_of(principal, exchange.sender.address)
+            owner = fair_share_owner(principal, exchange.sender.address)
             scope["state"][CONNECTION_STATE_KEY].set_owner(owner)
             async with self._receive_body(request, bytes_max, owner) as body:
                 relay = self._registry.relay if exchange.is_registry else self._process.relay
@@ -161,11 +171,11 @@ class WebSite:
             if exchange.has_begun:
                 scope["state"][CONNECTION_STATE_KEY].abandon()
                 return
-            media_type, body = PROBLEM_JSON, problem.json()
+            media_type, body = PROBLEM_JSON_MEDIA_TYPE, problem.json()
             if exchange.is_registry:
                 media_type, body = (
                     REGISTRY_MEDIA_TYPE,
-                    registry_error(problem.status, problem.detail),
+                    schema_registry_error_body(problem.status, problem.detail),
                 )
             elif not exchange.is_api and "text/html" in request.headers.get("accept", ""):
                 media_type, body = (
@@ -204,7 +214,9 @@ class WebSite:
             raise Problem(404, f"{name} is false on this broker")
         # `direct` is the TCP peer, which may be a proxy. `sender` is the client behind it.
         direct, headers = exchange.sender, request.headers
-        sender = exchange.sender = sender_of(direct.address, direct.scheme, headers, self.proxies)
+        sender = exchange.sender = resolve_request_client(
+            direct.address, direct.scheme, headers, self.proxies
+        )
         if sender.scheme != "https" and self.exposure.needs_tls:
             return self._https_redirect_url(request, exchange)
         # With TLS to this broker, the browser has verified the host name, so the Host header needs
@@ -311,15 +323,17 @@ class _SiteRequest:
         self._send = send
         self._services = site.gateway.broker.services
         self._peer = "" if request.client is None else request.client.host
-        self.sender = Sender(self._peer, request.scope["scheme"], request.headers.get("host", ""))
+        self.sender = RequestClient(
+            self._peer, request.scope["scheme"], request.headers.get("host", "")
+        )
         """The request's sender. It is the peer until `WebSite` has read a trusted proxy's headers.
         """
         self._cookie = ""
         """The request's cookie if it belongs to a valid session, and otherwise empty."""
         self._new_cookies: list[str] = []
         self.path = without_base(request.scope["raw_path"].decode("ascii"), site.base)
-        self.is_registry = is_registry(self.path) or (
-            self.path == "/" and asks_for_json(request.headers)
+        self.is_registry = is_schema_registry_path(self.path) or (
+            self.path == "/" and is_registry_client_probe(request.headers)
         )
         self.is_api = (
             self.is_registry or self.path == OPENAPI_PATH or self.path.startswith(API_PATH + "/")
@@ -331,7 +345,7 @@ class _SiteRequest:
     def _host(self) -> str:
         return self.sender.address
 
-    async def find_user(self) -> None:
+    async def authenticate_user(self) -> None:
         """Set `login` to the request's user.
 
         Raises Problem 401 for an API request without valid credentials. For a console request,
@@ -342,7 +356,7 @@ class _SiteRequest:
             return
         if not self.sender.is_forwarded:  # a proxy's certificate does not identify its users
             connection = self._request.scope["state"][CONNECTION_STATE_KEY]
-            self.login = logins.by_certificate(connection.certificate(), self._host)
+            self.login = logins.log_in_by_certificate(connection.certificate(), self._host)
         if self.login is None and not site.exposure.needs_login:
             self.login = logins.anonymous()
         if self.login is not None:
@@ -357,7 +371,7 @@ class _SiteRequest:
             authorization = self._request.headers.get("authorization")
             if authorization is None:
                 raise logins.refusal()
-            self.login = await logins.by_header(authorization, self._host)
+            self.login = await logins.log_in_by_auth_header(authorization, self._host)
 
     def message(self, body: bytes) -> messages.Request:
         """Build the message that passes this request to the web process."""
@@ -389,12 +403,12 @@ class _SiteRequest:
             closed = self._request.scope["state"][CONNECTION_STATE_KEY].closed
             if closed.is_set() and _is_unsafe_after_disconnect(call):
                 raise Problem(400, "the client has closed its connection")
-            result = await run_while_client_waits(closed.is_set, self._execute_call(call))
+            result = await run_with_disconnect_check(closed.is_set, self._execute_call(call))
         except QuotaExceeded as error:
             detail = f"you have exceeded your quota; try again in {error.seconds} s"
             failure = Failure(429, detail, code=None, headers={"retry-after": str(error.seconds)})
         except EXPECTED_ERRORS as error:
-            problem = problem_of(error)
+            problem = problem_from_exception(error)
             failure = Failure(problem.status, problem.detail, problem.code, problem.headers)
         except Exception:
             logger.exception("%s for %r failed", type(call).__name__, self.path)
@@ -413,7 +427,7 @@ class _SiteRequest:
                 if token:
                     login = await site.logins.by_token(token, self._host)
                 else:
-                    login = await site.logins.by_password(user, password, self._host)
+                    login = await site.logins.log_in_by_password(user, password, self._host)
                 await self._begin_session(login)
             case messages.BeginSignOn(target):
                 return await self._begin_sign_on(target)
@@ -423,18 +437,18 @@ class _SiteRequest:
                 await site.sessions.end(self._request.cookies.get(site.cookie_name, ""))
                 self._set_cookie(site.cookie_name, "", seconds=0)
             case _:
-                login, listener_name = self._valid_login(), site.exposure.listener_name
+                login, listener_name = self._require_valid_login(), site.exposure.listener_name
                 session = site.gateway.session(
                     login.principal, self._host, listener_name, login.groups
                 )
-                view = UserView(site.gateway, site.history, site.settings, session)
+                view = WebCallHandler(site.gateway, site.history, site.settings, session)
                 result = await view.serve(call)
                 if self._request.method == "GET" or site.logins.is_cut_off(login):
-                    self._valid_login()  # the login may have ended while a fetch waited
+                    self._require_valid_login()  # the login may have ended while a fetch waited
                 return result
         return None
 
-    def _valid_login(self) -> Login:
+    def _require_valid_login(self) -> Login:
         if self.login is None or not self.login.is_valid():
             raise self._site.logins.refusal("the login has ended; connect again")
         return self.login
@@ -445,9 +459,11 @@ class _SiteRequest:
         self._set_cookie(site.cookie_name, await site.sessions.begin(login.session(ends_ms)))
 
     async def _begin_sign_on(self, target: str) -> str:
-        sign_on, redirect_uri = self._sign_on()
+        sign_on, redirect_uri = self._sign_on_and_redirect_uri()
         log, headers = self._site.gateway.server.client_log, self._request.headers
-        if fault := proxy_fault(self._peer, headers, self._site.proxies, self.sender.origin()):
+        if fault := proxy_misconfiguration(
+            self._peer, headers, self._site.proxies, self.sender.origin()
+        ):
             reason = f"begins single sign-on with the redirect URI {redirect_uri}, but {fault}"
             log.warning(self._host, f"client at {self._host}", reason)
         try:
@@ -460,17 +476,19 @@ class _SiteRequest:
         return url
 
     async def _finish_sign_on(self) -> str:
-        sign_on, redirect_uri = self._sign_on()
+        sign_on, redirect_uri = self._sign_on_and_redirect_uri()
         query = dict(self._request.query_params)
         name = sign_on.cookie_name(query.get("state", ""))
         self._set_cookie(name, "", SIGN_ON_CALLBACK_PATH, seconds=0)
         cookie = self._request.cookies.get(name, "")
         proving = sign_on.prove(redirect_uri, query, cookie, self._host)
-        await self._begin_session(await self._site.logins.by_provider(proving, self._host))
+        await self._begin_session(
+            await self._site.logins.log_in_by_openid_provider(proving, self._host)
+        )
         return sign_on.target(cookie)
 
-    def _sign_on(self) -> tuple[SignOn, str]:
-        """Return the `SignOn` and the redirect URI.
+    def _sign_on_and_redirect_uri(self) -> tuple[SingleSignOnFlow, str]:
+        """Return the `SingleSignOnFlow` and the redirect URI.
 
         The URI is built from the request's host. That is safe, because the provider accepts only
         URIs that are registered with it.

@@ -17,36 +17,42 @@ from dataclasses import replace
 from typing import Any, Final
 
 from broker.api.security.access import CLUSTER_NAME, Operation, ResourceType
-from broker.api.security.permissions import REFUSAL_CODES
+from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES
 from broker.api.security.session import Session
-from broker.api.security.visible_topics import VisibleTopics
+from broker.api.security.visible_topics import TopicNameMasker
 from broker.generated.gateway_pb2 import SchemasResponse
 from broker.http.gateway.gateway import Gateway
 from broker.http.site import messages, read_only
-from broker.http.site.health import add_node_reports, broker_rows, count_replicas, metadata_facts
-from broker.http.site.history import ClusterSampler, Snapshot
-from broker.http.site.logs import collect_log_facts
-from broker.http.site.messages import AccessRules, Disk, Health, Lags, TopicRow
+from broker.http.site.health import (
+    add_node_reports,
+    add_replica_counts,
+    broker_rows,
+    cluster_facts_from_metadata,
+)
+from broker.http.site.history import ClusterPollResult, ClusterSampler
+from broker.http.site.logs import collect_log_offsets_and_sizes
+from broker.http.site.messages import AccessRules, ConsumerGroupLags, Disk, Health, TopicRow
 from broker.http.site.problems import Problem
 from broker.server.settings import NodeSettings
 from controller.metadata.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import lagging_replicas
-from ottla.core.health.unseen import Reason, UncheckedPart
+from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
-from storage.process.slicing import Work, for_each, paced, pause, run_coroutine
+from storage.process.slicing import Work, for_each_in_slices, paced, pause, run_coroutine
 
 AUDIT_TAIL_BYTES: Final = 512 * 1024
 
 
-class UserView:
+class WebCallHandler:
     """Serves the calls of one HTTP request.
 
     Long loops yield to the event loop through `paced`, and the metadata may change each time.
 
-    `history` samples the cluster. Its `Snapshot` has the latest report, or *pulse*, of each broker.
+    `history` samples the cluster. Its `ClusterPollResult` has the latest report, or *pulse*, of
+    each broker.
     """
 
     def __init__(
@@ -64,8 +70,8 @@ class UserView:
         """
         if isinstance(call, messages.Forward):
             if self._settings.web.read_only and not read_only.is_read_only_request(call.frame):
-                raise read_only.refusal()
-            broker_id = self._broker_at(call.address)
+                raise read_only.read_only_mode_problem()
+            broker_id = self._broker_by_address(call.address)
             return await self._gateway.forward(broker_id, self._session, call.frame)
         if isinstance(call, messages.ReadSchemas):
             return _schema_records(await self._gateway.schemas.read(call.log_id, call.offset))
@@ -77,11 +83,12 @@ class UserView:
         from broker.schemas.rights import actions_of
 
         if self._settings.web.read_only:
-            raise read_only.refusal()
+            raise read_only.read_only_mode_problem()
         # Each action is a right that the records need. `Work` lets the event loop run meanwhile.
         actions = await Work(lambda: actions_of(paced(call.records)))
-        await for_each(
-            actions, lambda action: self._require(action.operation, action.resource, action.name)
+        await for_each_in_slices(
+            actions,
+            lambda action: self._require_acl_right(action.operation, action.resource, action.name),
         )
         # The outcome for the audit log. If no response arrives, the records may or may not be in
         # the schemas topic, which is recorded as a timeout.
@@ -109,11 +116,11 @@ class UserView:
             case messages.RequireRight(operation, resource) if self._is_blocked_by_read_only(
                 operation, resource
             ):
-                raise read_only.refusal()
+                raise read_only.read_only_mode_problem()
             case messages.CheckRights(operation, resource, names):
                 return [self._is_allowed(operation, resource, name) for name in paced(names)]
             case messages.RequireRight(operation, resource, name):
-                self._require(operation, resource, name)
+                self._require_acl_right(operation, resource, name)
                 return None
             case messages.ListTopics():
                 return [_topic_row(topic) for topic in self._visible_topics()]
@@ -124,15 +131,15 @@ class UserView:
                     if self._may_describe(ResourceType.TOPIC, topic_name)
                 }
                 may_see_sizes = self._may_describe(ResourceType.CLUSTER)
-                return await collect_log_facts(
+                return await collect_log_offsets_and_sizes(
                     self._gateway, visible_ranges, details=details, with_sizes=may_see_sizes
                 )
             case messages.DescribeHealth():
                 return self._health(await self._history.latest())
             case messages.DescribeLags():
-                return self._lags(await self._history.latest())
+                return self._visible_group_lags(await self._history.latest())
             case messages.DescribeAccess():
-                self._require(Operation.DESCRIBE, ResourceType.CLUSTER)
+                self._require_acl_right(Operation.DESCRIBE, ResourceType.CLUSTER)
                 super_principals = None
                 if self._is_allowed(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER):
                     super_principals = sorted(self._settings.access.super_principals())
@@ -140,7 +147,7 @@ class UserView:
             case messages.ReadAuditFile():
                 # No Kafka API returns this file, so Kafka defines no right for it. It requires the
                 # right that managing ACLs requires.
-                self._require(Operation.ALTER, ResourceType.CLUSTER)
+                self._require_acl_right(Operation.ALTER, ResourceType.CLUSTER)
                 path = self._settings.audit.file
                 return b"" if path is None else await asyncio.to_thread(_last_lines, path)
         raise TypeError(f"there is no call {type(call).__name__}")
@@ -158,7 +165,7 @@ class UserView:
     def _may_describe(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
         return self._is_allowed(Operation.DESCRIBE, resource, name)
 
-    def _require(
+    def _require_acl_right(
         self, operation: Operation, resource: ResourceType, name: str = CLUSTER_NAME
     ) -> None:
         if self._is_allowed(operation, resource, name):
@@ -169,12 +176,12 @@ class UserView:
         kind = resource.name.lower().replace("_", " ")
         what = "the cluster" if resource is ResourceType.CLUSTER else f"{kind} '{name}'"
         raise ProtocolError(
-            REFUSAL_CODES[resource],
+            AUTHORIZATION_ERROR_CODES[resource],
             f"{self._session.principal} needs the right '{right}' on {what}",
         )
 
-    def _broker_at(self, address: str) -> int:
-        if address == messages.THIS_BROKER_ADDRESS:
+    def _broker_by_address(self, address: str) -> int:
+        if address == messages.PLACEHOLDER_BOOTSTRAP_ADDRESS:
             return self._services.node_id
         for broker in self._services.metadata.state.brokers.values():
             if not broker.fenced and self._address_of(broker) == address:
@@ -201,8 +208,8 @@ class UserView:
             if self._may_describe(ResourceType.TOPIC, topic.name):
                 yield topic
 
-    def _lags(self, snapshot: Snapshot | None) -> Lags:
-        lags = Lags()
+    def _visible_group_lags(self, snapshot: ClusterPollResult | None) -> ConsumerGroupLags:
+        lags = ConsumerGroupLags()
         for group_id, topics in paced(snapshot.lags.items() if snapshot else ()):
             if snapshot is not None and self._may_describe(ResourceType.GROUP, group_id):
                 lags.by_group[group_id] = {
@@ -214,7 +221,7 @@ class UserView:
                     lags.incomplete.add(group_id)
         return lags
 
-    def _health(self, snapshot: Snapshot | None) -> Health:
+    def _health(self, snapshot: ClusterPollResult | None) -> Health:
         """Build the health report from the metadata and the snapshot, as far as the user may see
         it.
         """
@@ -230,7 +237,7 @@ class UserView:
             for topic in paced(all_topics)
             if self._may_describe(ResourceType.TOPIC, topic.name)
         ]
-        facts = metadata_facts(
+        facts = cluster_facts_from_metadata(
             state,
             visible_topics,
             rows,
@@ -238,7 +245,7 @@ class UserView:
             controller_id=controller_id,
             auto_join=self._settings.addresses.auto_join,
         )
-        count_replicas(rows, facts.partitions)
+        add_replica_counts(rows, facts.partitions)
         health = Health(state.cluster_id, controller_id, snapshot is not None, [*rows.values()], [])
         if self._may_describe(ResourceType.CLUSTER):
             pulses = snapshot.pulses if snapshot else {}
@@ -248,24 +255,26 @@ class UserView:
                 for disk in pulse.disks
             ]
             health.samples = [*self._history.samples]
-            health.restore_point = self._restore_point()
+            health.restore_point = self._restore_point_age_text()
             topic_visibility = None
             if len(visible_topics) < len(all_topics):
-                facts = replace(facts, unseen=[UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS)])
-                topic_visibility = VisibleTopics(
+                facts = replace(
+                    facts, unseen=[UncheckedPart(HIDDEN_TOPICS_LABEL, UncheckedReason.RIGHTS)]
+                )
+                topic_visibility = TopicNameMasker(
                     self._services.authorizer, self._session, state.topic_ids
                 )
             if snapshot is not None:
                 facts = add_node_reports(facts, snapshot, visible=topic_visibility)
         else:
             subject = "the controllers and the problems of the nodes"
-            facts = replace(facts, unseen=[UncheckedPart(subject, Reason.RIGHTS)])
+            facts = replace(facts, unseen=[UncheckedPart(subject, UncheckedReason.RIGHTS)])
         health.findings = [
             (finding.problem, finding.remedy) for finding in diagnose(facts, pause).findings
         ]
         return health
 
-    def _restore_point(self) -> str | None:
+    def _restore_point_age_text(self) -> str | None:
         """Return the age of the latest complete backup as text, or None without an archive."""
         archive = self._services.archive
         if archive is None:

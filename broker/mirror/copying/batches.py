@@ -49,13 +49,13 @@ BATCH_BYTES_MAX: Final = 100 << 20
 GAP_OFFSETS_MAX: Final = 1 << 40
 """The largest gap that is filled, in offsets. A gap needs a segment for each 2**31 offsets."""
 _PRODUCER_ID_POSITION: Final = 43
-_MIRRORED_BIT_POSITION: Final = _PRODUCER_ID_POSITION + 1
+_MIRRORED_ID_BYTE_POSITION: Final = _PRODUCER_ID_POSITION + 1
 """`renumber_producer_id` changes an id below MIRRORED_ID_MIN only in this byte, from 0 to 1."""
-_PRODUCER_ID: Final = Struct(">q")
-_CRC: Final = Struct(">I")
-_HEADER_FIELDS: Final = Struct(">qiibI2xi16xq6xi")
+_PRODUCER_ID_STRUCT: Final = Struct(">q")
+_CRC_STRUCT: Final = Struct(">I")
+_HEADER_FIELDS_STRUCT: Final = Struct(">qiibI2xi16xq6xi")
 """Base offset, length, leader epoch, magic, CRC, last offset delta, producer id, record count."""
-_EPOCH_TO_CRC: Final = Struct(">ibI")
+_EPOCH_MAGIC_CRC_STRUCT: Final = Struct(">ibI")
 """The adjacent header fields leader epoch, magic and CRC."""
 
 
@@ -102,7 +102,7 @@ def first_offset(data: Buffer) -> int | None:
     return next((header.base_offset for _, header in whole_batches(data)), None)
 
 
-def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
+def build_gap_batches(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
     """Return empty batches for [base_offset, end_offset).
 
     Raises CannotCopy beyond GAP_OFFSETS_MAX.
@@ -157,7 +157,11 @@ def _add_batches_fast(
     `_local_producer_id`. Returns the number of added batches. A small batch costs half as much here
     as with `_add_batch`.
     """
-    out, size, unpack = piece.batches, min(len(data), APPEND_BYTES_MAX), _HEADER_FIELDS.unpack_from
+    out, size, unpack = (
+        piece.batches,
+        min(len(data), APPEND_BYTES_MAX),
+        _HEADER_FIELDS_STRUCT.unpack_from,
+    )
     offset, source_epoch = piece.end_offset, piece.source_leader_epoch
     start = batch_count = record_count = 0
     while batch_count < APPEND_BATCHES_MAX and start + HEADER_SIZE <= size:
@@ -175,9 +179,9 @@ def _add_batches_fast(
             break
         out += data[start:end]
         if producer_id >= 0:
-            out[start + _MIRRORED_BIT_POSITION] = 1
+            out[start + _MIRRORED_ID_BYTE_POSITION] = 1
             crc = crc32c(out[crc_start:])
-        _EPOCH_TO_CRC.pack_into(out, start + LENGTH_OVERHEAD, leader_epoch, magic, crc)
+        _EPOCH_MAGIC_CRC_STRUCT.pack_into(out, start + LENGTH_OVERHEAD, leader_epoch, magic, crc)
         start, offset, source_epoch = end, base_offset + last_offset_delta + 1, epoch
         batch_count += 1
         record_count += count
@@ -206,19 +210,19 @@ def _add_batch(
     if base_offset < piece.end_offset:
         if header.record_count or header.next_offset <= piece.end_offset:
             raise DecodeError(f"the batch at offset {base_offset} overlaps the one before it")
-        out += fill_gap(piece.end_offset, header.next_offset, leader_epoch)
+        out += build_gap_batches(piece.end_offset, header.next_offset, leader_epoch)
     else:
         if base_offset > piece.end_offset:
-            out += fill_gap(piece.end_offset, base_offset, leader_epoch)
+            out += build_gap_batches(piece.end_offset, base_offset, leader_epoch)
         start = len(out)
         out += batch
         patch_offset_and_epoch(out, start, base_offset=base_offset, leader_epoch=leader_epoch)
         if header.producer_id >= 0:
-            _PRODUCER_ID.pack_into(
+            _PRODUCER_ID_STRUCT.pack_into(
                 out, start + _PRODUCER_ID_POSITION, _local_producer_id(header, open_ids)
             )
             crc = crc32c(memoryview(out)[start + ATTRIBUTES_POSITION :])
-            _CRC.pack_into(out, start + CRC_POSITION, crc)
+            _CRC_STRUCT.pack_into(out, start + CRC_POSITION, crc)
     piece.end_offset, piece.source_leader_epoch = header.next_offset, header.leader_epoch
     piece.record_count += header.record_count
 

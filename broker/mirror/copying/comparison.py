@@ -79,7 +79,9 @@ def compare(
         if first.header.base_offset >= offsets.stop:
             break
         if len(sides) == 2 and sides[1][0].header.base_offset < first.header.next_offset:
-            count, difference = _compare_pair(first, sides[1].popleft(), offsets, is_compacted)
+            count, difference = _compare_overlapping_batches(
+                first, sides[1].popleft(), offsets, is_compacted
+            )
             equal_count += count
         else:
             difference = None if is_compacted else min(first.records(offsets), default=None)
@@ -105,7 +107,7 @@ def _nonempty_batches(
     return batches, end_offset
 
 
-def _compare_pair(
+def _compare_overlapping_batches(
     first: _Batch, second: _Batch, offsets: range, is_compacted: bool
 ) -> tuple[int, int | None]:
     """Return the number of equal records in two overlapping batches, and their first difference."""

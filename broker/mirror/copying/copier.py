@@ -2,7 +2,7 @@
 
 A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
 *copy* is a local topic or partition that receives the records of the source. Each copy has a
-`PartitionCopy`, and each link has a `Router` that fetches for its copies.
+`PartitionCopy`, and each link has a `SourceLeaderRouter` that fetches for its copies.
 """
 
 from __future__ import annotations
@@ -17,15 +17,22 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.control.commands import await_controller
-from broker.mirror.copying.partition_copy import MISSED_TOMBSTONES_TEXT, CopyReport, PartitionCopy
-from broker.mirror.copying.routing import Router
+from broker.mirror.copying.partition_copy import (
+    MISSED_TOMBSTONES_TEXT,
+    PartitionCopy,
+    PartitionCopyProgress,
+)
+from broker.mirror.copying.routing import SourceLeaderRouter
 from broker.mirror.source import Source
 from broker.mirror.source_network import slow_response_bytes
-from broker.replication.leader.record_deletion import advance_start, needs_start_offset_in_metadata
-from broker.replication.throttle import UNLIMITED
+from broker.replication.leader.record_deletion import (
+    advance_log_start_offset,
+    needs_start_offset_in_metadata,
+)
+from broker.replication.throttle import UNLIMITED_RATE
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
@@ -54,12 +61,12 @@ class Copier:
         self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
         self._due_partitions: set[Partition] = set()
         """The partitions whose log start offset must rise, or whose stop reason must be stored."""
-        self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
+        self._routers: dict[str, tuple[SourceLeaderRouter, asyncio.Task[None]]] = {}
         self._ended_copies_bytes: Counter[str] = Counter()
         self._has_changed = asyncio.Event()
         context.replicas.add_leadership_listener(lambda _: self._has_changed.set())
 
-    def reports(self, link: str) -> list[CopyReport]:
+    def reports(self, link: str) -> list[PartitionCopyProgress]:
         """Return a report for each partition that this broker leads, unless its topic is
         promoted.
         """
@@ -92,7 +99,7 @@ class Copier:
                 while True:
                     self._has_changed.clear()
                     partitions = dict.fromkeys([*self._copies, *self._context.replicas.partitions])
-                    await for_each(partitions, self._update_copy)
+                    await for_each_in_slices(partitions, self._update_copy)
                     self._assign_to_routers(group)
                     await asyncio.sleep(_DEBOUNCE_MS / 1000)
                     await self._has_changed.wait()
@@ -130,7 +137,7 @@ class Copier:
                         MISSED_TOMBSTONES_TEXT in previous_topic.reason
                         and topic.state is MirrorState.MIRRORING
                     ):
-                        copy.lag.begin_first_pass(self._context.clock.now_ms())
+                        copy.lag.begin_initial_copy(self._context.clock.now_ms())
                 self._copies[partition] = copy, topic
                 return
             self._ended_copies_bytes[previous_topic.link] += copy.copied_bytes
@@ -159,19 +166,19 @@ class Copier:
         for name, copies in copies_by_link.items():
             link = state.mirror_links[name]
             if name not in self._routers:
-                router = Router(partial(self._open_source, link), self._context.clock)
+                router = SourceLeaderRouter(partial(self._open_source, link), self._context.clock)
                 self._routers[name] = router, group.create_task(router.run())
             router, _ = self._routers[name]
             router.assign(copies)
-            router.limits.throttle.set_rate(self._rate_share(link, len(copies)))
+            router.limits.throttle.set_rate(self._broker_bytes_per_second(link, len(copies)))
 
-    def _rate_share(self, link: MirrorLink, partition_count: int) -> int:
+    def _broker_bytes_per_second(self, link: MirrorLink, partition_count: int) -> int:
         """Return this broker's share of the link's rate, in bytes per second.
 
         The share is proportional to the number of the link's partitions that the broker leads.
         """
         if not link.bytes_per_second:
-            return UNLIMITED
+            return UNLIMITED_RATE
         state = self._context.state
         total = sum(
             len(state.topics[topic.topic_id].partitions)
@@ -183,18 +190,18 @@ class Copier:
     async def _tick(self) -> None:
         while True:
             await asyncio.sleep(TICK_MS / 1000)
-            await for_each([*self._due_partitions], self._forget_if_done)
+            await for_each_in_slices([*self._due_partitions], self._clear_due_flag_if_done)
             if not self._due_partitions:
                 continue
             for step in (self._advance_start_offsets, self._store_stop_reasons):
                 with contextlib.suppress(ProtocolError):  # the next tick repeats the step
                     await step()
 
-    def _forget_if_done(self, partition: Partition) -> None:
+    def _clear_due_flag_if_done(self, partition: Partition) -> None:
         """Remove the partition from `_due_partitions` if no work is left for it."""
         if partition in self._copies:
             copy, topic = self._copies[partition]
-            if copy.starts_below_source or (
+            if copy.starts_below_source_log_start or (
                 copy.stop_reason and topic.state is MirrorState.MIRRORING
             ):
                 return
@@ -232,9 +239,9 @@ class Copier:
             ):  # the local start offset follows the one in the metadata
                 metadata_start_offsets[partition.topic_id, partition.index] = offset
             if not partition.usable_log.config.is_tiered:
-                advance_start(partition, offset, "the mirror's source has deleted them")
+                advance_log_start_offset(partition, offset, "the mirror's source has deleted them")
 
-        await for_each((copy for copy, _ in self._due_copies()), follow)
+        await for_each_in_slices((copy for copy, _ in self._due_copies()), follow)
         if metadata_start_offsets:
             archive = self._context.controller.archive
             await await_controller(

@@ -55,32 +55,32 @@ class OffsetRange(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Compare:
+class CompareAction:
     """Compare the response with the copy, and call `on_compared`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Append:
+class AppendAction:
     """Append the response's batches, if it has any. A new log first skips to `begin_offset`."""
 
     begin_offset: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class FillGap:
+class FillGapAction:
     """Append empty batches, because the source has no batch between the copy's end and the source's
     end.
     """
 
 
 @dataclass(frozen=True, slots=True)
-class Wait:
+class WaitAction:
     """Fetch again later, and report `problem` meanwhile."""
 
     problem: str
 
 
-Action: TypeAlias = Compare | Append | FillGap | Wait | None
+Action: TypeAlias = CompareAction | AppendAction | FillGapAction | WaitAction | None
 """What to do with a response. None means to fetch again."""
 
 
@@ -144,12 +144,12 @@ class Cursor:
     def on_appended(self, end_offset: int, source_leader_epoch: int) -> None:
         self._last_batch = end_offset, source_leader_epoch
 
-    def on_unchanged(self, now_ms: int) -> None:
+    def on_source_unchanged(self, now_ms: int) -> None:
         """Record that at `now_ms` the source was unchanged since its last response."""
         if self.source is not None and not self.source.end:
             self._source_empty_ms = now_ms
 
-    def on_diverging(self, copy: OffsetRange, epoch_end_offset: int) -> None:
+    def on_diverging_epoch(self, copy: OffsetRange, epoch_end_offset: int) -> None:
         """Handle a diverging epoch, which ends at `epoch_end_offset` in the source."""
         if epoch_end_offset < copy.end:
             raise CannotCopy(
@@ -178,7 +178,7 @@ class Cursor:
             self._refused_since_ms = now_ms
         if now_ms - self._refused_since_ms >= ASSUME_SOURCE_TRUNCATED_AFTER_MS:
             raise CannotCopy(f"{problem}. {_REMEDY}")
-        return Wait(problem)
+        return WaitAction(problem)
 
     def on_response(
         self,
@@ -210,7 +210,7 @@ class Cursor:
             self.on_interrupted()
             if offset < copy.end:
                 self._phase = _Phase.PROBING_END
-            return Wait(f"the source's high watermark {source.end} is below the copy's end")
+            return WaitAction(f"the source's high watermark {source.end} is below the copy's end")
         if self._phase is _Phase.PROBING_END:
             self.on_interrupted()
             return None
@@ -224,17 +224,19 @@ class Cursor:
             return (
                 self._skip_to_start(copy, source.start, now_ms)
                 if source.start > copy.end
-                else FillGap()
+                else FillGapAction()
             )
         if offset > max(copy.end, source.start):
             return None  # an election has lowered the source's start
         if first_offset is None and offset < source.end:
-            return self._on_empty(copy, offset, is_compacted, now_ms) if had_room else None
+            return self._on_empty_response(copy, offset, is_compacted, now_ms) if had_room else None
         if offset < copy.end:
-            return Compare()
+            return CompareAction()
         base_offset = source.start if first_offset is None else min(first_offset, source.start)
         action = (
-            self._skip_to_start(copy, base_offset, now_ms) if base_offset > copy.end else Append()
+            self._skip_to_start(copy, base_offset, now_ms)
+            if base_offset > copy.end
+            else AppendAction()
         )
         self._phase, self._empty_since_ms, self.is_verified = _Phase.COPYING, None, True
         return action
@@ -258,7 +260,7 @@ class Cursor:
             self._compared_range = OffsetRange(start - 8 * (end - start), start)
             self._compared_end = self._compared_range.start
 
-    def _skip_to_start(self, copy: OffsetRange, offset: int, now_ms: int) -> Append:
+    def _skip_to_start(self, copy: OffsetRange, offset: int, now_ms: int) -> AppendAction:
         """Let a new, empty copy begin at `offset`.
 
         Raises CannotCopy if the copy has missed records.
@@ -266,9 +268,11 @@ class Cursor:
         seen_ms = self._source_empty_ms
         if copy.end or (seen_ms is not None and now_ms - seen_ms > EMPTY_SOURCE_AGE_MS_MAX):
             raise _deleted_before_copy_error(copy, self._source_start)
-        return Append(offset)
+        return AppendAction(offset)
 
-    def _on_empty(self, copy: OffsetRange, offset: int, is_compacted: bool, now_ms: int) -> Action:
+    def _on_empty_response(
+        self, copy: OffsetRange, offset: int, is_compacted: bool, now_ms: int
+    ) -> Action:
         """Handle an empty response for an offset below the source's high watermark."""
         if self._empty_since_ms is None:
             self._empty_since_ms = now_ms
@@ -282,8 +286,8 @@ class Cursor:
         return _wait_for_records(offset)
 
 
-def _wait_for_records(offset: int) -> Wait:
-    return Wait(f"the source returns no records at offset {offset}, below its end")
+def _wait_for_records(offset: int) -> WaitAction:
+    return WaitAction(f"the source returns no records at offset {offset}, below its end")
 
 
 def _deleted_before_copy_error(copy: OffsetRange, source_start: int) -> CannotCopy:

@@ -22,22 +22,22 @@ from broker.mirror.copying.cursor import OffsetRange
 from broker.mirror.copying.follow_ups import add_diverging_epochs, add_log_start_offsets
 from broker.mirror.copying.partition_copy import (
     COMPARISON_READ_BYTES,
-    POLL_MS_MAX,
+    IDLE_FETCH_WAIT_MS_MAX,
     UNEXPECTED_RETRY_MS,
     FetchedPartition,
     IdlePeriod,
     PartitionCopy,
-    unexpected_problem,
+    log_and_describe_error,
 )
-from broker.mirror.source import Source, SourceError, missing_right_text
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.mirror.source import Source, SourceError, missing_permission_text
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.record.batch import LENGTH_OVERHEAD
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 if TYPE_CHECKING:
     from ottla.client.connections.cluster import Cluster
@@ -56,7 +56,7 @@ APPEND_COUNTS_AS_BUFFERED_MS: Final = 2_000
 its own partition.
 """
 WAIT_MS_MAX: Final = 500
-TIERED_WAIT_MS: Final = 8_000
+TIERED_FETCH_WAIT_MS: Final = 8_000
 """Kafka 3.6 and 3.7 cancel a read from tiered storage when the request's wait ends (KAFKA-15776). A
 short wait could thus prevent such reads. A request that must return at once therefore uses this
 long wait, with a `min_bytes` of 0.
@@ -73,12 +73,12 @@ The other partitions are then fetched every WAIT_MS_MAX.
 IDLE_PERIOD_MS_MAX: Final = 60_000
 """After this time a full request follows, even if the session has reported nothing."""
 _IDLE_WAIT_MS: Final = 100
-_OPEN_SESSION: Final = 0
-_NO_SESSION: Final = -1
+_INITIAL_SESSION_EPOCH: Final = 0
+_SESSIONLESS_EPOCH: Final = -1
 _QUOTA_WAIT_MS_MAX: Final = 30_000
-_LAST_EPOCH_VERSION: Final = 12
+_LAST_FETCHED_EPOCH_VERSION_MIN: Final = 12
 _TOPIC_ID_VERSION: Final = 13
-_PARTITIONS_PER_TURN: Final = 100
+_PARTITIONS_PER_LOOP_YIELD: Final = 100
 """How many partitions of a response are applied before other tasks may run."""
 
 
@@ -94,7 +94,7 @@ class Route(NamedTuple):
 class LinkLimits:
     """The limits that the fetchers of one link share on one broker."""
 
-    throttle: Throttle = field(default_factory=lambda: Throttle(UNLIMITED))
+    throttle: Throttle = field(default_factory=lambda: Throttle(UNLIMITED_RATE))
     fetcher_count: int = 1
 
     @property
@@ -129,10 +129,10 @@ class _PartitionFetch(NamedTuple):
         return self.copy.has_backlog or self.topic[0].endswith("-repartition")
 
 
-def source_problem(code: int, topic: str) -> str:
+def describe_source_error(code: int, topic: str) -> str:
     """Return the sentence that the link's status shows for an error code of the source."""
     if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-        return missing_right_text("Read", f"topic '{topic}'")
+        return missing_permission_text("Read", f"topic '{topic}'")
     return "at the source, " + sentence(protocol_error(code, f"topic '{topic}'"))
 
 
@@ -183,7 +183,7 @@ class Fetcher:
                     self._fail_all(error.message)
                     wait_ms = _IDLE_WAIT_MS
                 except Exception as error:  # the error must not stop other fetchers and links
-                    self._fail_all(unexpected_problem(error))
+                    self._fail_all(log_and_describe_error(error))
                     wait_ms = UNEXPECTED_RETRY_MS
                 await asyncio.sleep(wait_ms / 1000)
         finally:
@@ -205,13 +205,13 @@ class Fetcher:
         fetches, is_urgent = await self._select_partitions(began_ms)
         if not fetches:
             return interval_ms if is_urgent else _IDLE_WAIT_MS
-        poll_ms = min(max(WAIT_MS_MAX, 2 * len(fetches)), POLL_MS_MAX)
+        poll_ms = min(max(WAIT_MS_MAX, 2 * len(fetches)), IDLE_FETCH_WAIT_MS_MAX)
         bytes_max = min(limits.response_bytes, self._source.response_bytes)
         request = FetchRequest(max_wait_ms=poll_ms, min_bytes=1, max_bytes=bytes_max)
         if is_urgent or self._session_id:
-            request.max_wait_ms, request.min_bytes = TIERED_WAIT_MS, 0
+            request.max_wait_ms, request.min_bytes = TIERED_FETCH_WAIT_MS, 0
         elif any(fetch.copy.may_need_tiered_read for fetch in fetches):
-            request.max_wait_ms = TIERED_WAIT_MS
+            request.max_wait_ms = TIERED_FETCH_WAIT_MS
         responses, quota_ms = await self._source.call(self._send_full_fetch, fetches, request)
         self._idle_period.confirmed_ms = self._clock.now_ms()
         received_bytes = await self._apply_response(
@@ -244,7 +244,7 @@ class Fetcher:
         period, session_epoch = self._idle_period, 0
         until_ms = period.confirmed_ms + IDLE_PERIOD_MS_MAX
         for copy in self.routes:
-            copy.begin_idle(period)
+            copy.join_idle_period(period)
         while not period.is_over and (began_ms := self._clock.now_ms()) < until_ms:
             session_epoch += 1
             response = await self._source.call(self._poll_session, session_epoch, poll_ms)
@@ -275,10 +275,10 @@ class Fetcher:
             and len(self.routes) > BACKLOG_PARTITIONS_MAX
         ):
             backlogged = (copy for copy in self.routes if copy.has_backlog)
-            await for_each(islice(backlogged, BACKLOG_PARTITIONS_MAX), add)
+            await for_each_in_slices(islice(backlogged, BACKLOG_PARTITIONS_MAX), add)
         if not fetches:
             self._next_all_partitions_fetch_ms = now_ms
-            await for_each(self.routes, add)
+            await for_each_in_slices(self.routes, add)
         return fetches, is_urgent
 
     async def _apply_response(
@@ -295,14 +295,14 @@ class Fetcher:
         """
         size = 0
         for number, (copy, (name, _), request) in enumerate(fetches, 1):
-            if number % _PARTITIONS_PER_TURN == 0:
+            if number % _PARTITIONS_PER_LOOP_YIELD == 0:
                 await asyncio.sleep(0)
             if (data := responses.get((name, request.partition))) is None:
                 if not (responses or is_throttled):
                     self._fail(copy, "the source's response to a fetch has no partitions")
                 continue
             if data.error_code not in (ErrorCode.NONE, ErrorCode.OFFSET_OUT_OF_RANGE):
-                self._fail(copy, source_problem(data.error_code, name))
+                self._fail(copy, describe_source_error(data.error_code, name))
                 continue
             fetched = _to_fetched_partition(
                 data,
@@ -366,14 +366,16 @@ class Fetcher:
         names = {topic.topic_id: topic.topic for topic in topics}
         # With ids, no response can come from a topic that was recreated under the same name.
         has_ids = all(map(any, names)) and connection.serves(ApiKey.FETCH, _TOPIC_ID_VERSION)
-        has_last_epochs = connection.serves(ApiKey.FETCH, _LAST_EPOCH_VERSION)
+        has_last_epochs = connection.serves(ApiKey.FETCH, _LAST_FETCHED_EPOCH_VERSION_MIN)
         for fetch in fetches:
             fetch.request.current_leader_epoch = cluster.fencing_epoch(
                 fetch.request.current_leader_epoch
             )
-        request.topics = topics if has_last_epochs else [*map(_without_last_epochs, topics)]
+        request.topics = topics if has_last_epochs else [*map(_without_last_fetched_epochs, topics)]
         request.session_id, self._session_id = self._session_id, 0  # this closes the session
-        request.session_epoch = _OPEN_SESSION if self._was_idle and has_ids else _NO_SESSION
+        request.session_epoch = (
+            _INITIAL_SESSION_EPOCH if self._was_idle and has_ids else _SESSIONLESS_EPOCH
+        )
         sent = connection.send(
             ApiKey.FETCH, request, version=_TOPIC_ID_VERSION if has_ids else None
         )
@@ -392,7 +394,7 @@ class Fetcher:
         return responses, response.throttle_time_ms
 
 
-def _without_last_epochs(topic: FetchTopic) -> FetchTopic:
+def _without_last_fetched_epochs(topic: FetchTopic) -> FetchTopic:
     partitions = [
         partition if partition.last_fetched_epoch < 0 else replace(partition, last_fetched_epoch=-1)
         for partition in topic.partitions

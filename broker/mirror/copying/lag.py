@@ -20,7 +20,7 @@ Otherwise a topic with `delete.retention.ms=0` could never be copied.
 _SAMPLES_MAX: Final = 32
 
 
-class Lag:
+class TimeLagTracker:
     """Measures how far a copy is behind in time.
 
     All times are monotonic, so neither the timestamps of records nor other clocks matter.
@@ -34,7 +34,7 @@ class Lag:
         self._first_pass_ms: int | None = None
         self._samples: list[tuple[int, int]] = []  # (source's end, time), both ascending
 
-    def begin_first_pass(self, now_ms: int) -> None:
+    def begin_initial_copy(self, now_ms: int) -> None:
         """Begin a first pass, because the copy is empty or an operator accepts missed deletions."""
         self._first_pass_ms = now_ms
 
@@ -54,7 +54,7 @@ class Lag:
         if not samples:
             self._first_pass_ms = None
 
-    def may_miss_deletions(self, delete_retention_ms: int, now_ms: int) -> bool:
+    def may_have_missed_tombstones(self, delete_retention_ms: int, now_ms: int) -> bool:
         """Whether the source may have removed tombstones that the copy has not reached."""
         began_ms = self._first_pass_ms
         if began_ms is not None and now_ms - began_ms <= max(

@@ -18,26 +18,26 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.copying.batches import (
     CannotCopy,
     CopiedBatches,
+    build_gap_batches,
     convert_batches,
-    fill_gap,
     first_offset,
 )
 from broker.mirror.copying.comparison import Comparison, compare
 from broker.mirror.copying.cursor import (
     RECOPY_REMEDY,
     Action,
-    Append,
-    Compare,
+    AppendAction,
+    CompareAction,
     Cursor,
-    FillGap,
+    FillGapAction,
     OffsetRange,
-    Wait,
+    WaitAction,
 )
-from broker.mirror.copying.lag import Lag
+from broker.mirror.copying.lag import TimeLagTracker
 from broker.replication.leader.copied_batches import append_mirrored, start_log_at
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
-from storage.log.expiry import age_start_ms
+from storage.log.expiry import age_reference_timestamp_ms
 from storage.lookups import run_lookup
 
 if TYPE_CHECKING:
@@ -61,14 +61,14 @@ batch fits.
 """
 RETRY_MS: Final = 500
 UNEXPECTED_RETRY_MS: Final = 5_000
-POLL_MS_MAX: Final = 2_000
+IDLE_FETCH_WAIT_MS_MAX: Final = 2_000
 """How long an idle source may delay its response to a request for many partitions."""
 MISSED_TOMBSTONES_TEXT: Final = "the copy fell behind by more than delete.retention.ms"
 _TRACKED_APPENDS_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class CopyReport:
+class PartitionCopyProgress:
     """The progress of one mirrored partition, as its leader reports it."""
 
     topic: str
@@ -87,7 +87,7 @@ class CopyReport:
     """The time since `complete_timestamp_ms`, or 0 while the copy keeps up."""
     complete_timestamp_ms: int
     """When the copy last had all that the source had. A new leader estimates it."""
-    contact_age_ms: int | None
+    source_contact_age_ms: int | None
     """The time since the source's last response, or None before the first one."""
     is_verified: bool
     """Whether the log was found to match the source since the last election or lost connection."""
@@ -153,7 +153,7 @@ class PartitionCopy:
         self._clock = clock = partition.host.clock
         age_ms = clock.timestamp_ms() - max(since_timestamp_ms, _newest_timestamp_ms(partition))
         is_unknown = age_ms == clock.timestamp_ms() and not partition.usable_log.size_bytes
-        self.lag = Lag(clock.now_ms() - (0 if is_unknown else max(age_ms, 0)))
+        self.lag = TimeLagTracker(clock.now_ms() - (0 if is_unknown else max(age_ms, 0)))
         self._leader_epoch = partition.leader_epoch
         self._request: FetchPartition | None = None
         self._end_offset = 0  # the log end that the response to `_request` continues
@@ -186,7 +186,7 @@ class PartitionCopy:
         return self.is_verified and not (self.has_backlog or self.problem)
 
     @property
-    def starts_below_source(self) -> bool:
+    def starts_below_source_log_start(self) -> bool:
         """Whether the copy must raise its log start offset, because the source has
         deleted records.
         """
@@ -195,7 +195,7 @@ class PartitionCopy:
             return False
         return self.cursor.deleted_below > partition.consumer_view.start_offset and self.may_copy()
 
-    def begin_idle(self, period: IdlePeriod) -> None:
+    def join_idle_period(self, period: IdlePeriod) -> None:
         """Join an idle period. The next request or interruption ends the period."""
         self._idle = period
 
@@ -205,7 +205,7 @@ class PartitionCopy:
             return
         self._contact_ms = now_ms = period.confirmed_ms
         self.lag.note(position=self._end_offset, source_end=self._end_offset, now_ms=now_ms)
-        self.cursor.on_unchanged(now_ms)
+        self.cursor.on_source_unchanged(now_ms)
         if is_over:
             self._idle, period.is_over = None, True
 
@@ -306,17 +306,17 @@ class PartitionCopy:
                     self._last_batch_bytes = min(
                         4 * self._last_batch_bytes, PARTITION_FETCH_BYTES_MAX
                     )
-                case Wait(problem):
+                case WaitAction(problem):
                     self._retry_later(problem)
                     return
-                case Compare():
+                case CompareAction():
                     await self._compare(request, fetched.data)
-                case Append(begin_offset):
+                case AppendAction(begin_offset):
                     if begin_offset:
                         start_log_at(self.partition, begin_offset)
                         self._end_offset = begin_offset
                     await self._copy(request, fetched)
-                case FillGap():
+                case FillGapAction():
                     self._fill_gap(fetched.source.end)
         except CannotCopy as error:
             self.stop(str(error))
@@ -326,33 +326,37 @@ class PartitionCopy:
             self._retry_later(f"its log in this cluster is not available: {error}")
         except Exception as error:
             self.interrupt()
-            self._retry_later(unexpected_problem(error), UNEXPECTED_RETRY_MS)
+            self._retry_later(log_and_describe_error(error), UNEXPECTED_RETRY_MS)
         else:
             if request is self._request:
-                self._clear_problem(has_advanced=isinstance(action, Append | FillGap))
+                self._clear_problem(has_advanced=isinstance(action, AppendAction | FillGapAction))
             if self.is_verified:
                 source_end = fetched.source.end
                 self.lag.note(position=self._end_offset, source_end=source_end, now_ms=now_ms)
         finally:
-            if self.starts_below_source:
+            if self.starts_below_source_log_start:
                 self._on_due(self.partition)
 
     def start_offset_to_advance_to(self) -> int | None:
         """Return the offset to which the copy's start must rise to follow the source, or None."""
-        if not self.starts_below_source:
+        if not self.starts_below_source_log_start:
             return None
         partition = self.partition
         offset = min(self.cursor.deleted_below, partition.high_watermark)
         return offset if offset > partition.consumer_view.start_offset else None
 
-    def report(self, arriving_bytes: int) -> CopyReport:
+    def report(self, arriving_bytes: int) -> PartitionCopyProgress:
         """Report the state of the copy. Raises KAFKA_STORAGE_ERROR if the replica is offline."""
         self._apply_idle_period(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
         behind_ms = now_ms - self.lag.last_caught_up_ms
-        keeps_up = self.is_verified and behind_ms == contact_age_ms and behind_ms < 2 * POLL_MS_MAX
-        return CopyReport(
+        keeps_up = (
+            self.is_verified
+            and behind_ms == contact_age_ms
+            and behind_ms < 2 * IDLE_FETCH_WAIT_MS_MAX
+        )
+        return PartitionCopyProgress(
             topic=partition.topic,
             topic_id=partition.topic_id,
             index=partition.index,
@@ -365,9 +369,9 @@ class PartitionCopy:
             stable_offset=partition.consumer_view.last_stable_offset,
             lag_ms=None if source is None else 0 if keeps_up else behind_ms,
             complete_timestamp_ms=self._clock.timestamp_ms() - behind_ms,
-            contact_age_ms=contact_age_ms,
+            source_contact_age_ms=contact_age_ms,
             is_verified=self.is_verified,
-            open_transactions=len(partition.usable_log.producers.open_producers()),
+            open_transactions=len(partition.usable_log.producers.producers_with_open_txn()),
             copied_bytes=self.copied_bytes,
             problem=self.stop_reason or self.problem,
             arriving_bytes=arriving_bytes,
@@ -389,11 +393,11 @@ class PartitionCopy:
     def _decide(self, offset: int, fetched: FetchedPartition, now_ms: int) -> Action:
         copy = self._local_offset_range
         if copy.start == copy.end:
-            self.lag.begin_first_pass(now_ms)
+            self.lag.begin_initial_copy(now_ms)
         if fetched.is_out_of_range:
             return self.cursor.on_out_of_range(copy, offset, fetched.source.start, now_ms)
         if fetched.diverging_offset is not None:
-            self.cursor.on_diverging(copy, fetched.diverging_offset)
+            self.cursor.on_diverging_epoch(copy, fetched.diverging_offset)
             return None
         return self.cursor.on_response(
             copy,
@@ -408,7 +412,7 @@ class PartitionCopy:
     async def _compare(self, request: FetchPartition, data: memoryview) -> None:
         offset, end_offset = request.fetch_offset, self._end_offset
         comparison = Comparison(end_offset, 0)
-        if local_batches := await read_local(
+        if local_batches := await read_local_batches(
             self.partition, offset, COMPARISON_READ_BYTES, wait_ms_max=0
         ):
             # Any topic may have been compacted in the past, and each replica differently.
@@ -429,7 +433,7 @@ class PartitionCopy:
                 self._end_offset,
                 source_end=fetched.source.end,
                 leader_epoch=self._leader_epoch,
-                open_ids=self.partition.usable_log.producers.open_producers(),
+                open_ids=self.partition.usable_log.producers.producers_with_open_txn(),
             )
             if not piece.batches:
                 if began_offset == self._end_offset < fetched.source.end:
@@ -441,7 +445,9 @@ class PartitionCopy:
 
     def _fill_gap(self, end_offset: int) -> None:
         offset, partition = self._end_offset, self.partition
-        self._append(CopiedBatches(end_offset, fill_gap(offset, end_offset, self._leader_epoch)))
+        self._append(
+            CopiedBatches(end_offset, build_gap_batches(offset, end_offset, self._leader_epoch))
+        )
         logger.info(
             "%s-%d: the source's compaction has left no batch from offset %d to its end, %d",
             *(partition.topic, partition.index, offset, end_offset),
@@ -453,7 +459,7 @@ class PartitionCopy:
         if (
             config.compacts
             and piece.record_count < piece.end_offset - self._end_offset
-            and self.lag.may_miss_deletions(config.delete_retention_ms, now_ms)
+            and self.lag.may_have_missed_tombstones(config.delete_retention_ms, now_ms)
         ):
             raise CannotCopy(
                 f"{MISSED_TOMBSTONES_TEXT}, and the source has compacted records after offset "
@@ -469,13 +475,13 @@ class PartitionCopy:
         self._appends.append((piece.end_offset, size, now_ms))
 
 
-def unexpected_problem(error: Exception) -> str:
+def log_and_describe_error(error: Exception) -> str:
     """Log an unexpected error, and return a sentence about it for the status."""
     logger.error("a mirror failed to copy, and retries", exc_info=error)
     return f"copying fails with {type(error).__name__}; the log of its leader here has the details"
 
 
-async def read_local(
+async def read_local_batches(
     partition: Partition, offset: int, bytes_max: int, *, wait_ms_max: int | None = None
 ) -> bytes:
     """Return checked batches of a leader's log, including uncommitted ones.
@@ -500,6 +506,8 @@ def _newest_timestamp_ms(partition: Partition) -> int:
     """Return when the source wrote the last copied record, or 0 if the log does not show it."""
     log = partition.usable_log
     for segment in reversed(log.segments):
-        if segment.size and (newest_ms := age_start_ms(log, segment, segment.max_timestamp)):
+        if segment.size and (
+            newest_ms := age_reference_timestamp_ms(log, segment, segment.max_timestamp)
+        ):
             return min(newest_ms, segment.modified_ms or newest_ms)
     return 0

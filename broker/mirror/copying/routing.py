@@ -14,24 +14,24 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.copying.cursor import RECOPY_REMEDY
-from broker.mirror.copying.fetcher import Fetcher, LinkLimits, Route, source_problem
+from broker.mirror.copying.fetcher import Fetcher, LinkLimits, Route, describe_source_error
 from broker.mirror.source import Source, SourceError, SourceTopics
 from ottla.core.errors import ErrorCode
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 if TYPE_CHECKING:
     from broker.mirror.copying.partition_copy import PartitionCopy
     from ottla.core.clock import Clock
 
-REFRESH_MS_MIN: Final = 250
+METADATA_REFRESH_MS_MIN: Final = 250
 REFRESH_MS_MAX: Final = 5_000
 """The metadata is read this often even without an error, because a leader may not know that it was
 replaced.
 """
-CONFIRMATION_MS_MAX: Final = 2_500
+LEADER_CHECK_TIMEOUT_MS: Final = 2_500
 
 
-class Router:
+class SourceLeaderRouter:
     """Runs one fetcher for each broker of the source that leads one of the link's partitions."""
 
     def __init__(self, open_source: Callable[[], Source], clock: Clock) -> None:
@@ -71,7 +71,7 @@ class Router:
                             tasks.pop(broker_id).cancel()
                             del self._fetchers[broker_id]
                     self.limits.fetcher_count = max(1, len(tasks))
-                    await asyncio.sleep(REFRESH_MS_MIN / 1000 if is_reachable else 1)
+                    await asyncio.sleep(METADATA_REFRESH_MS_MIN / 1000 if is_reachable else 1)
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(REFRESH_MS_MAX / 1000):
                             await self._is_stale.wait()
@@ -80,12 +80,12 @@ class Router:
         """Ask all brokers of the source for the current leaders, and update the routes.
 
         Returns why the leaders could not be confirmed, or "". If a copy's leader was replaced, the
-        copy's lag is unknown afterwards. If the source takes longer than CONFIRMATION_MS_MAX, the
-        check continues in the background, and the result of the previous check is returned.
+        copy's lag is unknown afterwards. If the source takes longer than LEADER_CHECK_TIMEOUT_MS,
+        the check continues in the background, and the result of the previous check is returned.
         """
         if self._confirmation is None or self._confirmation.done():
             self._confirmation = asyncio.create_task(self._confirm())
-        await asyncio.wait([self._confirmation], timeout=CONFIRMATION_MS_MAX / 1000)
+        await asyncio.wait([self._confirmation], timeout=LEADER_CHECK_TIMEOUT_MS / 1000)
         return self._confirmation_error
 
     async def _confirm(self) -> None:
@@ -97,7 +97,7 @@ class Router:
             self._confirmation_error = error.message
             return
         self._confirmation_error, previous_broker_ids = "", {*self._fetchers}
-        await for_each(copies, partial(self._route, topics))
+        await for_each_in_slices(copies, partial(self._route, topics))
         if self._fetchers.keys() - previous_broker_ids:
             self._is_stale.set()  # `run` starts the new fetchers
 
@@ -112,7 +112,7 @@ class Router:
                 copy.interrupt(error.message)
                 self._is_stale.set()
             return False
-        await for_each(copies, partial(self._route, topics))
+        await for_each_in_slices(copies, partial(self._route, topics))
         return True
 
     def _route(self, topics: SourceTopics, copy: PartitionCopy) -> None:
@@ -149,7 +149,7 @@ class Router:
 
     def _suspend_copy(self, copy: PartitionCopy, code: ErrorCode) -> None:
         self._remove(copy)
-        copy.interrupt(source_problem(code, copy.partition.topic))
+        copy.interrupt(describe_source_error(code, copy.partition.topic))
         self._is_stale.set()
 
     def _remove(self, copy: PartitionCopy) -> None:

@@ -22,7 +22,11 @@ from broker.mirror.calls import gather_or_cancel
 from broker.mirror.definition import describe_link
 from broker.mirror.differences import as_notes
 from broker.mirror.switches.switch_state import differences_at_failover
-from broker.mirror.syncing.rights_plan import DENIED_ONLY_HERE_TEXT, stops_all_writes, write_denial
+from broker.mirror.syncing.rights_plan import (
+    DENIED_ONLY_HERE_TEXT,
+    describe_write_denial,
+    stops_all_writes,
+)
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
@@ -43,7 +47,7 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.copying.copier import Copier
     from broker.mirror.switches.late_writes import LateWriteWatcher
-    from broker.mirror.syncing.runner import Runners
+    from broker.mirror.syncing.runner import LinkRunnerRegistry
 
 INTERVAL_MS: Final = 3_000
 COLLECT_INTERVAL_MS_PER_PARTITION: Final = 15
@@ -54,7 +58,7 @@ UNHEALTHY_GRACE_MS: Final = 15_000
 """How long a link may be unhealthy before a passing fault counts as a problem."""
 _LINK_STATUS_CALL: Final = "status.link"
 _LEADER_STATUS_CALL: Final = "status.leader"
-_CONFIRM_CALL: Final = "status.confirm"
+_CONFIRM_LEADERS_CALL: Final = "status.confirm"
 
 
 class Monitor:
@@ -64,7 +68,7 @@ class Monitor:
         self,
         context: MirrorContext,
         copier: Copier,
-        runners: Runners,
+        runners: LinkRunnerRegistry,
         late_writes: LateWriteWatcher,
     ) -> None:
         self._context = context
@@ -79,7 +83,7 @@ class Monitor:
             _LINK_STATUS_CALL, lambda name: run_coroutine(self._status_with_clients(name))
         )
         context.serve(_LEADER_STATUS_CALL, lambda name: run_coroutine(self._leader_statuses(name)))
-        context.serve(_CONFIRM_CALL, lambda name: run_coroutine(self._confirm(name)))
+        context.serve(_CONFIRM_LEADERS_CALL, lambda name: run_coroutine(self._confirm(name)))
 
     def problems(self) -> Iterator[Problem]:
         for name, problems in self._problems.items():
@@ -103,7 +107,7 @@ class Monitor:
                         last_synced_ms = clock.now_ms()
                     error = self._runners.of(name).error
                     self._problems[name] = [*status.link_problems(link_status, error, is_lasting)]
-                    self._problems[name] += self._denied_writes(link_status)
+                    self._problems[name] += self._write_denying_acl_problems(link_status)
                 except ProtocolError:  # the link starts or ends, or its runner has failed
                     self.latest.pop(name, None)
                     if clock.now_ms() - last_synced_ms > UNHEALTHY_GRACE_MS:
@@ -113,7 +117,7 @@ class Monitor:
             self.latest.pop(name, None)
             self._problems.pop(name, None)
 
-    def _denied_writes(self, link_status: LinkStatus) -> Iterator[Problem]:
+    def _write_denying_acl_problems(self, link_status: LinkStatus) -> Iterator[Problem]:
         """Yield a problem if an ACL that only this cluster has denies all users writing to the
         copies.
 
@@ -136,7 +140,9 @@ class Monitor:
             for acl in denials
             if acl.name in denied_locally or not link_status.link.syncs_rights
         ]
-        if denial := write_denial(local_denials, sorted(copy.name for copy in link_status.copies)):
+        if denial := describe_write_denial(
+            local_denials, sorted(copy.name for copy in link_status.copies)
+        ):
             cause = f"producers would fail after a switch of the mirror '{link_status.link.name}'"
             yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
 
@@ -146,15 +152,15 @@ class Monitor:
         """
         selection = call.arguments(Selection)
         self._context.link(selection.name)
-        parsed = await self._context.call_runner(_LINK_STATUS_CALL, selection.name)
+        parsed = await self._context.call_link_runner(_LINK_STATUS_CALL, selection.name)
         topics = _decode_topic_statuses(parsed.pop("topics"))
-        link_status = status.visible_status(
+        link_status = status.status_visible_to_caller(
             call, replace(from_json(LinkStatus, parsed), topics=topics)
         )
         if not (names := set(selection.topics)):
             return link_status
         if unknown := names - {topic.name for topic in link_status.topics}:
-            raise no_such_topic(selection.name, min(unknown))
+            raise no_such_topic_error(selection.name, min(unknown))
         selected = tuple(topic for topic in link_status.topics if topic.name in names)
         differences = tuple(
             difference
@@ -214,7 +220,7 @@ class Monitor:
             if confirms:
                 with contextlib.suppress(ProtocolError):  # Ottla 0.5 does not know the call
                     confirmation_error = await context.call(
-                        broker_id, _CONFIRM_CALL, name, LEADER_CALL_MS_MAX
+                        broker_id, _CONFIRM_LEADERS_CALL, name, LEADER_CALL_MS_MAX
                     )
             try:
                 topic_statuses = _decode_topic_statuses(
@@ -283,7 +289,7 @@ def _collect_interval_ms(link_status: LinkStatus | None) -> int:
     return max(INTERVAL_MS, min(count * COLLECT_INTERVAL_MS_PER_PARTITION, COLLECT_INTERVAL_MS_MAX))
 
 
-def no_such_topic(link: str, topic: str) -> ProtocolError:
+def no_such_topic_error(link: str, topic: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.RESOURCE_NOT_FOUND,
         f"the mirror '{link}' has no topic '{shown(topic)}': 'ottla mirror status {link}' shows "

@@ -14,10 +14,10 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.archive.notes import Notes, join_names
+from broker.archive.notes import OperatorNotes, join_names
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
 from broker.mirror.long_calls import as_long_running_action
-from broker.mirror.reporting.monitor import no_such_topic
+from broker.mirror.reporting.monitor import no_such_topic_error
 from broker.mirror.reporting.verify_records import PartitionComparison, compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
@@ -47,12 +47,12 @@ if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
     from broker.mirror.context import MirrorContext
 
-Offsets: TypeAlias = dict[tuple[str, str, int], int]
+CommittedGroupOffsets: TypeAlias = dict[tuple[str, str, int], int]
 """Committed offsets, by group, topic and partition."""
 
-CALLS_MAX: Final = 2
+CONCURRENT_VERIFY_CALLS_MAX: Final = 2
 GROUPS_AT_ONCE: Final = 50
-GROUP_ROUND_SECONDS: Final = 2.0
+GROUP_OFFSET_SYNC_SECONDS: Final = 2.0
 """The link usually copies a commit within this time."""
 _GROUPS_CALL: Final = "verify.groups"
 _OFFSETS_CALL: Final = "verify.offsets"
@@ -63,7 +63,7 @@ class Verifier:
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
-        self._calls = asyncio.Semaphore(CALLS_MAX)
+        self._calls = asyncio.Semaphore(CONCURRENT_VERIFY_CALLS_MAX)
         context.actions[Action.VERIFY] = as_long_running_action(
             lambda call: run_coroutine(self._compare(call)), Selection
         )
@@ -86,7 +86,7 @@ class Verifier:
         state = self._context.state
         copy = state.mirrored_topics.get(state.topic_ids[name]) if name in state.topic_ids else None
         if copy is None or copy.link != link.name:
-            raise no_such_topic(link.name, name)
+            raise no_such_topic_error(link.name, name)
         return copy
 
     async def _compare_range(self, call: AdminCall) -> RecordComparison:
@@ -115,7 +115,7 @@ class Verifier:
         compares the lists of topics.
         """
         selection = call.arguments(Selection)
-        link, notes = self._context.link(selection.name), Notes()
+        link, notes = self._context.link(selection.name), OperatorNotes()
         differences: list[str] = []
         keys: list[TopicPartition] = []
         async with self._open_source(link) as source:
@@ -199,8 +199,8 @@ class Verifier:
         self,
         copy: MirroredTopic,
         source_topic: TopicDescription,
-        settings: topics.SourceSettings | str,
-        notes: Notes,
+        settings: topics.SourceTopicSettings | str,
+        notes: OperatorNotes,
     ) -> Iterator[str]:
         """Yield the differences in partition count and settings.
 
@@ -251,7 +251,7 @@ class Verifier:
         ]
         equal_count, source_offsets = len(first_source_offsets) - len(unequal), first_source_offsets
         if unequal:
-            await asyncio.sleep(GROUP_ROUND_SECONDS)
+            await asyncio.sleep(GROUP_OFFSET_SYNC_SECONDS)
             source_offsets, local_offsets, forbidden = await self._read_both_clusters_offsets(
                 link, source, keys
             )
@@ -307,7 +307,7 @@ class Verifier:
 
     async def _read_both_clusters_offsets(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
-    ) -> tuple[Offsets, Offsets, set[str]]:
+    ) -> tuple[CommittedGroupOffsets, CommittedGroupOffsets, set[str]]:
         """Return the source's offsets, this cluster's offsets, and the groups that the link's user
         may not read.
 
@@ -320,8 +320,8 @@ class Verifier:
         ):
             raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, min(failures))
         ends = await source.offsets(keys)
-        source_offsets: Offsets = {}
-        local_offsets: Offsets = {}
+        source_offsets: CommittedGroupOffsets = {}
+        local_offsets: CommittedGroupOffsets = {}
         for group_id, commits in source_groups.offsets.items():
             for key in paced(commits.keys() & ends.keys()):
                 source_offsets[group_id, key[0], key[1]] = min(commits[key][0], ends[key])

@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.copying.batches import fill_gap
+from broker.mirror.copying.batches import build_gap_batches
 from broker.mirror.copying.comparison import compare
-from broker.mirror.copying.fetcher import TIERED_WAIT_MS
-from broker.mirror.copying.partition_copy import read_local
+from broker.mirror.copying.fetcher import TIERED_FETCH_WAIT_MS
+from broker.mirror.copying.partition_copy import read_local_batches
 from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
 from ottla.client.errors import check_code
@@ -108,7 +108,7 @@ class PartitionComparison:
 
     async def _read(self, offset: int, size: int) -> bytes | None:
         try:
-            return await read_local(self._partition, offset, size)
+            return await read_local_batches(self._partition, offset, size)
         except ProtocolError as error:
             if error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
                 raise
@@ -153,7 +153,7 @@ def _compare_reads(
     a slow source also sends no batch. If the source's read is empty and the local one has records,
     the function therefore reports no progress instead of a difference.
     """
-    source, copy = (data or fill_gap(offset, end, 0) for data in (source_data, local_data))
+    source, copy = (data or build_gap_batches(offset, end, 0) for data in (source_data, local_data))
     try:
         comparison = compare(source, copy, offset, end, is_compacted=is_compacted)
         # Comparing a side with itself counts its records. Those without a match on the other side
@@ -197,7 +197,7 @@ def _fetch(
             {key: offsets[key] for key in keys},
             partition_bytes=bytes_max,
             max_bytes=bytes_max,
-            max_wait_ms=TIERED_WAIT_MS,
+            max_wait_ms=TIERED_FETCH_WAIT_MS,
         )
         response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
         if not response.responses:

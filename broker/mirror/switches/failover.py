@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.late_writes import read_offset_ranges
 from broker.mirror.switches.switch_state import (
-    PROMOTION_NOTE,
-    promoted_link,
+    PROMOTION_NOTE_KEY,
+    link_marked_promoted,
     read_promotion_note,
     select_topics,
     stop_cause,
@@ -33,10 +33,10 @@ from broker.mirror.switches.switch_state import (
     with_promotion_note,
 )
 from broker.mirror.switches.tails import (
-    PRODUCERS_MAX,
-    Faults,
-    LogTail,
-    LogTailReader,
+    LISTED_TRANSACTIONS_MAX,
+    LogEndState,
+    LogEndStateReader,
+    NotReadyReasons,
     fault_sentences,
     uncommitted_fault,
 )
@@ -70,7 +70,7 @@ class Failover:
     """
 
     def __init__(
-        self, context: MirrorContext, tails: LogTailReader, request: SwitchRequest
+        self, context: MirrorContext, tails: LogEndStateReader, request: SwitchRequest
     ) -> None:
         self._context = context
         self._tails = tails
@@ -88,26 +88,30 @@ class Failover:
         notes = await self._read_source_ends(source)
         if is_trial:
             unfinished = self._initial_states() | self._unfinished_topics()
-            measured, faults = await self._measure_ends(unfinished, 0, is_final=False)
+            measured, faults = await self._determine_end_offsets(unfinished, 0, is_final=False)
             topics = tuple(map(read_promotion_note, measured.values()))
             return SwitchReport(
                 topics=topics, obstacles=tuple(fault_sentences(faults)), notes=notes
             )
-        link = None if request.topics else promoted_link(context.link(request.name), differences)
+        link = (
+            None
+            if request.topics
+            else link_marked_promoted(context.link(request.name), differences)
+        )
         await store_switch_state(context, self._initial_states().values(), link=link)
         obstacles = fault_sentences(await self.finish(LEADER_WAIT_MS_MAX))
         if waiting := [*self._unfinished_topics()]:
             obstacles.append(f"the cluster opens {named('topic', waiting)} as soon as it can")
         return SwitchReport(obstacles=tuple(obstacles), notes=notes)
 
-    async def finish(self, wait_ms: int) -> Faults:
+    async def finish(self, wait_ms: int) -> NotReadyReasons:
         """Continue from the stored state. Return what the remaining topics wait for."""
         context = self._context
         if not (unfinished := self._unfinished_topics()):
             return {}
-        measured, faults = await self._measure_ends(unfinished, wait_ms, is_final=True)
+        measured, faults = await self._determine_end_offsets(unfinished, wait_ms, is_final=True)
         changed = [topic for name, topic in measured.items() if topic != unfinished[name]]
-        # For outdated copies, deletion by age is switched off (see `_is_outdated`).
+        # For outdated copies, deletion by age is switched off (see `_is_stopped_or_far_behind`).
         retained = [
             topic.topic_id
             for topic in paced(changed)
@@ -137,7 +141,7 @@ class Failover:
         return {
             n: topic
             for n, topic in self._topics(MirrorState.PROMOTING).items()
-            if PROMOTION_NOTE in topic.notes
+            if PROMOTION_NOTE_KEY in topic.notes
         }
 
     def _initial_states(self) -> dict[str, MirroredTopic]:
@@ -163,9 +167,9 @@ class Failover:
             return ()
         return ("The source still responds. Stop its clients, or both clusters accept writes.",)
 
-    async def _measure_ends(
+    async def _determine_end_offsets(
         self, topics: Mapping[str, MirroredTopic], wait_ms: int, *, is_final: bool
-    ) -> tuple[dict[str, MirroredTopic], Faults]:
+    ) -> tuple[dict[str, MirroredTopic], NotReadyReasons]:
         """Return the topics whose ends are known, with the ends in their notes, and the faults."""
         measured = {
             name: topic
@@ -175,7 +179,7 @@ class Failover:
         names = topics.keys() - measured.keys()
         fault_of = uncommitted_fault if is_final else lambda tail: ""
         tails, faults = await self._tails.wait(self._request.name, names, fault_of, wait_ms)
-        by_topic: dict[str, list[LogTail]] = defaultdict(list)
+        by_topic: dict[str, list[LogEndState]] = defaultdict(list)
         for key, tail in paced(sorted(tails.items())):
             source_end = self._source_ends.get(key, tail.source_end_offset)
             by_topic[tail.topic].append(replace(tail, source_end_offset=source_end))
@@ -183,7 +187,7 @@ class Failover:
             select_topics(self._context.state, self._request.name)
         )
         doubtful_ms = (
-            _complete_timestamp_ms(tails.values()) - TRANSACTION_MARKER_SPREAD_MS
+            _last_caught_up_timestamp_ms(tails.values()) - TRANSACTION_MARKER_SPREAD_MS
             if covers_whole_link
             else 0
         )
@@ -195,14 +199,14 @@ class Failover:
             )
             topic_configs = context.state.configs.get((TOPIC, name), {})
             config = LogConfig.from_topic_configs({**defaults, **topic_configs})
-            if _is_outdated(note, by_topic[name], config, timestamp_ms):
+            if _is_stopped_or_far_behind(note, by_topic[name], config, timestamp_ms):
                 note = replace(note, former_retention_ms=config.retention_ms)
             measured[name] = with_promotion_note(topics[name], MirrorState.PROMOTING, note)
         return measured, faults
 
 
 def with_log_ends_and_transactions(
-    note: PromotedTopic, tails: Sequence[LogTail], doubtful_ms: int
+    note: PromotedTopic, tails: Sequence[LogEndState], doubtful_ms: int
 ) -> PromotedTopic:
     """Return the note with the ends and the transactions of the topic's partitions.
 
@@ -215,20 +219,22 @@ def with_log_ends_and_transactions(
         note,
         end_offsets=tuple(tail.end_offset for tail in tails),
         source_end_offsets=tuple(tail.source_end_offset for tail in tails),
-        complete_timestamp_ms=_complete_timestamp_ms(tails) or None,
+        complete_timestamp_ms=_last_caught_up_timestamp_ms(tails) or None,
         aborted_count=sum(tail.open_count for tail in tails),
-        aborted=tuple(transaction for tail in tails for transaction in tail.open)[:PRODUCERS_MAX],
-        doubtful_producer_ids=tuple(doubtful)[:PRODUCERS_MAX],
+        aborted=tuple(transaction for tail in tails for transaction in tail.open)[
+            :LISTED_TRANSACTIONS_MAX
+        ],
+        doubtful_producer_ids=tuple(doubtful)[:LISTED_TRANSACTIONS_MAX],
     )
 
 
-def open_transaction_fault(tail: LogTail) -> str:
+def open_transaction_fault(tail: LogEndState) -> str:
     """Return why the log is not final: an open transaction or uncommitted records, or ""."""
     return "a transaction is still open" if tail.open_count else uncommitted_fault(tail)
 
 
-def _is_outdated(
-    note: PromotedTopic, tails: Sequence[LogTail], config: LogConfig, timestamp_ms: int
+def _is_stopped_or_far_behind(
+    note: PromotedTopic, tails: Sequence[LogEndState], config: LogConfig, timestamp_ms: int
 ) -> bool:
     """Return whether the copy has stopped, or has been behind for half of its retention.
 
@@ -241,5 +247,5 @@ def _is_outdated(
     return bool(note.stop_reason) or timestamp_ms - max(times) > config.retention_ms / 2
 
 
-def _complete_timestamp_ms(tails: Collection[LogTail]) -> int:
+def _last_caught_up_timestamp_ms(tails: Collection[LogEndState]) -> int:
     return min((tail.complete_timestamp_ms for tail in tails), default=0)

@@ -47,7 +47,7 @@ INTERVAL_MS: Final = 3_000
 
 
 @dataclass(frozen=True, slots=True)
-class SourceFinding:
+class SourceCheckResult:
     """The result of one check of a link's source after a promotion, failover or reversal."""
 
     late_records: Mapping[str, int] = field(default_factory=dict)
@@ -57,7 +57,7 @@ class SourceFinding:
     clusters accept writes.
     """
     is_reversed: bool = False
-    is_source_promoted_later: bool = False
+    is_source_promoted_again: bool = False
     """Whether the source has followed this cluster since the switch, and was promoted again."""
     is_circular: bool = False
     """Whether the source of a reversed link has forgotten its promotion, and follows again."""
@@ -72,14 +72,14 @@ class LateWriteWatcher:
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
-        self._findings: dict[str, SourceFinding] = {}
+        self._findings: dict[str, SourceCheckResult] = {}
 
     def is_reversed(self, name: str) -> bool:
-        return self._findings.get(name, SourceFinding()).is_reversed
+        return self._findings.get(name, SourceCheckResult()).is_reversed
 
     def problems(self, name: str) -> Iterator[Problem]:
         """Yield the link's problems after a switch. Only the runner of the link knows them."""
-        finding = self._findings.get(name, SourceFinding())
+        finding = self._findings.get(name, SourceCheckResult())
         if finding.is_circular:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_STOPPED,
@@ -87,7 +87,7 @@ class LateWriteWatcher:
                 "neither accepts writes",
                 steps.command_step("run {} here", "mirror", "failover", name),
             )
-        if finding.is_source_promoted_later:
+        if finding.is_source_promoted_again:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' was promoted after this cluster, so both "
@@ -139,16 +139,16 @@ class LateWriteWatcher:
         """Check the source once and store the finding. Log the problems if one of them is new."""
         topics = await Work(lambda: promoted_topics(select_topics(self._context.state, link.name)))
         previous, cluster_id = (
-            self._findings.get(link.name, SourceFinding()),
+            self._findings.get(link.name, SourceCheckResult()),
             self._context.cluster_id,
         )
         try:
             finding = (
                 await source.call(_inspect_source, link, topics, cluster_id)
                 if topics
-                else SourceFinding()
+                else SourceCheckResult()
             )
-            if link.is_promoted and not (finding.is_reversed or finding.is_source_promoted_later):
+            if link.is_promoted and not (finding.is_reversed or finding.is_source_promoted_again):
                 finding = replace(
                     finding, unmirrored_topics=await self._uncopied_topics(link, source)
                 )
@@ -156,13 +156,13 @@ class LateWriteWatcher:
                 finding = replace(finding, is_circular=await self._is_circular(link, source))
         except SourceError:
             finding = replace(
-                previous, is_split_brain=False, is_circular=False, is_source_promoted_later=False
+                previous, is_split_brain=False, is_circular=False, is_source_promoted_again=False
             )
         self._findings[link.name] = finding
         if (
             finding.late_records.keys() - previous.late_records.keys()
             or finding.is_split_brain > previous.is_split_brain
-            or finding.is_source_promoted_later > previous.is_source_promoted_later
+            or finding.is_source_promoted_again > previous.is_source_promoted_again
             or finding.is_circular > previous.is_circular
             or finding.unmirrored_topics - previous.unmirrored_topics
         ):
@@ -171,10 +171,10 @@ class LateWriteWatcher:
 
     async def _is_circular(self, link: MirrorLink, source: Source) -> bool:
         try:
-            other = await source.call(read_promotion, link.name)
+            other = await source.call(query_link_promotion, link.name)
         except ProtocolError:  # the source may have deleted its link
             return False
-        return _is_rolled_back(other, link, self._context.cluster_id)
+        return _follows_by_outdated_link(other, link, self._context.cluster_id)
 
     async def _uncopied_topics(self, link: MirrorLink, source: Source) -> frozenset[str]:
         """Return the selected topics that have records at the source, but no copy here."""
@@ -200,7 +200,7 @@ def read_offset_ranges(
     return topics, bounds_of(cluster, partitions)[0]
 
 
-def read_promotion(cluster: Cluster, link_name: str) -> LinkPromotion:
+def query_link_promotion(cluster: Cluster, link_name: str) -> LinkPromotion:
     """Ask the other cluster for the promotion state of its link with this name."""
     return mirror.ask(cluster, Action.PROMOTION, Selection(name=link_name), LinkPromotion)
 
@@ -227,7 +227,7 @@ def late_records(
     return dict(+late)
 
 
-def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> bool:
+def _follows_by_outdated_link(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> bool:
     """Return whether the source follows this cluster by a link from before the last reversal."""
     return (
         other.link.source_cluster_id == cluster_id
@@ -238,35 +238,35 @@ def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> 
 
 def _inspect_source(
     cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic], cluster_id: str
-) -> SourceFinding:
+) -> SourceCheckResult:
     """Look for late records, a reversal or a later promotion.
 
     This blocks, in the source's thread.
     """
     listed, logs = read_offset_ranges(cluster, [topic.name for topic in topics])
     if not listed.found:
-        return SourceFinding()
+        return SourceCheckResult()
     # Check for a reversal after reading the logs. If the source has begun to mirror this cluster,
     # its logs grow too, and those records are not late. `of_topic` is safe to use on Kafka: it
     # sends no request that only Ottla serves.
     copy = mirror.of_topic(cluster, min(listed.found))
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
-            source_promotion = read_promotion(cluster, link.name)
-            if source_promotion.generation > link.generation or _is_rolled_back(
+            source_promotion = query_link_promotion(cluster, link.name)
+            if source_promotion.generation > link.generation or _follows_by_outdated_link(
                 source_promotion, link, cluster_id
             ):
-                return SourceFinding(is_reversed=True)
+                return SourceCheckResult(is_reversed=True)
     elif link.is_promoted and is_ottla(cluster, [*listed.found]):
         with contextlib.suppress(ProtocolError):  # the source may have no such link
-            source_promotion = read_promotion(cluster, link.name)
+            source_promotion = query_link_promotion(cluster, link.name)
             is_later = (
                 source_promotion.is_complete and source_promotion.generation > link.generation
             )
             if is_later and source_promotion.link.source_cluster_id == cluster_id:
-                return SourceFinding(is_source_promoted_later=True)
+                return SourceCheckResult(is_source_promoted_again=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(topic.is_failover and topic.name in ids for topic in topics)
-    return SourceFinding(
+    return SourceCheckResult(
         late_records(topics, ids, logs), is_split_brain=link.is_promoted and has_failed_over
     )

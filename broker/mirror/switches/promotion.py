@@ -28,16 +28,16 @@ from broker.mirror.differences import delete_groups_command, exclude_topics_comm
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.standstill import (
     SourceSample,
-    activity_obstacles,
     consumers_text,
     grown_partitions,
     has_group_committed_to_end,
     sample_source,
+    source_activity_obstacles,
 )
 from broker.mirror.switches.switch_state import (
-    PROMOTION_NOTE,
+    PROMOTION_NOTE_KEY,
     SwitchRefused,
-    promoted_link,
+    link_marked_promoted,
     refuse_if_obstacles,
     select_topics,
     store_switch_state,
@@ -45,14 +45,14 @@ from broker.mirror.switches.switch_state import (
     with_promotion_note,
 )
 from broker.mirror.switches.tails import (
-    LogTail,
-    LogTailReader,
+    LogEndState,
+    LogEndStateReader,
     fault_sentences,
     min_isr_fault,
     uncommitted_fault,
 )
-from broker.mirror.syncing.clients import find_clients, find_groups
-from broker.mirror.syncing.topics import first_leader_epoch, is_recreated, is_selected
+from broker.mirror.syncing.clients import find_clients, find_consuming_groups
+from broker.mirror.syncing.topics import is_recreated, is_selected, leader_epoch_above_source
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -68,9 +68,9 @@ SAMPLE_INTERVAL_MS: Final = 1_500
 """The time between two samples. It exceeds the pause of a client that writes or commits once a
 second.
 """
-DRAIN_MS_MAX: Final = 15_000
+CATCH_UP_STALL_MS_MAX: Final = 15_000
 """How long to wait for the copies while no records arrive. A dry run waits only this long."""
-SYNC_MS_MAX: Final = 5_000
+FINAL_SYNC_RETRY_MS_MAX: Final = 5_000
 """How long the final sync is retried, for example while a coordinator loads."""
 _RETRY_MS: Final = 200
 
@@ -87,7 +87,7 @@ class Promotion:
     def __init__(
         self,
         context: MirrorContext,
-        tails: LogTailReader,
+        tails: LogEndStateReader,
         runner: LinkRunner,
         sources: tuple[Source, Source],
         request: SwitchRequest,
@@ -137,12 +137,12 @@ class Promotion:
                 # A dry run synchronizes too. That is harmless, because the link's periodic
                 # synchronization would make the same changes.
                 locally_consumed_groups = await self._sync({*self._copies}, first.groups.offsets)
-                notes += self._check_local_offsets(sorted(locally_consumed_groups))
+                notes += self._check_no_local_consumption(sorted(locally_consumed_groups))
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
             obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
         refuse_if_obstacles(obstacles)
-        notes += self._omission_notes(first)
+        notes += self._excluded_topic_notes(first)
         topics = tuple(_promoted_topic(name, copy, first) for name, copy in self._copies.items())
         if not is_trial:
             await self._open_for_writes(first, topics)
@@ -202,17 +202,17 @@ class Promotion:
         """
         latest = await sample_source(self._link, self._source, self._group_source, self._copies)
         refuse_if_obstacles(self._mismatch_obstacles(latest))
-        if any(activity_obstacles(first, latest)):
+        if any(source_activity_obstacles(first, latest)):
             try:
                 clients = await self._clients(first, latest)
             except SourceError:
                 clients = ()
-            refuse_if_obstacles(activity_obstacles(first, latest, clients))
+            refuse_if_obstacles(source_activity_obstacles(first, latest, clients))
 
     async def _active_groups(self) -> list[SourceClient]:
         if not self._link.syncs_groups:
             return []
-        return await self._group_source.call(find_groups, {*self._copies})
+        return await self._group_source.call(find_consuming_groups, {*self._copies})
 
     def _check_members(self, first: SourceSample, groups: list[SourceClient]) -> list[str]:
         """Refuse the promotion if members at the source may still commit. Returns notes.
@@ -231,7 +231,7 @@ class Promotion:
         names = [group.name for group in groups if group.topics]
         return [f"The source still has members of {named('group', names)}."] if names else []
 
-    def _check_local_offsets(self, groups: list[str]) -> list[str]:
+    def _check_no_local_consumption(self, groups: list[str]) -> list[str]:
         """Refuse the promotion if groups have consumed in this cluster, unless the request keeps
         their offsets.
 
@@ -249,7 +249,7 @@ class Promotion:
             [f"This cluster keeps its own offsets of {named('group', groups)}."] if groups else []
         )
 
-    def _omission_notes(self, sample: SourceSample) -> Iterator[str]:
+    def _excluded_topic_notes(self, sample: SourceSample) -> Iterator[str]:
         """Yield a note about the source's topics that the link does not mirror."""
         context, link = self._context, self._link
         unfiltered = replace(link, topics=(), excluded_topics=(), syncs_schemas=True)
@@ -270,11 +270,15 @@ class Promotion:
         )
 
     async def _check_copies(
-        self, fault_of: Callable[[LogTail], str], *, while_copying: bool = False
+        self, fault_of: Callable[[LogEndState], str], *, while_copying: bool = False
     ) -> None:
         """Wait until `fault_of` finds no fault in any partition, or refuse the promotion."""
         _, faults = await self._tails.wait(
-            self._link.name, self._copies, fault_of, DRAIN_MS_MAX, while_copying=while_copying
+            self._link.name,
+            self._copies,
+            fault_of,
+            CATCH_UP_STALL_MS_MAX,
+            while_copying=while_copying,
         )
         refuse_if_obstacles(fault_sentences(faults))
 
@@ -285,7 +289,7 @@ class Promotion:
         in this cluster and keep their own offsets.
         """
         clock = self._context.clock
-        deadline_ms = clock.now_ms() + SYNC_MS_MAX
+        deadline_ms = clock.now_ms() + FINAL_SYNC_RETRY_MS_MAX
         while True:
             try:
                 return await self._runner.final_sync(drained, group_ids)
@@ -318,8 +322,8 @@ class Promotion:
                 with_promotion_note(frozen[topic.name], MirrorState.PROMOTED, topic)
                 for topic in topics
             ),
-            link=None if self._request.topics else promoted_link(context.link(name)),
-            leader_epoch_min=first_leader_epoch(originals),
+            link=None if self._request.topics else link_marked_promoted(context.link(name)),
+            leader_epoch_min=leader_epoch_above_source(originals),
         )
 
 
@@ -337,10 +341,12 @@ def _topics_in_final_check(context: MirrorContext, link_name: str) -> dict[str, 
     Those of a failover have a note instead.
     """
     promoting = topics_in_state(select_topics(context.state, link_name), MirrorState.PROMOTING)
-    return {name: topic for name, topic in promoting.items() if PROMOTION_NOTE not in topic.notes}
+    return {
+        name: topic for name, topic in promoting.items() if PROMOTION_NOTE_KEY not in topic.notes
+    }
 
 
-def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
+def _lag_fault(link_name: str, first: SourceSample, tail: LogEndState) -> str:
     """Return why a partition has not caught up with the sample `first`, or ""."""
     end_offset = first.end_offsets.get((tail.topic, tail.index), 0)
     if not tail.is_verified or tail.end_offset < end_offset:
@@ -353,7 +359,7 @@ def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
     return _mismatch_fault(first, tail) if tail.end_offset == end_offset else ""
 
 
-def _mismatch_fault(first: SourceSample, tail: LogTail) -> str:
+def _mismatch_fault(first: SourceSample, tail: LogEndState) -> str:
     """Return why a partition is not a committed, exact copy as of the sample `first`, or ""."""
     if tail.end_offset != first.end_offsets.get((tail.topic, tail.index)):
         return "the copy does not end where the source does; try again"

@@ -29,9 +29,9 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import join_names
 from broker.mirror.definition import changed_link, new_link
-from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.source import Source, SourceError, missing_permission_text
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
-from broker.mirror.switches.late_writes import read_promotion
+from broker.mirror.switches.late_writes import query_link_promotion
 from broker.mirror.switches.reversal_preview import (
     acls_exposing_renamed_diverged_topics,
     preview_changes,
@@ -44,11 +44,16 @@ from broker.mirror.switches.switch_state import (
     store_switch_state,
     topics_in_state,
 )
-from broker.mirror.switches.tails import LogTail, LogTailReader, fault_sentences, uncommitted_fault
+from broker.mirror.switches.tails import (
+    LogEndState,
+    LogEndStateReader,
+    fault_sentences,
+    uncommitted_fault,
+)
 from broker.mirror.syncing.link_notes import with_reversal_notes
 from broker.mirror.syncing.rights import copy_denials_to_aside_name
 from broker.mirror.syncing.rights_plan import WOULD_EXPOSE_TOPICS_TEXT
-from broker.mirror.syncing.scope import LEFT_BEHIND_NOTE, SET_ASIDE_NOTE
+from broker.mirror.syncing.scope import LEFT_BEHIND_NOTE_KEY, SET_ASIDE_NOTE_KEY
 from broker.mirror.syncing.topics import is_selected, plan_mirrored_topics, read_settings
 from controller.decisions.mirror_commands import check_link
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -74,19 +79,19 @@ from storage.config import LogConfig
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-UNFINISHED_REASON: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
+UNFINISHED_REVERSAL_REASON: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
 DIVERGED_TOPIC_PREFIX: Final = "diverged-"
 """Marks a topic that is set aside. It is a prefix so that a consumer of a pattern such as
 `orders.*` does not read the records again.
 """
 _NAME_LENGTH_MAX: Final = 249
-_INHERITED_FIELDS: Final = (
+_INHERITED_LINK_FIELDS: Final = (
     *("topics", "excluded_topics", "groups", "excluded_groups", "bytes_per_second"),
     *("syncs_groups", "syncs_rights", "syncs_schemas"),
 )
 
 
-def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
+def link_to_promoted_cluster(state: ClusterState, request: ReverseRequest) -> MirrorLink:
     """Return a link that reaches the promoted cluster. Raises SwitchRefused or INVALID_REQUEST."""
     wanted = LinkRequest(name=request.name, bootstrap=request.bootstrap, security=request.security)
     if (stored := state.mirror_links.get(request.name)) is not None:
@@ -113,10 +118,10 @@ def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> Mi
             "the other cluster still follows this one; promote or fail over its whole mirror first"
         )
     if other.has_hidden_topics:
-        raise SwitchRefused(missing_right_text("Describe", "some promoted topics"))
+        raise SwitchRefused(missing_permission_text("Describe", "some promoted topics"))
     if is_repeated:
         return replace(link, is_paused=False)
-    inherited = {name: getattr(other.link, name) for name in _INHERITED_FIELDS}
+    inherited = {name: getattr(other.link, name) for name in _INHERITED_LINK_FIELDS}
     link = with_reversal_notes(link, other)
     return replace(
         link, **inherited, generation=other.generation + 1, is_promoted=False, is_paused=False
@@ -151,7 +156,7 @@ class Reversal:
     def __init__(
         self,
         context: MirrorContext,
-        tails: LogTailReader,
+        tails: LogEndStateReader,
         source: Source,
         link: MirrorLink,
         excluded: Sequence[str],
@@ -178,8 +183,8 @@ class Reversal:
         )
         adopted = self._topics_to_adopt()
         waiting = adopted | self._topics(MirrorState.STOPPED)
-        diverged = await self._find_diverged(waiting, is_final=False)
-        if is_trial or (diverged and not sets_aside) or self._rights_obstacles():
+        diverged = await self._find_diverged_topics(waiting, is_final=False)
+        if is_trial or (diverged and not sets_aside) or self._uncopied_acl_obstacles():
             return self._report(waiting, diverged, sets_aside)
         leader_epochs = [p.leader_epoch for t in self._source_topics.values() for p in t.partitions]
         await store_switch_state(
@@ -191,7 +196,7 @@ class Reversal:
         # The second pass handles the topics that the copier has stopped during the first (step 4).
         for _ in range(2):
             stopped = self._topics(MirrorState.STOPPED)
-            diverged = await self._find_diverged(stopped, is_final=True)
+            diverged = await self._find_diverged_topics(stopped, is_final=True)
             if diverged and not sets_aside:
                 return self._report(stopped, diverged, sets_aside)
             await self._set_aside(diverged, stopped)
@@ -214,7 +219,7 @@ class Reversal:
         if listing.cluster_id == context.cluster_id:
             raise SwitchRefused("--from names this cluster; it must name the promoted one")
         try:
-            other = await self._source.call(read_promotion, link.name)
+            other = await self._source.call(query_link_promotion, link.name)
         except SourceError as error:
             if error.code is ErrorCode.UNSUPPORTED_VERSION:
                 raise SwitchRefused(
@@ -253,7 +258,7 @@ class Reversal:
         ]
         self._source_start_offsets = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
 
-    def _rights_obstacles(self) -> list[str]:
+    def _uncopied_acl_obstacles(self) -> list[str]:
         """Return an obstacle for each local ACL that was never copied and would grant access to new
         topics.
         """
@@ -288,7 +293,7 @@ class Reversal:
                 link.name,
                 self._source_topics[name].topic_id,
                 MirrorState.STOPPED,
-                UNFINISHED_REASON,
+                UNFINISHED_REVERSAL_REASON,
                 revision=0 if stored is None else stored.revision,
             )
         return adopted
@@ -301,9 +306,11 @@ class Reversal:
             select_topics(self._context.state, self._link.name), MirrorState.PROMOTED
         )
         lacking = (topic for name, topic in opened.items() if name not in self._source_topics)
-        return [replace(topic, notes={**topic.notes, LEFT_BEHIND_NOTE: ""}) for topic in lacking]
+        return [
+            replace(topic, notes={**topic.notes, LEFT_BEHIND_NOTE_KEY: ""}) for topic in lacking
+        ]
 
-    async def _find_diverged(
+    async def _find_diverged_topics(
         self, topics: Mapping[str, MirroredTopic], *, is_final: bool
     ) -> dict[str, DivergedTopic]:
         """Return the diverged topics, each with its reason and an unused new name.
@@ -335,7 +342,7 @@ class Reversal:
         diverged, used_names = {}, {*self._context.state.topic_ids, *self._source_topics}
         for name, topic in topics.items():
             reason = stop_cause(topic)
-            if reason == UNFINISHED_REASON:
+            if reason == UNFINISHED_REVERSAL_REASON:
                 reason = divergence_reason(self._copies.get(name), topic.topic_id.hex(), ends[name])
             starts = (
                 self._source_start_offsets.get((name, index), 0) for index in itertools.count()
@@ -376,7 +383,7 @@ class Reversal:
                 mirror,
                 replaces=stopped[mirror.name].topic_id,
                 aside_name=diverged[mirror.name].aside_name,
-                notes={SET_ASIDE_NOTE: json.dumps(as_json(diverged[mirror.name]))},
+                notes={SET_ASIDE_NOTE_KEY: json.dumps(as_json(diverged[mirror.name]))},
             )
             for mirror in planned
         ]
@@ -393,7 +400,7 @@ class Reversal:
         """
         context = self._context
 
-        def verification_fault(tail: LogTail) -> str:
+        def verification_fault(tail: LogEndState) -> str:
             stored = context.state.mirrored_topics.get(adopted[tail.topic].topic_id)
             if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
                 return ""
@@ -421,9 +428,9 @@ class Reversal:
         context, following = self._context, self._topics(MirrorState.MIRRORING)
         continued = {*waiting, *(name for name, topic in following.items() if topic.is_adopted)}
         earlier = [
-            json.loads(topic.notes[SET_ASIDE_NOTE])
+            json.loads(topic.notes[SET_ASIDE_NOTE_KEY])
             for topic in following.values()
-            if SET_ASIDE_NOTE in topic.notes
+            if SET_ASIDE_NOTE_KEY in topic.notes
         ]
         obstacles = [
             f"topic '{topic.name}' has diverged: {topic.reason}; --set-aside keeps it as "
@@ -458,7 +465,7 @@ class Reversal:
         return ReverseReport(
             continued=tuple(names),
             diverged=aside,
-            obstacles=(*obstacles, *self._rights_obstacles()),
+            obstacles=(*obstacles, *self._uncopied_acl_obstacles()),
             notes=(*notes, *map(str, changes)),
             differences=changes,
         )

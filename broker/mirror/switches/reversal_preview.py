@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source
 from broker.mirror.syncing.preview import compare_client_settings
-from broker.mirror.syncing.rights_plan import rights_gained_by_rename
+from broker.mirror.syncing.rights_plan import acls_gained_by_rename
 from controller.metadata.mirror_state import MirrorLink
 from ottla.protocol.calls.mirror import NOTE, RIGHTS, TOPICS, WARNING, Difference
 from ottla.protocol.calls.mirror_switch import DivergedTopic
@@ -57,7 +57,7 @@ def acls_exposing_renamed_diverged_topics(
     for topic in paced(topics):
         differences.add(
             "These rights cover the new name of a diverged topic, but not its former name: {}.",
-            *map(str, rights_gained_by_rename(acls, topic.name, topic.aside_name)),
+            *map(str, acls_gained_by_rename(acls, topic.name, topic.aside_name)),
             severity=WARNING,
             remedy="Deny those users the prefix 'diverged-' here.",
         )

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from broker.archive.notes import join_names
 from broker.mirror.calls import gather_or_cancel
 from broker.mirror.source import Source, SourceTopics
-from broker.mirror.syncing.source_groups import SourceGroups, read_groups
+from broker.mirror.syncing.source_groups import SourceGroupOffsets, read_groups
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import IsolationLevel
@@ -32,7 +32,7 @@ class SourceSample:
 
     topics: SourceTopics
     """All topics of the source. The other fields cover only the chosen topics."""
-    groups: SourceGroups
+    groups: SourceGroupOffsets
     stable_offsets: Mapping[TopicPartition, int]
     """The last stable offset of each partition."""
     end_offsets: Mapping[TopicPartition, int]
@@ -58,12 +58,16 @@ async def _sample_logs(source: Source, names: Collection[str]) -> SourceSample:
         (topic.name, partition.index) for topic in chosen_topics for partition in topic.partitions
     ]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
-    return SourceSample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
+    return SourceSample(
+        topics, SourceGroupOffsets(), stable_offsets, await source.offsets(partitions)
+    )
 
 
-async def _sample_groups(link: MirrorLink, source: Source, names: Collection[str]) -> SourceGroups:
+async def _sample_groups(
+    link: MirrorLink, source: Source, names: Collection[str]
+) -> SourceGroupOffsets:
     if not link.syncs_groups:
-        return SourceGroups()
+        return SourceGroupOffsets()
     await source.confirmed_topics()  # a replaced coordinator would report old offsets
     return await source.call(
         read_groups, link.selects_group, names.__contains__, require_stable=True
@@ -75,7 +79,7 @@ def grown_partitions(before: SourceSample, after: SourceSample) -> list[TopicPar
     return [key for key, end in after.end_offsets.items() if end != before.end_offsets.get(key, 0)]
 
 
-def activity_obstacles(
+def source_activity_obstacles(
     before: SourceSample, after: SourceSample, clients: Sequence[SourceClient] = ()
 ) -> Iterator[str]:
     """Yield the reasons why the source is not idle. `clients` only adds names to them."""

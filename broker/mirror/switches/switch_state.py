@@ -33,10 +33,10 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-PROMOTION_NOTE: Final = "promotion"
-_DIFFERENCES_NOTE: Final = "failover.differences"
+PROMOTION_NOTE_KEY: Final = "promotion"
+_DIFFERENCES_NOTE_KEY: Final = "failover.differences"
 _DIFFERENCES_LENGTH_MAX: Final = 128 << 10
-CATCH_UP_MS: Final = 10_000
+METADATA_CATCH_UP_MS: Final = 10_000
 """The longest wait for this broker's metadata to catch up with the controller."""
 
 
@@ -85,36 +85,36 @@ def with_promotion_note(
     topic: MirroredTopic, state: MirrorState, note: PromotedTopic
 ) -> MirroredTopic:
     text = json.dumps(note, default=as_json, separators=(",", ":"))
-    return replace(topic, state=state, reason="", notes={**topic.notes, PROMOTION_NOTE: text})
+    return replace(topic, state=state, reason="", notes={**topic.notes, PROMOTION_NOTE_KEY: text})
 
 
 def read_promotion_note(topic: MirroredTopic) -> PromotedTopic:
-    return from_json(PromotedTopic, json.loads(topic.notes[PROMOTION_NOTE]))
+    return from_json(PromotedTopic, json.loads(topic.notes[PROMOTION_NOTE_KEY]))
 
 
 def promoted_topics(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
     """Return the promotion notes of the topics that are promoted."""
     opened = topics_in_state(topics, MirrorState.PROMOTED).values()
     return tuple(
-        read_promotion_note(topic) for topic in paced(opened) if PROMOTION_NOTE in topic.notes
+        read_promotion_note(topic) for topic in paced(opened) if PROMOTION_NOTE_KEY in topic.notes
     )
 
 
-def promoted_link(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
+def link_marked_promoted(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
     """Return the link marked as promoted, with as many `differences` as fit into its note.
 
     A repeated failover command can then report the same differences.
     """
     notes = {
         **link.notes,
-        _DIFFERENCES_NOTE: encode_differences(differences, _DIFFERENCES_LENGTH_MAX),
+        _DIFFERENCES_NOTE_KEY: encode_differences(differences, _DIFFERENCES_LENGTH_MAX),
     }
     return replace(link, is_promoted=True, notes=notes)
 
 
 def differences_at_failover(link: MirrorLink) -> tuple[Difference, ...]:
-    """Return the differences that `promoted_link` has stored in the link."""
-    text = link.notes.get(_DIFFERENCES_NOTE, "[]") if link.is_promoted else "[]"
+    """Return the differences that `link_marked_promoted` has stored in the link."""
+    text = link.notes.get(_DIFFERENCES_NOTE_KEY, "[]") if link.is_promoted else "[]"
     return from_json(tuple[Difference, ...], json.loads(text))
 
 
@@ -141,4 +141,4 @@ async def store_switch_state(
         if error.code is ErrorCode.INVALID_UPDATE_VERSION:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, error.message) from error
         raise
-    await context.controller.catch_up.wait(CATCH_UP_MS)
+    await context.controller.catch_up.wait(METADATA_CATCH_UP_MS)

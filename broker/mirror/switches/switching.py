@@ -26,16 +26,16 @@ from broker.mirror.long_calls import LongCalls, as_long_running_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, Failover
 from broker.mirror.switches.promotion import Promotion, undo_promotion
-from broker.mirror.switches.reversal import Reversal, requested_link
+from broker.mirror.switches.reversal import Reversal, link_to_promoted_cluster
 from broker.mirror.switches.switch_state import (
-    CATCH_UP_MS,
+    METADATA_CATCH_UP_MS,
     SwitchRefused,
     differences_at_failover,
     promoted_topics,
     select_topics,
     topics_in_state,
 )
-from broker.mirror.switches.tails import LogTailReader, fault_sentences, min_isr_fault
+from broker.mirror.switches.tails import LogEndStateReader, fault_sentences, min_isr_fault
 from broker.mirror.syncing.findings import (
     GROUPS_CONSUMED_LOCALLY_TEXT,
     STILL_COPYING_TEXT,
@@ -43,7 +43,7 @@ from broker.mirror.syncing.findings import (
 )
 from broker.mirror.syncing.link_notes import digests_of_uncopied_entries
 from broker.mirror.syncing.local_groups import read_local_groups
-from broker.mirror.syncing.rights_plan import write_denial
+from broker.mirror.syncing.rights_plan import describe_write_denial
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.text.typed_json import from_json
@@ -74,7 +74,7 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.copying.copier import Copier
     from broker.mirror.switches.late_writes import LateWriteWatcher
-    from broker.mirror.syncing.runner import Runners
+    from broker.mirror.syncing.runner import LinkRunnerRegistry
 
 logger = logging.getLogger(__name__)
 
@@ -82,7 +82,7 @@ CALL_MS_MAX: Final = 100_000
 PROMOTION_GRACE_SECONDS: Final = 5.0
 """How long a failover waits for a running promotion before it interrupts the promotion."""
 RESUME_INTERVAL_MS: Final = 1_000
-OBSTACLES_MAX: Final = 20
+SHOWN_OBSTACLES_MAX: Final = 20
 _SWITCH_CALL: Final = "switching.switch"
 
 
@@ -93,7 +93,7 @@ class SwitchService:
         self,
         context: MirrorContext,
         copier: Copier,
-        runners: Runners,
+        runners: LinkRunnerRegistry,
         late_writes: LateWriteWatcher,
         differences: Callable[[str, Sequence[str]], Awaitable[list[Difference]]],
     ) -> None:
@@ -102,7 +102,7 @@ class SwitchService:
         self._late_writes = late_writes
         self._differences = differences
         """Returns the differences of a link, for some of its topics or all."""
-        self._tails = LogTailReader(context, copier)
+        self._tails = LogEndStateReader(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
         """A lock for each link that this broker runs."""
         self._calls = LongCalls()
@@ -141,7 +141,7 @@ class SwitchService:
         """
         accepts_pending = True  # a runner of 0.5.0 ignores this fourth argument
         arguments = action, call.arguments(SwitchRequest), call.is_trial, accepts_pending
-        report = await self._context.call_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
+        report = await self._context.call_link_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
         if report is None:
             raise CallPendingError(STILL_WORKING)
         return report
@@ -162,7 +162,7 @@ class SwitchService:
     async def _switch_under_lock(
         self, action: str, request: SwitchRequest, is_trial: bool
     ) -> SwitchReport:
-        await self._context.controller.catch_up.wait(CATCH_UP_MS)
+        await self._context.controller.catch_up.wait(METADATA_CATCH_UP_MS)
         name = self._context.link(request.name).name
         if name not in self._locks:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
@@ -314,13 +314,15 @@ class SwitchService:
     def _write_denial_obstacles(self, names: Collection[str]) -> Iterator[str]:
         """Yield an obstacle if an ACL denies writes on these topics to all users."""
         context = self._context
-        if context.has_authorizer and (denial := write_denial(context.state.acls, sorted(names))):
+        if context.has_authorizer and (
+            denial := describe_write_denial(context.state.acls, sorted(names))
+        ):
             yield f"{denial[0]}; {denial[1].text}"
 
     async def _reverse(self, call: AdminCall) -> ReverseReport:
         context, request = self._context, call.arguments(ReverseRequest)
         try:
-            link = requested_link(context.state, request)
+            link = link_to_promoted_cluster(context.state, request)
             with contextlib.closing(Source(link)) as source:
                 reversal = Reversal(context, self._tails, source, link, request.excluded_topics)
                 report = await run_coroutine(
@@ -368,8 +370,8 @@ def _reword_for_failover(difference: Difference) -> Difference:
 
 
 def _truncate_obstacles(obstacles: Sequence[str]) -> tuple[str, ...]:
-    omitted_count = len(obstacles) - OBSTACLES_MAX
+    omitted_count = len(obstacles) - SHOWN_OBSTACLES_MAX
     return (
-        *obstacles[:OBSTACLES_MAX],
+        *obstacles[:SHOWN_OBSTACLES_MAX],
         *([f"{omitted_count} more are not shown"] if omitted_count > 0 else []),
     )

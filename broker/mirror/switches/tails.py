@@ -28,16 +28,16 @@ from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import named
 from ottla.core.text.typed_json import from_json
 from ottla.protocol.calls.mirror_switch import OpenTransaction
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 from storage.producers.state import DERIVED_ID_MIN, MIRRORED_ID_MIN
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.copying.copier import Copier
-    from broker.mirror.copying.partition_copy import CopyReport
+    from broker.mirror.copying.partition_copy import PartitionCopyProgress
     from broker.replication.partition import Partition
 
-PRODUCERS_MAX: Final = 20
+LISTED_TRANSACTIONS_MAX: Final = 20
 """How many transactions of each kind are named for a partition, and for a topic."""
 CALL_MS_MAX: Final = 5_000
 POLL_MS: Final = 100
@@ -46,7 +46,7 @@ _READ_CALL: Final = "tails.read"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LogTail:
+class LogEndState:
     """The end of one partition's log and its open transactions, as its leader reports them."""
 
     topic: str
@@ -60,7 +60,9 @@ class LogTail:
     ended: tuple[tuple[int, ...], ...] = ()
     """The latest producers that have a marker, as (wall time of the last batch here, id)."""
     is_verified: bool = False
-    """Whether the log was compared with the source. This and later fields repeat `CopyReport`."""
+    """Whether the log was compared with the source. This and later fields repeat
+    `PartitionCopyProgress`.
+    """
     source_end_offset: int | None = None
     complete_timestamp_ms: int = 0
     problem: str = ""
@@ -68,11 +70,11 @@ class LogTail:
     """A count that grows while a slow response of the source reaches the leader's broker."""
 
 
-Faults: TypeAlias = dict[TopicPartition, str]
+NotReadyReasons: TypeAlias = dict[TopicPartition, str]
 """The reason why each partition is not ready for a switch."""
 
 
-class LogTailReader:
+class LogEndStateReader:
     """Reads the ends of the logs of a link's topics from their leaders in this cluster."""
 
     def __init__(self, context: MirrorContext, copier: Copier) -> None:
@@ -84,12 +86,12 @@ class LogTailReader:
         self,
         link_name: str,
         topics: Collection[str],
-        fault_of: Callable[[LogTail], str],
+        fault_of: Callable[[LogEndState], str],
         wait_ms: int,
         *,
         aborting: Iterable[MirroredTopic] = (),
         while_copying: bool = False,
-    ) -> tuple[dict[TopicPartition, LogTail], Faults]:
+    ) -> tuple[dict[TopicPartition, LogEndState], NotReadyReasons]:
         """Poll the leaders until no partition has a fault, or for `wait_ms`.
 
         Returns the last responses and faults. Leaders abort the open transactions of each topic in
@@ -100,11 +102,11 @@ class LogTailReader:
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
         revisions = {topic.topic_id.hex(): topic.revision for topic in aborting}
-        tails: dict[TopicPartition, LogTail] = {}
+        tails: dict[TopicPartition, LogEndState] = {}
         while True:
             previous_tails = tails
             tails = await self._read((context.metadata.offset, link_name, [*topics], revisions))
-            faults: Faults = {}
+            faults: NotReadyReasons = {}
             for name in topics:
                 topic = context.state.topic_named(name)
                 for index in range(1 if topic is None else len(topic.partitions)):
@@ -120,24 +122,24 @@ class LogTailReader:
                 return tails, faults
             await asyncio.sleep(POLL_MS / 1000)
 
-    async def _read(self, arguments: object) -> dict[TopicPartition, LogTail]:
+    async def _read(self, arguments: object) -> dict[TopicPartition, LogEndState]:
         """Ask all live brokers for tails.
 
         Keep those that come from the partition's current leader.
         """
         context = self._context
-        tails: dict[TopicPartition, LogTail] = {}
+        tails: dict[TopicPartition, LogEndState] = {}
 
         async def read_from_broker(broker_id: int) -> None:
             def add_tail(parsed: Any) -> None:
-                tail = from_json(LogTail, parsed)
+                tail = from_json(LogEndState, parsed)
                 topic_id = context.state.topic_ids.get(tail.topic, b"")
                 partition = context.state.partition(topic_id, tail.index)
                 if partition is not None and partition.leader_id == broker_id:
                     tails[tail.topic, tail.index] = tail
 
             with contextlib.suppress(ProtocolError):  # its partitions are missing in the result
-                await for_each(
+                await for_each_in_slices(
                     await context.call(broker_id, _READ_CALL, arguments, CALL_MS_MAX), add_tail
                 )
 
@@ -146,7 +148,7 @@ class LogTailReader:
         )
         return tails
 
-    async def _serve(self, arguments: Any) -> list[LogTail]:
+    async def _serve(self, arguments: Any) -> list[LogEndState]:
         """Return the tails of the requested partitions that this broker leads.
 
         Abort transactions if asked.
@@ -166,27 +168,29 @@ class LogTailReader:
                 if stored is not None and stored.revision == revisions.get(stored.topic_id.hex()):
                     abort_open_transactions(partition)
                 copy = copies.get((partition.topic_id, partition.index))
-                tail = _read_tail(partition, copy, stored.since_timestamp_ms if stored else 0)
+                tail = _read_log_end_state(
+                    partition, copy, stored.since_timestamp_ms if stored else 0
+                )
                 tails.append(replace(tail, arriving_bytes=slow_response_bytes(link_name)))
 
-        await for_each(
+        await for_each_in_slices(
             (partition for partition in context.replicas.partitions if partition.topic in names),
             read,
         )
         return tails
 
 
-def _has_advanced(before: LogTail | None, after: LogTail | None) -> bool:
+def _has_advanced(before: LogEndState | None, after: LogEndState | None) -> bool:
     if before is None or after is None or after.problem or not after.has_enough_replicas:
         return False
     return (after.end_offset, after.arriving_bytes) != (before.end_offset, before.arriving_bytes)
 
 
-def uncommitted_fault(tail: LogTail) -> str:
+def uncommitted_fault(tail: LogEndState) -> str:
     return "" if tail.is_committed else "the last records are not replicated; run 'ottla doctor'"
 
 
-def min_isr_fault(tail: LogTail) -> str:
+def min_isr_fault(tail: LogEndState) -> str:
     if tail.has_enough_replicas:
         return ""
     return "fewer replicas are in sync than min.insync.replicas; run 'ottla doctor'"
@@ -200,13 +204,15 @@ def fault_sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
     return [f"in {named('partition', names)}, {fault}" for fault, names in partitions.items()]
 
 
-def _read_tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int) -> LogTail:
+def _read_log_end_state(
+    partition: Partition, copy: PartitionCopyProgress | None, since_timestamp_ms: int
+) -> LogEndState:
     producers, index = partition.usable_log.producers, partition.index
     opened = [
         OpenTransaction(
             producer_id=_source_producer_id(producer_id), partition=index, first_offset=offset
         )
-        for producer_id, producer in producers.open_producers().items()
+        for producer_id, producer in producers.producers_with_open_txn().items()
         if (offset := producer.transaction_first_offset) is not None
     ]
     ended = (
@@ -214,7 +220,7 @@ def _read_tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms
         for i, p in producers.items()
         if p.coordinator_epoch >= 0
     )
-    tail = LogTail(
+    tail = LogEndState(
         topic=partition.topic,
         index=index,
         start_offset=partition.consumer_view.start_offset,
@@ -222,8 +228,8 @@ def _read_tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms
         is_committed=partition.high_watermark == partition.log_end_offset,
         has_enough_replicas=partition.machine.enough_replicas,
         open_count=len(opened),
-        open=tuple(opened[:PRODUCERS_MAX]),
-        ended=tuple(heapq.nlargest(PRODUCERS_MAX, ended)),
+        open=tuple(opened[:LISTED_TRANSACTIONS_MAX]),
+        ended=tuple(heapq.nlargest(LISTED_TRANSACTIONS_MAX, ended)),
     )
     if copy is None:
         return tail

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.control.commands import split_for_commands
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.source import Source, SourceError, missing_permission_text
 from broker.mirror.syncing.link_notes import (
     digests_of_kept_local_entries,
     digests_of_uncopied_entries,
@@ -28,9 +28,9 @@ from broker.mirror.syncing.link_notes import (
     short_digest,
 )
 from broker.mirror.syncing.lost import with_lost_topics
-from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.scope import LinkTopicScope
 from broker.mirror.syncing.source_groups import split_into_requests
-from controller.decisions.quota_commands import QUOTAS, QUOTAS_OF_ADDRESSES
+from controller.decisions.quota_commands import CLIENT_QUOTA_KEYS, IP_QUOTA_KEYS
 from controller.metadata.mirror_state import MirrorLink
 from controller.metadata.state import GROUP, QuotaEntity
 from ottla.client import quotas
@@ -126,7 +126,7 @@ class ClientSettingsSync:
     """
 
     def __init__(
-        self, context: MirrorContext, link: MirrorLink, scope: LinkScope, *, is_trial: bool
+        self, context: MirrorContext, link: MirrorLink, scope: LinkTopicScope, *, is_trial: bool
     ) -> None:
         self._context = context
         self._link = link
@@ -224,7 +224,7 @@ class ClientSettingsSync:
         if not source_settings.is_supported:
             return
         self.group_count = len(source_settings.by_group) + len(source_settings.errors)
-        self._report_unread(source_settings)
+        self._report_unreadable_groups(source_settings)
         self._declined_marks.update(
             short_digest(_group_subject(g), local_settings.get(g, {}))
             for g in source_settings.errors
@@ -247,7 +247,7 @@ class ClientSettingsSync:
             if source_settings.by_group.get(name) and source_settings.by_group[name] != present:
                 self._declined_marks.add(short_digest(subject, present))
 
-    def _report_unread(self, source_settings: SourceGroupSettings) -> None:
+    def _report_unreadable_groups(self, source_settings: SourceGroupSettings) -> None:
         """Report the groups whose settings could not be read at the source."""
         if not source_settings.is_complete:
             self._differences.add(
@@ -257,7 +257,7 @@ class ClientSettingsSync:
         for name, code in paced(source_settings.errors.items()):
             reason = sentence(protocol_error(code, "at the source, a group"))
             if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
-                reason = missing_right_text("DescribeConfigs", "them")
+                reason = missing_permission_text("DescribeConfigs", "them")
             self._differences.add(
                 "Settings such as share.isolation.level are not copied for the groups {}: "
                 f"{reason}.",
@@ -348,14 +348,14 @@ class ClientSettingsSync:
                 raise
             reason = error.message
             if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-                reason = missing_right_text("DescribeConfigs", "the cluster")
+                reason = missing_permission_text("DescribeConfigs", "the cluster")
             self._differences.add(f"Quotas are not copied: {reason}.")
             return None
         source_quotas = {}
         for described, values in paced(listed):
             names = described.names
             entity = tuple((kind, names[kind]) for kind in QUOTA_TYPES if kind in names)
-            supported_keys = values.keys() & (QUOTAS | QUOTAS_OF_ADDRESSES)
+            supported_keys = values.keys() & (CLIENT_QUOTA_KEYS | IP_QUOTA_KEYS)
             if len(entity) < len(names) or len(supported_keys) < len(values):
                 self._differences.add(
                     "Ottla lacks a kind of quota that these have: {}.", str(described)

@@ -16,7 +16,7 @@ from typing import Final, Generic, TypeVar
 
 from broker.mirror.source import SourceError, read_topics
 from broker.mirror.syncing.source_groups import query_coordinators
-from broker.mirror.syncing.source_members import read_members
+from broker.mirror.syncing.source_members import read_active_groups
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import ClientError
@@ -24,9 +24,9 @@ from ottla.client.transactions import ActiveProducer, describe_producers, list_t
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.mirror import SourceClient
 
-ACTIVE_MS_MAX: Final = 60_000
+RECENT_ACTIVITY_WINDOW_MS: Final = 60_000
 """A client that is not a group member is listed for this long after its last change."""
-CLIENTS_MAX: Final = 500
+LISTED_CLIENTS_MAX: Final = 500
 """The most groups that are listed, and also the most producers."""
 MEMBERS_MAX: Final = 20
 Key = TypeVar("Key", bound=Hashable)
@@ -51,7 +51,7 @@ class ChangeTracker(Generic[Key]):
         return {
             key: now_ms - moved_ms
             for key, (_, moved_ms) in self._seen.items()
-            if moved_ms is not None and now_ms - moved_ms < ACTIVE_MS_MAX
+            if moved_ms is not None and now_ms - moved_ms < RECENT_ACTIVITY_WINDOW_MS
         }
 
 
@@ -68,20 +68,23 @@ def find_clients(
     `grown` and `committed` come from `ChangeTracker.recent`. The keys of `committed` are (group,
     topic).
     """
-    groups = {group.name: group for group in find_groups(cluster, topics)}
+    groups = {group.name: group for group in find_consuming_groups(cluster, topics)}
     idle: dict[str, dict[str, int]] = defaultdict(dict)
     for (group_id, topic), idle_ms in committed.items():
         if topic in topics and group_id not in groups:
             idle[group_id][topic] = idle_ms
     groups |= {name: _client("group", name, used) for name, used in idle.items()}
     producers = _find_producers(cluster, topics, grown, timestamp_ms)
-    return (*[groups[name] for name in sorted(groups)][:CLIENTS_MAX], *producers[:CLIENTS_MAX])
+    return (
+        *[groups[name] for name in sorted(groups)][:LISTED_CLIENTS_MAX],
+        *producers[:LISTED_CLIENTS_MAX],
+    )
 
 
-def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]:
+def find_consuming_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]:
     """Return the groups whose members read one of `topics`, or may do so after their rebalance."""
     faults: list[str] = []
-    by_broker = query_coordinators(cluster, read_members, faults)
+    by_broker = query_coordinators(cluster, read_active_groups, faults)
     if faults:  # a partial list would look complete
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
     clients = []
@@ -119,7 +122,7 @@ def _find_producers(
             producer
             for producer in describe_producers(cluster, partitions)
             if producer.transaction_start_offset is not None
-            or abs(timestamp_ms - producer.last_timestamp_ms) < ACTIVE_MS_MAX
+            or abs(timestamp_ms - producer.last_timestamp_ms) < RECENT_ACTIVITY_WINDOW_MS
         ]
         if producers:
             names = {

@@ -22,10 +22,10 @@ from broker.mirror.differences import (
     exclude_topics_command,
     option_command,
 )
-from broker.mirror.source import missing_right_text
-from broker.mirror.syncing.groups import CopiedGroups
+from broker.mirror.source import missing_permission_text
+from broker.mirror.syncing.groups import GroupCopyRoundResult
 from broker.mirror.syncing.local_groups import LocalGroups
-from broker.mirror.syncing.topics import TopicPlan
+from broker.mirror.syncing.topics import TopicSyncPlan
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.health.problems import named
 from ottla.protocol.calls.mirror import (
@@ -47,10 +47,10 @@ GROUPS_CONSUMED_LOCALLY_TEXT: Final = "These groups have read here"
 
 
 @dataclass(slots=True)
-class Findings:
+class SyncRoundResults:
     """The results of the latest sync rounds of topics, ACLs, settings and group offsets."""
 
-    plan: TopicPlan = field(default_factory=TopicPlan)
+    plan: TopicSyncPlan = field(default_factory=TopicSyncPlan)
     rights: list[Difference] = field(default_factory=list)
     settings: list[Difference] = field(default_factory=list)
     hidden_at_source: list[Difference] = field(default_factory=list)
@@ -61,14 +61,14 @@ class Findings:
     """The groups whose offsets the link's user may not read at the source."""
     extra_groups: set[str] = field(default_factory=set)
     """The groups with offsets here that the link has not read at the source."""
-    may_hide_groups: bool = False
+    source_may_hide_groups: bool = False
     """Whether the source may have some of `extra_groups`, without showing them."""
-    succeeded_kinds: set[str] = field(default_factory=set)
+    succeeded_round_kinds: set[str] = field(default_factory=set)
     """The kinds of round that have succeeded at least once."""
     faults: dict[str, str] = field(default_factory=dict)
     """Why the latest round of a kind has failed."""
 
-    def update_rights(self, found: list[Difference]) -> None:
+    def update_acl_differences(self, found: list[Difference]) -> None:
         """Store the differences in ACLs.
 
         If the round was not allowed to read the source's ACLs, the earlier findings are kept too.
@@ -76,7 +76,7 @@ class Findings:
         is_refused = any(difference.severity == PROBLEM for difference in found)
         self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
-    def update_groups(self, groups: CopiedGroups) -> None:
+    def update_groups(self, groups: GroupCopyRoundResult) -> None:
         """Store a round's findings on groups.
 
         If the round failed to reach a coordinator, the earlier findings are kept too.
@@ -86,7 +86,7 @@ class Findings:
         self.locally_consumed_groups |= groups.kept
         self.forbidden_groups |= groups.found.forbidden
 
-    def update_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
+    def update_local_groups(self, local: LocalGroups, groups: GroupCopyRoundResult) -> None:
         """Update `extra_groups`.
 
         If a local coordinator did not respond, the earlier ones are kept too.
@@ -108,7 +108,7 @@ class Findings:
                 yield Difference(
                     kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {fault}"
                 )
-        yield from skipped_topics(link, self.plan, schemas_topic)
+        yield from skipped_topic_differences(link, self.plan, schemas_topic)
         yield from self.hidden_at_source
         yield from self._group_differences(link)
         yield from self.rights
@@ -121,7 +121,7 @@ class Findings:
             differences.add("The link copies no offsets of groups.")
             return differences
         differences.add(
-            f"the offsets of {{}} are not copied: {missing_right_text('Describe', 'these groups')}",
+            f"the offsets of {{}} are not copied: {missing_permission_text('Describe', 'these groups')}",
             *self.forbidden_groups,
             severity=PROBLEM,
             remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",
@@ -135,7 +135,9 @@ class Findings:
             f"{delete_groups_command(sorted(self.locally_consumed_groups))} here.",
         )
         extra = self.extra_groups - self.locally_consumed_groups
-        hidden = {name for name in extra if self.may_hide_groups and link.selects_group(name)}
+        hidden = {
+            name for name in extra if self.source_may_hide_groups and link.selects_group(name)
+        }
         differences.add(
             "The source may hide these groups, so their offsets here may be outdated: {}.",
             *hidden,
@@ -154,7 +156,9 @@ class Findings:
         return differences
 
 
-def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Iterator[Difference]:
+def skipped_topic_differences(
+    link: MirrorLink, plan: TopicSyncPlan, schemas_topic: str
+) -> Iterator[Difference]:
     """Yield one difference for each reason why selected topics cannot be copied."""
     by_reason = defaultdict(list)
     for name, reason in sorted(plan.skipped.items()):
@@ -172,6 +176,6 @@ def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Ite
         )
 
 
-def plan_differences(plan: TopicPlan) -> Iterator[Difference]:
+def plan_differences(plan: TopicSyncPlan) -> Iterator[Difference]:
     yield from plan.topics_in_one_cluster_only
     yield from as_notes(SETTINGS, plan.notes.sentences())

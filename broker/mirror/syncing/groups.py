@@ -20,17 +20,17 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 from broker.mirror.source import Source
 from broker.mirror.syncing.source_groups import (
     Commits,
-    SourceGroups,
+    SourceGroupOffsets,
     forbidden_group_text,
     read_groups,
 )
 from broker.mirror.syncing.topics import is_recreated, mirroring_topics
-from broker.replication.remote_ends import PARTITIONS_MAX
-from broker.shares.state.interfaces import ShareKey, ShareState
+from broker.replication.remote_ends import QUERIED_PARTITIONS_MAX
+from broker.shares.state.interfaces import SharePartitionKey, ShareState
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import sentence
@@ -51,19 +51,19 @@ _STORE_CALL: Final = "groups.store"
 _CONFIRM_CALL: Final = "groups.confirm"
 
 
-class GroupCopy(NamedTuple):
+class GroupOffsetsToCopy(NamedTuple):
     """The offsets of one group, as they are sent to its coordinator."""
 
     group_id: str
     is_share: bool
-    offsets: list[OffsetCopy]
+    offsets: list[MirroredOffsetUpdate]
 
 
 @dataclass(slots=True)
-class CopiedGroups:
+class GroupCopyRoundResult:
     """The result of one round of copying group offsets."""
 
-    found: SourceGroups = field(default_factory=SourceGroups)
+    found: SourceGroupOffsets = field(default_factory=SourceGroupOffsets)
     """The groups and offsets that were read at the source."""
     names: Collection[str] = ()
     """The topics that were read."""
@@ -89,7 +89,7 @@ class CopiedGroups:
         return is_exact and self.found.offsets.get(group_id) == commits
 
 
-class GroupCopier:
+class GroupOffsetCopier:
     """Copies group offsets.
 
     Each broker has one: the runner calls `copy`, and all serve its calls.
@@ -106,8 +106,8 @@ class GroupCopier:
         source: Source,
         drained: Collection[str] | None = None,
         *,
-        previous: CopiedGroups | None = None,
-    ) -> CopiedGroups:
+        previous: GroupCopyRoundResult | None = None,
+    ) -> GroupCopyRoundResult:
         """Copy the group offsets in all topics, or only in `drained`, whose records are all copied.
 
         Raises ProtocolError. Call this under `run_coroutine`, so that its long loops yield to the
@@ -117,10 +117,10 @@ class GroupCopier:
         copies = mirroring_topics(context, link.name)
         names = copies.keys() & (copies if drained is None else drained)
         if not names:
-            return CopiedGroups()
+            return GroupCopyRoundResult()
         now_ms = context.clock.now_ms()
         if previous is None or previous.topics != copies or now_ms >= previous.next_full_round_ms:
-            previous = CopiedGroups(next_full_round_ms=now_ms + FULL_ROUND_INTERVAL_MS)
+            previous = GroupCopyRoundResult(next_full_round_ms=now_ms + FULL_ROUND_INTERVAL_MS)
         is_full = not previous.topics
         source_groups = await source.call(
             read_groups,
@@ -134,7 +134,7 @@ class GroupCopier:
             for group_id, commits in paced(source_groups.offsets.items())
             if not previous.has_stored(group_id, commits)
         }
-        result = CopiedGroups(
+        result = GroupCopyRoundResult(
             source_groups,
             names,
             faults=[*source_groups.faults],
@@ -161,24 +161,24 @@ class GroupCopier:
         ends = await (source.offsets(partitions) if is_final else self._high_watermarks(partitions))
         if ends:
             await context.groups.topic.ensure()
-        by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
+        by_broker: dict[int | None, list[GroupOffsetsToCopy]] = defaultdict(list)
         for group_id, commits in changed_groups.items():
             offsets = [
-                OffsetCopy(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])
+                MirroredOffsetUpdate(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])
                 for key, commit in paced(commits.items())
                 if key in ends
             ]
             if any(offset.offset > offset.end_offset for offset in offsets):
                 result.groups_ahead_of_copied_records.add(group_id)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
-                group = GroupCopy(group_id, group_id in source_groups.shares, offsets)
+                group = GroupOffsetsToCopy(group_id, group_id in source_groups.shares, offsets)
                 by_broker[owner.leader_id].append(group)
         await asyncio.gather(*(self._send(link, *item, result) for item in by_broker.items()))
         if not result.faults and not is_final:
             incomplete = (names - valid_topics) | {name for name, _ in partitions - ends.keys()}
             result.topics = {name: copies[name] for name in copies.keys() - incomplete}
             if is_full:
-                await self._send_confirmation(result.topics)
+                await self._announce_offsets_up_to_date(result.topics)
         return result
 
     async def _high_watermarks(
@@ -192,13 +192,19 @@ class GroupCopier:
                 ends[key] = local.high_watermark
             else:
                 remote.append(key)
-        for start in range(0, len(remote), PARTITIONS_MAX):
-            bounds = await self._context.remote_ends.ask(remote[start : start + PARTITIONS_MAX])
+        for start in range(0, len(remote), QUERIED_PARTITIONS_MAX):
+            bounds = await self._context.remote_ends.ask(
+                remote[start : start + QUERIED_PARTITIONS_MAX]
+            )
             ends.update((key, end) for key, (_, end) in bounds.items())
         return ends
 
     async def _send(
-        self, link: MirrorLink, broker_id: int | None, groups: list[GroupCopy], result: CopiedGroups
+        self,
+        link: MirrorLink,
+        broker_id: int | None,
+        groups: list[GroupOffsetsToCopy],
+        result: GroupCopyRoundResult,
     ) -> None:
         """Send the groups to their coordinator, and add its faults and kept groups to `result`."""
         if broker_id is None:
@@ -221,7 +227,7 @@ class GroupCopier:
                 senders.create_task(send())
                 await asyncio.sleep(0)  # start one sender in each iteration of the event loop
 
-    async def _send_confirmation(self, topics: Collection[str]) -> None:
+    async def _announce_offsets_up_to_date(self, topics: Collection[str]) -> None:
         """Tell all coordinators that the group offsets in these topics are up to date."""
 
         async def send(broker_id: int) -> None:
@@ -246,13 +252,15 @@ class GroupCopier:
         result: dict[str, list[str]] = {"kept": [], "faults": []}
 
         async def store(group_id: str, is_share: bool, rows: list[Any]) -> None:
-            offsets = [OffsetCopy(*row) for row in rows]
+            offsets = [MirroredOffsetUpdate(*row) for row in rows]
             try:
                 async with asyncio.timeout(STORE_SECONDS_MAX):
                     if is_share:
-                        is_equal = await self._store_share(link, group_id, offsets)
+                        is_equal = await self._store_share_group_offsets(link, group_id, offsets)
                     else:
-                        is_equal = await self._context.groups.copy_offsets(group_id, offsets)
+                        is_equal = await self._context.groups.store_mirrored_offsets(
+                            group_id, offsets
+                        )
             except (ProtocolError, TimeoutError) as error:
                 result["faults"].append(f"group '{group_id}' is not stored: {sentence(error)}")
             else:
@@ -262,8 +270,8 @@ class GroupCopier:
         await asyncio.gather(*(store(*group) for group in json.loads(arguments[1])))
         return result
 
-    async def _store_share(
-        self, link: MirrorLink, group_id: str, offsets: Sequence[OffsetCopy]
+    async def _store_share_group_offsets(
+        self, link: MirrorLink, group_id: str, offsets: Sequence[MirroredOffsetUpdate]
     ) -> bool:
         """Store a share group's start offsets.
 
@@ -278,7 +286,7 @@ class GroupCopier:
             # A `period` is the time at which the mirroring of the topic began.
             if view.mirror_period_by_topic.get(copy.topic) != copy.period:
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
-            key = ShareKey(group_id, view.topics[copy.topic][0], copy.partition)
+            key = SharePartitionKey(group_id, view.topics[copy.topic][0], copy.partition)
             state = states.get(key, ShareState(0, None))
             if (offset := copy.capped_offset(state.start_offset)) == state.start_offset:
                 continue
@@ -299,9 +307,9 @@ class GroupCopier:
         return is_equal
 
 
-def split_into_calls(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
+def split_into_calls(groups: Sequence[GroupOffsetsToCopy]) -> Iterator[list[GroupOffsetsToCopy]]:
     """Split the groups into parts that each fit one call. A large group spans several parts."""
-    part: list[GroupCopy] = []
+    part: list[GroupOffsetsToCopy] = []
     count = length = 0
     for group in groups:
         for offset in group.offsets:

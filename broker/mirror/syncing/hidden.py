@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from broker.mirror.differences import Differences, as_notes, exclude_topics_command
-from broker.mirror.source import missing_right_text
+from broker.mirror.source import missing_permission_text
 from broker.mirror.syncing.source_groups import hidden_groups_notes
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration.hidden import hides
@@ -35,7 +35,7 @@ def find_topics_and_groups_hidden_at_source(
     differences = Differences(TOPICS)
     has_wildcard = any(not {*pattern}.isdisjoint("*?[") for pattern in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
-        reason = missing_right_text("Describe", "some topics")
+        reason = missing_permission_text("Describe", "some topics")
         if link.excluded_topics or {*link.topics} - {"*"}:
             differences.add(f"Topics that match the patterns may be hidden: {reason}.")
         else:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 DIGESTS_MAX: Final = 2_000
 FINDINGS_LENGTH_MAX: Final = 32 << 10
 ATTEMPTS_MAX: Final = 3
-CATCH_UP_MS: Final = 10_000
+METADATA_CATCH_UP_MS: Final = 10_000
 
 
 def short_digest(*parts: object) -> str:
@@ -115,7 +115,7 @@ async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[s
         except ProtocolError as error:
             if error.code is not ErrorCode.INVALID_UPDATE_VERSION or attempt == ATTEMPTS_MAX:
                 raise
-        await context.controller.catch_up.wait(CATCH_UP_MS)
+        await context.controller.catch_up.wait(METADATA_CATCH_UP_MS)
 
 
 def _with_notes(link: MirrorLink, notes: Mapping[str, str]) -> MirrorLink:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 CALL_MS_MAX: Final = 3_000
 GROUPS_AT_ONCE: Final = 50
-_COUNT_CALL: Final = "groups.count"
+_COUNT_OFFSETS_CALL: Final = "groups.count"
 
 
 @dataclass(slots=True)
@@ -43,7 +43,7 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
     async def read_from_broker(broker_id: int) -> None:
         try:
             counts, consumed_locally = await context.call(
-                broker_id, _COUNT_CALL, [*topics], CALL_MS_MAX
+                broker_id, _COUNT_OFFSETS_CALL, [*topics], CALL_MS_MAX
             )
         # The broker is down, is loading its groups, or has an earlier release.
         except ProtocolError:
@@ -58,8 +58,10 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
     return local_groups
 
 
-def serve_local_groups(context: MirrorContext) -> None:
-    context.serve(_COUNT_CALL, lambda topics: run_coroutine(_count_offsets(context, {*topics})))
+def register_offset_count_handler(context: MirrorContext) -> None:
+    context.serve(
+        _COUNT_OFFSETS_CALL, lambda topics: run_coroutine(_count_offsets(context, {*topics}))
+    )
 
 
 async def _count_offsets(

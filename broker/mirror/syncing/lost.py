@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from broker.mirror.source import Source
-from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.scope import LinkTopicScope
 from broker.mirror.syncing.topics import is_recreated
 from controller.metadata.mirror_state import MirrorLink, MirrorState
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 
 async def with_lost_topics(
-    context: MirrorContext, link: MirrorLink, source: Source, scope: LinkScope
-) -> LinkScope:
+    context: MirrorContext, link: MirrorLink, source: Source, scope: LinkTopicScope
+) -> LinkTopicScope:
     """Return the scope with the topics that the source has lost. Raises SourceError."""
     originals, lost = (await source.topics()).found, []
     for copy in context.state.topics_of_link(link.name):

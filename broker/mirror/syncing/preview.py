@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 from broker.archive.notes import join_names
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, missing_right_text
+from broker.mirror.source import Source, missing_permission_text
 from broker.mirror.syncing.client_settings import ClientSettingsSync
 from broker.mirror.syncing.findings import plan_differences
 from broker.mirror.syncing.hidden import find_topics_and_groups_hidden_at_source
-from broker.mirror.syncing.rights import sync_rights
-from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.rights import sync_acls
+from broker.mirror.syncing.scope import LinkTopicScope
 from broker.mirror.syncing.source_groups import read_groups
 from broker.mirror.syncing.topics import TopicSync, mirroring_topics, unreadable_topics
 from controller.metadata.mirror_state import MirrorLink
@@ -43,7 +43,7 @@ class Preview:
     notes: list[str]
 
 
-async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
+async def preview_link(context: MirrorContext, link: MirrorLink) -> Preview:
     """Return what a link would do, even if it is not stored. Raises SourceError."""
     with contextlib.closing(Source(link)) as source:
         return await run_coroutine(_preview(context, link, source))
@@ -62,9 +62,9 @@ async def compare_client_settings(
     group_ids: Collection[str] = ()
     if link.syncs_groups:
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
-        differences += [_copy_failure(OFFSETS, fault) for fault in groups.faults[:1]]
+        differences += [_not_copied_difference(OFFSETS, fault) for fault in groups.faults[:1]]
         group_ids = groups.offsets
-    scope = LinkScope.of(
+    scope = LinkTopicScope.of(
         context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal
     )
     if is_reversal:
@@ -73,17 +73,17 @@ async def compare_client_settings(
         moved.add(text, *group_ids, severity=WARNING)
         differences += moved
     try:
-        differences += await sync_rights(context, link, source, scope, is_trial=True)
+        differences += await sync_acls(context, link, source, scope, is_trial=True)
     except ProtocolError as error:
-        differences.append(_copy_failure(RIGHTS, sentence(error)))
+        differences.append(_not_copied_difference(RIGHTS, sentence(error)))
     try:
         differences += await ClientSettingsSync(context, link, scope, is_trial=True).sync(source)
     except ProtocolError as error:
-        differences.append(_copy_failure(SETTINGS, sentence(error)))
+        differences.append(_not_copied_difference(SETTINGS, sentence(error)))
     return differences
 
 
-def _copy_failure(kind: str, reason: str) -> Difference:
+def _not_copied_difference(kind: str, reason: str) -> Difference:
     return Difference(kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {reason}")
 
 
@@ -91,7 +91,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     sync = TopicSync(context)
     listing = await sync.list_topics(link, source)
     link = replace(link, source_cluster_id=listing.cluster_id)
-    notes = await source.call(_check_brokers)
+    notes = await source.call(_unreachable_broker_notes)
     plan = await sync.plan(link, source, listing)
     names = sorted(
         {topic.name for topic in plan.new}
@@ -99,7 +99,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     )
     if forbidden := await source.call(unreadable_topics, names):
         notes.append(
-            f"Records cannot be copied: {missing_right_text('Read', join_names(forbidden))}."
+            f"Records cannot be copied: {missing_permission_text('Read', join_names(forbidden))}."
         )
     if not listing.found:
         notes.append("The source has no topic on which the link's user has the right Describe.")
@@ -109,7 +109,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     return Preview(listing.cluster_id, names, plan.skipped, notes)
 
 
-def _check_brokers(cluster: Cluster) -> list[str]:
+def _unreachable_broker_notes(cluster: Cluster) -> list[str]:
     """Return a note if a broker is unreachable. The bootstrap address may work even then."""
     try:
         cluster.for_brokers(sorted(cluster.brokers), cluster.connection)

@@ -15,17 +15,17 @@ from dataclasses import astuple
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import Differences, option_command
-from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.source import Source, SourceError, missing_permission_text
 from broker.mirror.syncing.link_notes import notes_for_digests, store_notes
 from broker.mirror.syncing.lost import with_lost_topics
 from broker.mirror.syncing.rights_plan import (
-    RightsPlan,
+    AclChangePlan,
     acls_exposing_renamed_copies,
     covered_topics,
     denials_for_renamed_topic,
-    plan_rights,
+    plan_acl_changes,
 )
-from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
+from broker.mirror.syncing.scope import LinkTopicScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration.acls import describe_acls
 from ottla.client.administration.users import describe_users
@@ -45,8 +45,13 @@ TIMEOUT_MS: Final = 15_000
 _SPECIAL_PRINCIPALS: Final = (WILDCARD, "ANONYMOUS")
 
 
-async def sync_rights(
-    context: MirrorContext, link: MirrorLink, source: Source, scope: LinkScope, *, is_trial: bool
+async def sync_acls(
+    context: MirrorContext,
+    link: MirrorLink,
+    source: Source,
+    scope: LinkTopicScope,
+    *,
+    is_trial: bool,
 ) -> list[Difference]:
     """Copy the rights once, and return what still differs. Raises ProtocolError."""
     differences, source_acls = Differences(RIGHTS), None
@@ -57,7 +62,7 @@ async def sync_rights(
         source_acls = await source.call(describe_acls, AclFilter())
     except SourceError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-            text = f"rights are not copied: {missing_right_text('Describe', 'the cluster')}"
+            text = f"rights are not copied: {missing_permission_text('Describe', 'the cluster')}"
             differences.add(
                 text, severity=PROBLEM, remedy=f"or use {option_command(link, '--no-rights')}"
             )
@@ -74,7 +79,7 @@ async def sync_rights(
     elif source_acls is not None and context.has_authorizer:
         local_acls = [*context.state.acls]
         plan = await asyncio.to_thread(
-            plan_rights, link, source_acls, local_acls, scope, differences
+            plan_acl_changes, link, source_acls, local_acls, scope, differences
         )
         # Before removing anything, plan again with the topics that the source has lost. A rebuilt
         # source lacks ACLs that nobody has revoked.
@@ -84,7 +89,7 @@ async def sync_rights(
                 Differences(RIGHTS),
             )
             plan = await asyncio.to_thread(
-                plan_rights, link, source_acls, local_acls, scope, differences
+                plan_acl_changes, link, source_acls, local_acls, scope, differences
             )
         principals.update(plan.principals)
         if is_trial:
@@ -102,7 +107,7 @@ async def sync_rights(
                 "them to everybody here: {}.",
                 *({*scope.mirrored} - guarded),
             )
-    _report_users(context, link, principals, differences)
+    _report_missing_users(context, link, principals, differences)
     return [*differences]
 
 
@@ -130,7 +135,7 @@ async def report_acls_exposing_renamed_copies(context: MirrorContext) -> Differe
     return differences
 
 
-def _report_plan(link: MirrorLink, plan: RightsPlan, differences: Differences) -> None:
+def _report_plan(link: MirrorLink, plan: AclChangePlan, differences: Differences) -> None:
     """Report what a dry run would add and remove."""
     removal = "The source lacks these rights, so the link removes them here: {}."
     remedy = "To keep one, add it at the source."
@@ -141,7 +146,7 @@ def _report_plan(link: MirrorLink, plan: RightsPlan, differences: Differences) -
         differences.add(addition, *map(str, paced(plan.added)), severity=WARNING, remedy=remedy)
 
 
-def _report_users(
+def _report_missing_users(
     context: MirrorContext, link: MirrorLink, principals: Collection[str], differences: Differences
 ) -> None:
     """Report the source's users that have no password here, and its groups of users."""
@@ -164,7 +169,7 @@ def _report_users(
 
 
 async def _apply_plan(
-    context: MirrorContext, link: MirrorLink, plan: RightsPlan, scope: LinkScope
+    context: MirrorContext, link: MirrorLink, plan: AclChangePlan, scope: LinkTopicScope
 ) -> None:
     for adds, entries in plan.steps():
         scope.check_current(context, link)

@@ -40,7 +40,7 @@ from broker.mirror.syncing.link_notes import (
     digests_of_uncopied_entries,
     short_digest,
 )
-from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
+from broker.mirror.syncing.scope import LinkTopicScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
@@ -80,7 +80,7 @@ _KEPT_AFTER_PROMOTION_TEXT: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class RightsPlan:
+class AclChangePlan:
     """The ACLs to add and to remove in this cluster."""
 
     added: Collection[Acl]
@@ -104,19 +104,19 @@ class RightsPlan:
                 yield adds, selected
 
 
-def plan_rights(
+def plan_acl_changes(
     link: MirrorLink,
     source_acls: Iterable[Acl],
     local_acls: Iterable[Acl],
-    scope: LinkScope,
+    scope: LinkTopicScope,
     found: Differences,
-) -> RightsPlan:
+) -> AclChangePlan:
     """Plan which entries to add and remove. Raises POLICY_VIOLATION if there are too many."""
     return _Planner(link, {*source_acls}, {*local_acls}, scope, found).plan()
 
 
 class _Planner:
-    """Computes a `RightsPlan` from the source's ACLs and the local ones.
+    """Computes a `AclChangePlan` from the source's ACLs and the local ones.
 
     `scope` divides the local topics. The link copies `mirrored`, and the source has deleted or
     recreated those in `lost`. `others` are the remaining local topics, of which applications use
@@ -128,7 +128,7 @@ class _Planner:
         link: MirrorLink,
         source_acls: set[Acl],
         local_acls: set[Acl],
-        scope: LinkScope,
+        scope: LinkTopicScope,
         found: Differences,
     ) -> None:
         self._link = link
@@ -137,7 +137,9 @@ class _Planner:
         self._scope = scope
         self._differences = found
         self._user = f"User:{link.security.user}"
-        administrators = {acl.principal for acl in local_acls if _is_admin_right(acl)} - {EVERYONE}
+        administrators = {acl.principal for acl in local_acls if _allows_cluster_alter(acl)} - {
+            EVERYONE
+        }
         self._local_principals = administrators | {self._user}
         self._application_principals = {
             acl.principal
@@ -146,7 +148,7 @@ class _Planner:
         }
         """The principals that this cluster's administrator has allowed to use other topics."""
 
-    def plan(self) -> RightsPlan:
+    def plan(self) -> AclChangePlan:
         wanted = self._wanted_acls()
         added = {acl for acl in wanted - self._local_acls if self._may_change(acl)}
         extra = {*filter(self._is_synced, self._local_acls - wanted - self._source_acls)}
@@ -166,11 +168,11 @@ class _Planner:
             self._check_count(added)
         resulting_acls = (self._local_acls | added) - removed
         local_only = resulting_acls - wanted - self._source_acls - kept.keys()
-        removed -= self._needed_denials(removed, local_only, self._source_acls - resulting_acls)
+        removed -= self._denials_to_keep(removed, local_only, self._source_acls - resulting_acls)
         added |= self._initial_link_user_rights()
         self._report_local(added)
         self._report_lost_denials(wanted)
-        return RightsPlan(
+        return AclChangePlan(
             added=added - self._local_acls,
             removed=removed,
             principals={acl.principal for acl in wanted},
@@ -295,7 +297,7 @@ class _Planner:
         for acl in self._source_acls - wanted:
             if _is_denial(acl) and not self._is_cluster_specific(acl):
                 parts = [
-                    *_denial_parts_within(acl, patterns),
+                    *_denial_parts_within_patterns(acl, patterns),
                     *(literal_acl(acl, n) for n in covered_topics(acl, names)),
                 ]
                 wanted.update(part for part in parts if not covered_topics(part, scope.others))
@@ -380,7 +382,7 @@ class _Planner:
             for link in self._scope.other_links
         )
 
-    def _needed_denials(
+    def _denials_to_keep(
         self, removed: set[Acl], local_only: set[Acl], missing: set[Acl]
     ) -> set[Acl]:
         """Return the removed denials that limit a `local_only` right or may replace a `missing`
@@ -480,7 +482,7 @@ def topics_denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str
     )
 
 
-def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
+def describe_write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
     """Return the cause and the remedy if nobody may write to some of the sorted `topics`.
 
     An operator may deny all writes to stop a cluster's producers before a switch. A reversal does
@@ -517,7 +519,7 @@ def denials_for_renamed_topic(acls: Iterable[Acl], name: str, aside_name: str) -
     return [*{literal_acl(acl, aside_name) for acl in lost}]
 
 
-def rights_gained_by_rename(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
+def acls_gained_by_rename(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
     """Return the rights that cover a topic's new name, but not its former name."""
     rights = (acl for acl in acls if not _is_denial(acl) and covered_topics(acl, [aside_name]))
     return [
@@ -533,8 +535,8 @@ def acls_exposing_renamed_copies(acls: Collection[Acl], topics: Iterable[str]) -
     for name in topics:
         if is_set_aside_name(name) and (former_name := name.rpartition(".stopped-")[0]):
             denials = [acl for acl in acls if _is_denial(acl) and covered_topics(acl, [name])]
-            for right in rights_gained_by_rename(acls, former_name, name):
-                if not any(_includes_access(denial, right) for denial in denials):
+            for right in acls_gained_by_rename(acls, former_name, name):
+                if not any(_covers_clients_and_operations(denial, right) for denial in denials):
                     yield right
 
 
@@ -572,7 +574,7 @@ def _cancelling_denials(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
     """
     related = [acl for acl in granted if _overlaps(right, acl)]
     operations = (right.operation, Operation.ALL)
-    if any(_includes_access(acl, right) for acl in related):
+    if any(_covers_clients_and_operations(acl, right) for acl in related):
         return []
     is_implied = right.operation in (Operation.ALL, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
     if _matches_many_users(right.principal) or any(
@@ -585,7 +587,7 @@ def _cancelling_denials(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
     return [denial, replace(denial, operation=implied)] if implied and not related else [denial]
 
 
-def _includes_access(wide: Acl, narrow: Acl) -> bool:
+def _covers_clients_and_operations(wide: Acl, narrow: Acl) -> bool:
     """Return whether `wide` applies to all clients and operations to which `narrow` applies."""
     return (
         wide.principal in (narrow.principal, EVERYONE)
@@ -602,7 +604,7 @@ def _is_denial(acl: Acl) -> bool:
     return acl.permission is AclPermission.DENY
 
 
-def _is_admin_right(acl: Acl) -> bool:
+def _allows_cluster_alter(acl: Acl) -> bool:
     may_alter = acl.operation in (Operation.ALTER, Operation.ALL)
     return acl.resource is ResourceType.CLUSTER and may_alter and not _is_denial(acl)
 
@@ -642,7 +644,7 @@ def _literal_prefix(pattern: str) -> str:
     return re.split(r"[*?\[]", pattern)[0]
 
 
-def _denial_parts_within(
+def _denial_parts_within_patterns(
     denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]
 ) -> list[Acl]:
     """Return the parts of a denial that the patterns cover.

@@ -22,13 +22,17 @@ from broker.mirror.differences import Differences
 from broker.mirror.source import Source, read_topics
 from broker.mirror.syncing.client_settings import ClientSettingsSync
 from broker.mirror.syncing.clients import ChangeTracker, find_clients
-from broker.mirror.syncing.findings import STILL_COPYING_TEXT, SYNC_STATE_UNKNOWN_TEXT, Findings
-from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
+from broker.mirror.syncing.findings import (
+    STILL_COPYING_TEXT,
+    SYNC_STATE_UNKNOWN_TEXT,
+    SyncRoundResults,
+)
+from broker.mirror.syncing.groups import GroupCopyRoundResult, GroupOffsetCopier
 from broker.mirror.syncing.hidden import find_topics_and_groups_hidden_at_source
 from broker.mirror.syncing.link_notes import findings_note, store_notes, stored_findings
-from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
-from broker.mirror.syncing.rights import report_acls_exposing_renamed_copies, sync_rights
-from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.local_groups import read_local_groups, register_offset_count_handler
+from broker.mirror.syncing.rights import report_acls_exposing_renamed_copies, sync_acls
+from broker.mirror.syncing.scope import LinkTopicScope
 from broker.mirror.syncing.source_groups import hidden_groups_notes, read_groups
 from broker.mirror.syncing.topics import TopicSync, mirroring_topics
 from controller.metadata.mirror_state import MirrorLink
@@ -68,18 +72,18 @@ PAUSE_MS_MAX: Final = 30_000
 """The longest pause between rounds. The pause grows with a round's size, not with its duration,
 which is mostly waiting for the source.
 """
-CLIENTS_SECONDS_MAX: Final = 4.0
+CLIENT_SEARCH_WAIT_SECONDS: Final = 4.0
 """How long `clients` waits for the search for applications that still use the source."""
-CLIENTS_AGE_MS_MAX: Final = 30_000
+CLIENT_LIST_AGE_MS_MAX: Final = 30_000
 
 
-class Runners:
+class LinkRunnerRegistry:
     """The `LinkRunner` of each link that this broker runs."""
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
-        self._groups = GroupCopier(context)
-        serve_local_groups(context)
+        self._groups = GroupOffsetCopier(context)
+        register_offset_count_handler(context)
         self.running: dict[str, LinkRunner] = {}
 
     def of(self, name: str) -> LinkRunner:
@@ -103,7 +107,7 @@ class Runners:
 class LinkRunner:
     """Runs the periodic sync rounds of one link, and keeps their latest findings."""
 
-    def __init__(self, context: MirrorContext, name: str, copier: GroupCopier) -> None:
+    def __init__(self, context: MirrorContext, name: str, copier: GroupOffsetCopier) -> None:
         self._context = context
         self._name = name
         self._copier = copier
@@ -114,11 +118,11 @@ class LinkRunner:
         # one.
         self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
         self._settings_lock = asyncio.Lock()
-        self._findings = Findings()
+        self._findings = SyncRoundResults()
         if (link := context.state.mirror_links.get(name)) is not None:
             self._findings.rights = stored_findings(link, RIGHTS)
             self._findings.settings = stored_findings(link, SETTINGS)
-        self.groups = CopiedGroups()
+        self.groups = GroupCopyRoundResult()
         self._synced_ms: dict[str, int] = {}
         """When a round of each kind last succeeded."""
         self._local_groups_read_ms = -LOCAL_GROUPS_INTERVAL_MS
@@ -167,7 +171,7 @@ class LinkRunner:
             return []
         if self.is_syncing and not (is_final or self._findings.faults):
             general.add(STILL_COPYING_TEXT)
-        if (self.error or link.is_paused) and not self._findings.succeeded_kinds >= {
+        if (self.error or link.is_paused) and not self._findings.succeeded_round_kinds >= {
             RIGHTS,
             SETTINGS,
         }:
@@ -189,7 +193,7 @@ class LinkRunner:
                     self._repeat(self._sync_settings, lambda: self._settings_pause_ms)
                 )
                 tasks.create_task(self._repeat(self._watch_end_offsets, self._end_offsets_pause_ms))
-                tasks.create_task(self._watch_late_commits())
+                tasks.create_task(self._watch_uncopied_topic_commits())
         finally:
             self._is_closed = True
             if self._client_search is not None:
@@ -206,7 +210,7 @@ class LinkRunner:
         counts_before = self._partition_counts(topics)
         sources = map(self._source, ("topics", "groups", "settings"))
         await gather_or_cancel(*(source.confirmed_topics(topics) for source in sources))
-        groups: CopiedGroups
+        groups: GroupCopyRoundResult
         groups, *_ = await gather_or_cancel(
             self._final_group_sync(topics),
             self._sync_topics(topics),
@@ -225,11 +229,11 @@ class LinkRunner:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
         return groups.kept
 
-    async def _final_group_sync(self, topics: Collection[str]) -> CopiedGroups:
+    async def _final_group_sync(self, topics: Collection[str]) -> GroupCopyRoundResult:
         async with self._groups_lock:
             link = self._context.link(self._name)
             if not (link.syncs_groups and topics):
-                return CopiedGroups()
+                return GroupCopyRoundResult()
             groups = await self._copier.copy(link, self._source("groups"), topics)
             # The coordinators may now differ from what `self.groups` remembers.
             self.groups.next_full_round_ms = 0
@@ -244,8 +248,10 @@ class LinkRunner:
         """
         if self._client_search is None or self._client_search.done():
             self._client_search = asyncio.create_task(self._find_clients())
-        await asyncio.wait([self._client_search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
-        is_old = self._context.clock.now_ms() - self._clients_ms > CLIENTS_AGE_MS_MAX
+        await asyncio.wait(
+            [self._client_search], timeout=0 if self.error else CLIENT_SEARCH_WAIT_SECONDS
+        )
+        is_old = self._context.clock.now_ms() - self._clients_ms > CLIENT_LIST_AGE_MS_MAX
         return None if self.error or is_old else self._clients
 
     async def _repeat(
@@ -259,10 +265,10 @@ class LinkRunner:
         while (link := context.state.mirror_links.get(self._name)) is not None:
             if link.is_paused or link.is_promoted:
                 if link.is_promoted:
-                    self._findings = Findings()
+                    self._findings = SyncRoundResults()
                 self._findings.faults.clear()
                 self._synced_ms.clear()
-                self.groups = CopiedGroups()
+                self.groups = GroupCopyRoundResult()
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported the error
                     await run_coroutine(step())
@@ -290,7 +296,7 @@ class LinkRunner:
             link, source = self._context.link(self._name), self._source("topics")
             with self._record_outcome(TOPICS):
                 plan = await self._topics.sync(
-                    link, source, drained, before_creation=self._sync_rights
+                    link, source, drained, before_creation=self._sync_acls
                 )
                 names = [*mirroring_topics(self._context, link.name)]
                 self._findings.hidden_at_source = await source.call(
@@ -300,7 +306,7 @@ class LinkRunner:
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
             self._findings.plan = plan
 
-    async def _sync_rights(self, new_topics: Collection[str]) -> None:
+    async def _sync_acls(self, new_topics: Collection[str]) -> None:
         """Copy the ACLs. This runs before `new_topics` are created.
 
         Otherwise a local wildcard or prefix ACL would grant access to a new topic until the next
@@ -311,10 +317,12 @@ class LinkRunner:
             self._context.link(self._name),
             self._source("topics"),
         )
-        scope = LinkScope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
+        scope = LinkTopicScope.of(
+            context, link, new_topics=new_topics, groups=self.groups.found.offsets
+        )
         with contextlib.suppress(ProtocolError), self._record_outcome(RIGHTS):
-            differences = await sync_rights(context, link, source, scope, is_trial=False)
-            self._findings.update_rights(
+            differences = await sync_acls(context, link, source, scope, is_trial=False)
+            self._findings.update_acl_differences(
                 [*differences, *await report_acls_exposing_renamed_copies(context)]
             )
             await store_notes(context, link, findings_note(RIGHTS, self._findings.rights))
@@ -322,7 +330,7 @@ class LinkRunner:
     async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:
         async with self._settings_lock:
             link, source = self._context.link(self._name), self._source("settings")
-            scope = LinkScope.of(
+            scope = LinkTopicScope.of(
                 self._context, link, groups={*self.groups.found.offsets, *group_ids}
             )
             settings = ClientSettingsSync(self._context, link, scope, is_trial=False)
@@ -339,7 +347,7 @@ class LinkRunner:
             link, clock = self._context.link(self._name), self._context.clock
             with self._record_outcome(OFFSETS):
                 if not link.syncs_groups:
-                    self.groups = CopiedGroups()
+                    self.groups = GroupCopyRoundResult()
                     return
                 self.groups = await self._copier.copy(
                     link, self._source("groups"), previous=self.groups
@@ -350,7 +358,7 @@ class LinkRunner:
                 if failures := self.groups.failures:
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, failures[0])
 
-    async def _update_group_findings(self, groups: CopiedGroups, *, counts: bool) -> None:
+    async def _update_group_findings(self, groups: GroupCopyRoundResult, *, counts: bool) -> None:
         """Store a round's findings.
 
         With `counts`, also count the offsets at the local coordinators.
@@ -361,7 +369,7 @@ class LinkRunner:
             self._findings.update_local_groups(local, groups)
             if self._findings.extra_groups:
                 notes = await self._source("groups").call(hidden_groups_notes)
-                self._findings.may_hide_groups = bool(notes)
+                self._findings.source_may_hide_groups = bool(notes)
             self._local_groups_read_ms = (
                 self._context.clock.now_ms() if groups.names else self._local_groups_read_ms
             )
@@ -383,7 +391,7 @@ class LinkRunner:
 
         await self._source("clients").call(read)
 
-    async def _watch_late_commits(self) -> None:
+    async def _watch_uncopied_topic_commits(self) -> None:
         """Watch the source's commits in topics that are not copied, which the group rounds omit."""
 
         def read(cluster: Cluster, link: MirrorLink, names: set[str]) -> None:
@@ -425,7 +433,7 @@ class LinkRunner:
                 logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
             self._findings.faults[part] = sentence(error)
             raise
-        self._findings.succeeded_kinds.add(part)
+        self._findings.succeeded_round_kinds.add(part)
         self._synced_ms[part] = self._context.clock.now_ms()
         if self._findings.faults.pop(part, None) is not None:
             logger.info("mirror %s copies %s again", self._name, part)

@@ -20,11 +20,11 @@ from ottla.core.errors import ErrorCode, ProtocolError
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-LEFT_BEHIND_NOTE: Final = "reversal.left"
+LEFT_BEHIND_NOTE_KEY: Final = "reversal.left"
 """The note that marks a topic that was promoted before the latest reversal and is not followed."""
-SET_ASIDE_NOTE: Final = "reversal.aside"
+SET_ASIDE_NOTE_KEY: Final = "reversal.aside"
 """The note on a copy that replaces a diverged topic."""
-_SET_ASIDE_NAME: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
+_SET_ASIDE_NAME_PATTERN: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
 
 
 def is_set_aside_name(name: str) -> bool:
@@ -32,11 +32,11 @@ def is_set_aside_name(name: str) -> bool:
 
     A prefix that matches only such names counts too.
     """
-    return _SET_ASIDE_NAME.search(name) is not None
+    return _SET_ASIDE_NAME_PATTERN.search(name) is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LinkScope:
+class LinkTopicScope:
     """Divides this cluster's topics into those of one link and the others.
 
     The lists of topic names are sorted. A copy that is set aside is in none of them.
@@ -78,7 +78,7 @@ class LinkScope:
         new_topics: Collection[str] = (),
         groups: Collection[str] = (),
         is_reversal: bool = False,
-    ) -> LinkScope:
+    ) -> LinkTopicScope:
         """Return the link's scope, as it is once `new_topics` are mirrored too.
 
         With `is_reversal`, existing local topics in `new_topics` count as mirrored.
@@ -94,7 +94,7 @@ class LinkScope:
         adopted = {
             state.topics[copy.topic_id].name
             for copy in state.topics_of_link(link.name)
-            if copy.is_adopted or SET_ASIDE_NOTE in copy.notes
+            if copy.is_adopted or SET_ASIDE_NOTE_KEY in copy.notes
         }
         stored = state.mirror_links.get(link.name)
         if is_reversal and (stored is None or stored.generation != link.generation):
@@ -114,7 +114,7 @@ class LinkScope:
             ],
             has_promoted_topics=not is_reversal
             and any(
-                copy.state is MirrorState.PROMOTED and LEFT_BEHIND_NOTE not in copy.notes
+                copy.state is MirrorState.PROMOTED and LEFT_BEHIND_NOTE_KEY not in copy.notes
                 for copy in state.topics_of_link(link.name)
             ),
         )
@@ -123,5 +123,8 @@ class LinkScope:
         """Raise REQUEST_TIMED_OUT if the link was promoted or the other topics have changed since
         the scope was built. The caller's plan is then outdated, and must not be applied.
         """
-        if context.link(link.name).is_promoted or LinkScope.of(context, link).others != self.others:
+        if (
+            context.link(link.name).is_promoted
+            or LinkTopicScope.of(context, link).others != self.others
+        ):
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the topics have just changed here")

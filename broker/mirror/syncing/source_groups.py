@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias, TypeVar
 
-from broker.mirror.source import missing_right_text, read_topics
+from broker.mirror.source import missing_permission_text, read_topics
 from ottla.client.administration.acls import describe_acls
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.connection import Connection
@@ -55,7 +55,7 @@ _BATCHED_GROUPS_VERSION: Final = 8
 
 
 @dataclass(slots=True)
-class SourceGroups:
+class SourceGroupOffsets:
     offsets: dict[str, Commits] = field(default_factory=dict)
     """The committed offsets by group id. For a share group, these are its start offsets."""
     shares: set[str] = field(default_factory=set)
@@ -100,7 +100,9 @@ def query_coordinators(
         except (ClientError, ProtocolError) as error:
             return error
 
-    coordinator_ids = _coordinators(cluster) if checks_coordinators or not cluster.brokers else []
+    coordinator_ids = (
+        _offsets_topic_leaders(cluster) if checks_coordinators or not cluster.brokers else []
+    )
     broker_ids = sorted(cluster.brokers)
     results = cluster.for_brokers(broker_ids, ask_broker)
     for broker_id, result in zip(broker_ids, results, strict=True):
@@ -109,7 +111,9 @@ def query_coordinators(
             faults.append(f"at the source, {sentence(result)}")
     # Two kinds of group are missing from all listings: a group without a coordinator, and a group
     # that moved between two brokers while they were asked.
-    if None in coordinator_ids or (coordinator_ids and coordinator_ids != _coordinators(cluster)):
+    if None in coordinator_ids or (
+        coordinator_ids and coordinator_ids != _offsets_topic_leaders(cluster)
+    ):
         faults.append("some groups of the source have no coordinator at the moment")
     return [result for result in results if not isinstance(result, Exception)]
 
@@ -121,7 +125,7 @@ def read_groups(
     *,
     require_stable: bool = False,
     checks_coordinators: bool = True,
-) -> SourceGroups:
+) -> SourceGroupOffsets:
     """Read the offsets of the wanted groups.
 
     With `require_stable`, an offset that an open transaction may change is a fault.
@@ -150,7 +154,7 @@ def read_groups(
 
 
 def forbidden_group_text(group_id: str) -> str:
-    return missing_right_text("Describe", f"group '{group_id}'") + ", or use --exclude-group"
+    return missing_permission_text("Describe", f"group '{group_id}'") + ", or use --exclude-group"
 
 
 def hidden_groups_notes(cluster: Cluster) -> list[str]:
@@ -164,12 +168,12 @@ def hidden_groups_notes(cluster: Cluster) -> list[str]:
         pass
     except ProtocolError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-            reason = missing_right_text("Describe", "the cluster")
+            reason = missing_permission_text("Describe", "the cluster")
             return [f"Groups may be hidden, and their offsets missing here: {reason}."]
     return []
 
 
-def _coordinators(cluster: Cluster) -> list[int | None]:
+def _offsets_topic_leaders(cluster: Cluster) -> list[int | None]:
     """Return the leader of each partition of the offsets topic.
 
     The list is empty if the topic does not exist, or if the link's user may not describe it.
@@ -200,7 +204,7 @@ class _OffsetCollector:
     is_wanted: Callable[[str], bool]
     has_topic: Callable[[str], bool]
     require_stable: bool
-    found: SourceGroups = field(default_factory=SourceGroups)
+    found: SourceGroupOffsets = field(default_factory=SourceGroupOffsets)
     caught_up_partitions: list[tuple[str, TopicPartition]] = field(default_factory=list)
     """The partitions in which a share group has no lag."""
 
@@ -210,7 +214,7 @@ class _OffsetCollector:
         if others := [group.group_id for group in wanted if group.protocol_type != "share"]:
             self._read_commits(connection, others)
         if shares := [group.group_id for group in wanted if group.protocol_type == "share"]:
-            self._read_shares(connection, shares)
+            self._read_share_group_offsets(connection, shares)
 
     def _read_commits(self, connection: Connection, group_ids: Sequence[str]) -> None:
         for group_id, group in _fetch_offsets(connection, group_ids, self.require_stable):
@@ -223,7 +227,7 @@ class _OffsetCollector:
                         commits[key] = partition.committed_offset, partition.metadata or ""
             self._add(group_id, commits, codes)
 
-    def _read_shares(self, connection: Connection, group_ids: Sequence[str]) -> None:
+    def _read_share_group_offsets(self, connection: Connection, group_ids: Sequence[str]) -> None:
         self.found.shares.update(group_ids)
         request_groups = [
             DescribeShareGroupOffsetsRequestGroup(group_id, None) for group_id in group_ids

@@ -37,7 +37,7 @@ class ActiveGroup:
     """The topics that are assigned to a member."""
 
 
-def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
+def read_active_groups(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
     """Return the groups of one coordinator that have members, except forbidden groups."""
     undescribed_ids = [
         group.group_id for group in listed if group.group_state not in IDLE_GROUP_STATES

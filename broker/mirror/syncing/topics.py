@@ -17,13 +17,13 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import NewMirroredTopic, TopicUpdate
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, SourceError, SourceTopics, missing_right_text
+from broker.mirror.source import Source, SourceError, SourceTopics, missing_permission_text
 from broker.mirror.status import DELETED_REASON
-from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
+from broker.mirror.syncing.scope import LinkTopicScope, is_set_aside_name
 from broker.mirror.syncing.source_groups import split_into_requests
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
@@ -34,7 +34,7 @@ from ottla.client.model import TopicDescription
 from ottla.core.configs.topic_configs import (
     TOPIC_CONFIGS,
     TOPIC_SETTINGS,
-    OnMirror,
+    SettingMirrorPolicy,
     effective_topic_configs,
     is_tiered,
     topic_config_fault,
@@ -73,9 +73,12 @@ _TOPICS_PER_CALL: Final = 2_000
 _RECREATED_REASON: Final = "the topic was deleted and recreated at the source"
 _DYNAMIC_TOPIC_CONFIG_SOURCE: Final = 1
 _AUTHORIZED_OPERATIONS_VERSION: Final = 8
-_RETENTION: Final = ("retention.ms", "retention.bytes")
-_TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
-_FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
+_RETENTION_SETTINGS: Final = ("retention.ms", "retention.bytes")
+_TIMESTAMP_BOUND_SETTINGS: Final = (
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+)
+_LEGACY_TIMESTAMP_SETTING: Final = "message.timestamp.difference.max.ms"
 SOURCE_SYSTEM_TOPICS: Final = (
     *("__remote_log_metadata", "__cluster_metadata"),
     *("__amazon_msk_canary*", "__strimzi_canary", "__strimzi_store_topic", "__strimzi-topic-*"),
@@ -96,17 +99,19 @@ _SOURCE_SYSTEM_TOPIC_PATTERN: Final = re.compile(
 )
 
 
-def _settings_with_mirror_rule(rule: OnMirror) -> tuple[str, ...]:
+def _settings_with_mirror_rule(rule: SettingMirrorPolicy) -> tuple[str, ...]:
     return tuple(name for name, setting in TOPIC_SETTINGS.items() if setting.mirror is rule)
 
 
-_SETTINGS_ALWAYS_SYNCED: Final = _settings_with_mirror_rule(OnMirror.FOLLOW_ALWAYS)
-_SETTINGS_SYNCED_IF_DIFFERENT: Final = _settings_with_mirror_rule(OnMirror.FOLLOW_IF_DIFFERENT)
-_SETTINGS_COPIED_AT_CREATION: Final = _settings_with_mirror_rule(OnMirror.COPY_ONCE)
+_SETTINGS_ALWAYS_SYNCED: Final = _settings_with_mirror_rule(SettingMirrorPolicy.FOLLOW_ALWAYS)
+_SETTINGS_SYNCED_IF_DIFFERENT: Final = _settings_with_mirror_rule(
+    SettingMirrorPolicy.FOLLOW_IF_DIFFERENT
+)
+_SETTINGS_COPIED_AT_CREATION: Final = _settings_with_mirror_rule(SettingMirrorPolicy.COPY_ONCE)
 
 
 @dataclass(frozen=True, slots=True)
-class SourceSettings:
+class SourceTopicSettings:
     """The values that apply to a topic at the source, and the names of its own settings."""
 
     values: Mapping[str, str]
@@ -121,7 +126,7 @@ class SourceSettings:
 
 
 @dataclass(slots=True)
-class TopicPlan:
+class TopicSyncPlan:
     """The topics that one sync round creates, updates or skips, with the reasons by topic name."""
 
     new: list[NewMirroredTopic] = field(default_factory=list)
@@ -130,7 +135,7 @@ class TopicPlan:
     """Selected topics that have no copy."""
     errors: dict[str, str] = field(default_factory=dict)
     """Copies that cannot follow at present."""
-    notes: Notes = field(default_factory=Notes)
+    notes: OperatorNotes = field(default_factory=OperatorNotes)
     topics_in_one_cluster_only: Differences = field(default_factory=lambda: Differences(TOPICS))
     """The topics that only one side has, although nothing fails."""
 
@@ -178,9 +183,9 @@ def local_defaults(context: MirrorContext) -> dict[str, str]:
     return effective_topic_configs(dynamic, context.topic_defaults)
 
 
-def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSettings | str]:
+def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceTopicSettings | str]:
     """Return the settings of each topic, or a string that says why they cannot be read."""
-    settings_by_topic: dict[str, SourceSettings | str] = dict.fromkeys(
+    settings_by_topic: dict[str, SourceTopicSettings | str] = dict.fromkeys(
         names, "the source does not report its cleanup.policy"
     )
     resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in names]
@@ -202,7 +207,7 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
                     for config in result.configs
                     if config.config_source == _DYNAMIC_TOPIC_CONFIG_SOURCE
                 }
-                settings_by_topic[name] = SourceSettings(values, own_keys & values.keys())
+                settings_by_topic[name] = SourceTopicSettings(values, own_keys & values.keys())
     return settings_by_topic
 
 
@@ -224,13 +229,13 @@ def unreadable_topics(cluster: Cluster, names: Sequence[str]) -> list[str]:
 
 
 def settings_synced_from_source(
-    name: str, source: SourceSettings, defaults: Mapping[str, str], notes: Notes
+    name: str, source: SourceTopicSettings, defaults: Mapping[str, str], notes: OperatorNotes
 ) -> dict[str, str]:
     """Return the settings of a copy that its link owns. `defaults` are this cluster's."""
     values = dict(source.values)
-    if (bound := values.pop(_FORMER_TIMESTAMP_BOUND, None)) is not None:  # before KIP-937
-        values = dict.fromkeys(_TIMESTAMP_BOUNDS, bound) | values
-    for key in _RETENTION:  # Kafka reads every negative number as "no limit"
+    if (bound := values.pop(_LEGACY_TIMESTAMP_SETTING, None)) is not None:  # before KIP-937
+        values = dict.fromkeys(_TIMESTAMP_BOUND_SETTINGS, bound) | values
+    for key in _RETENTION_SETTINGS:  # Kafka reads every negative number as "no limit"
         if source.is_retention_suspended or topic_config_fault(key, values.get(key, "")):
             values[key] = "-1"
     differing = [key for key in _SETTINGS_SYNCED_IF_DIFFERENT if values.get(key) != defaults[key]]
@@ -253,11 +258,11 @@ def settings_synced_from_source(
 
 def plan_mirrored_topic(
     topic: TopicDescription,
-    source: SourceSettings,
+    source: SourceTopicSettings,
     *,
     replication_factor: int,
     defaults: Mapping[str, str],
-    notes: Notes,
+    notes: OperatorNotes,
 ) -> NewMirroredTopic:
     """Return the definition of a new copy of the source's topic."""
     configs = settings_synced_from_source(topic.name, source, defaults, notes)
@@ -276,7 +281,7 @@ def plan_mirrored_topic(
         partition_count=len(topic.partitions),
         replication_factor=replication_factor,
         configs=configs,
-        leader_epoch=first_leader_epoch([topic]),
+        leader_epoch=leader_epoch_above_source([topic]),
     )
 
 
@@ -295,7 +300,11 @@ async def plan_mirrored_topics(
         factor = _local_replication_factor(context, topic)
         planned.append(
             plan_mirrored_topic(
-                topic, topic_settings, replication_factor=factor, defaults=defaults, notes=Notes()
+                topic,
+                topic_settings,
+                replication_factor=factor,
+                defaults=defaults,
+                notes=OperatorNotes(),
             )
         )
     return planned
@@ -321,7 +330,7 @@ class TopicSync:
         drained: Collection[str] = (),
         *,
         before_creation: Callable[[list[str]], Awaitable[None]] | None = None,
-    ) -> TopicPlan:
+    ) -> TopicSyncPlan:
         """Plan one round, and apply it. The `drained` topics are known to equal the source's."""
         delayed, self._delayed = self._delayed, {}
         admin, copies = self._context.admin, mirroring_topics(self._context, link.name)
@@ -390,11 +399,11 @@ class TopicSync:
             listed.errors.update(more.errors)
         return listed
 
-    async def plan(self, link: MirrorLink, source: Source, listed: SourceTopics) -> TopicPlan:
+    async def plan(self, link: MirrorLink, source: Source, listed: SourceTopics) -> TopicSyncPlan:
         """Compare the source's `listed` topics with the copies, and return what to create, update
         or skip.
         """
-        context, plan = self._context, TopicPlan()
+        context, plan = self._context, TopicSyncPlan()
         copies, names_to_plan = mirroring_topics(context, link.name), []
         for name, code in listed.errors.items():
             if name in copies:
@@ -418,7 +427,7 @@ class TopicSync:
                 names_to_plan.append(name)
             elif reason := self._name_conflict_reason(link, name):
                 plan.skipped[name] = reason
-        lacking = {*LinkScope.of(context, link).served} - listed.found.keys()
+        lacking = {*LinkTopicScope.of(context, link).served} - listed.found.keys()
         plan.topics_in_one_cluster_only.add(
             "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
         )
@@ -436,10 +445,10 @@ class TopicSync:
 
     def _plan_topic(
         self,
-        plan: TopicPlan,
+        plan: TopicSyncPlan,
         link: MirrorLink,
         topic: TopicDescription,
-        settings: SourceSettings | str,
+        settings: SourceTopicSettings | str,
         copy: MirroredTopic | None,
         defaults: Mapping[str, str],
     ) -> None:
@@ -473,7 +482,7 @@ class TopicSync:
                     copy.topic_id,
                     partition_count=len(topic.partitions) if has_grown else 0,
                     configs=None if configs == present else configs,
-                    leader_epoch=first_leader_epoch([topic]),
+                    leader_epoch=leader_epoch_above_source([topic]),
                 )
         if factor < _replication_factor(topic):
             notes.add(f"The replication factor is {factor}, lower than at the source: {{}}.", name)
@@ -553,7 +562,7 @@ def _settings_delete_more_records(new: Mapping[str, str], old: Mapping[str, str]
     before, after = (configs.get("cleanup.policy", "") for configs in (old, new))
     if ("compact" in before) != ("compact" in after):
         return "compact" in after
-    limits = [(int(new[key]), int(old.get(key, -1))) for key in _RETENTION]
+    limits = [(int(new[key]), int(old.get(key, -1))) for key in _RETENTION_SETTINGS]
     is_shorter = any(limit >= 0 and not 0 <= former <= limit for limit, former in limits)
     return is_shorter or ("delete" in after and "delete" not in before)
 
@@ -572,7 +581,7 @@ def _local_replication_factor(context: MirrorContext, topic: TopicDescription) -
     return max(fitted, context.default_replication_factor)
 
 
-def first_leader_epoch(topics: Iterable[TopicDescription]) -> int:
+def leader_epoch_above_source(topics: Iterable[TopicDescription]) -> int:
     """Return a leader epoch above all that these topics have at the source.
 
     The margin also covers Metadata below version 9, which reports too low epochs during a
@@ -590,7 +599,7 @@ def _absence_reason(listed: SourceTopics, name: str) -> str:
 
 def _error_reason(code: int, name: str, operation: str) -> str:
     if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-        return missing_right_text(operation, f"topic '{name}'")
+        return missing_permission_text(operation, f"topic '{name}'")
     if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return "the source does not have the topic"
     return sentence(protocol_error(code, f"at the source, topic '{name}'"))

@@ -15,7 +15,7 @@ from ottla.cli.terminal.output import note, say
 from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
-    from broker.node.recovery.inventory import Inventory
+    from broker.node.recovery.inventory import BrokerDiskInventory
     from broker.node.recovery.nodes import SelectedNodes
 
 app = typer.Typer(no_args_is_help=True)
@@ -137,7 +137,7 @@ def _recover(
     execute: ExecuteOption = False,
 ) -> None:
     from broker.node.recovery import recovery, report
-    from broker.node.recovery.nodes import credentials
+    from broker.node.recovery.nodes import scram_credential_records
     from broker.node.recovery.plan import OperatorChoices
     from ottla.core.clock import SystemClock
     from ottla.core.identifiers import uuid_from_text
@@ -155,9 +155,13 @@ def _recover(
             "none of these nodes is a controller; run 'ottla recover export' here, and this "
             "command with the settings of a controller"
         )
-    users = credentials(add_user, password_file) if add_user and password_file else nodes.users
+    users = (
+        scram_credential_records(add_user, password_file)
+        if add_user and password_file
+        else nodes.users
+    )
     with _explain_disk_errors(), recovery.lock_stopped_nodes(nodes.folders):
-        plan = recovery.read_plan(
+        plan = recovery.plan_recovery_from_disks(
             nodes.cluster_id,
             nodes.folders,
             from_voters=context.info_name == "controller",
@@ -195,7 +199,7 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
       ottla recover export --config node.toml >> brokers.txt
     """
     from broker.node.recovery import recovery
-    from broker.node.recovery.inventory import export_line
+    from broker.node.recovery.inventory import encode_inventory_line
 
     nodes, _ = _resolve_nodes(config, data)
     with _explain_disk_errors(), recovery.lock_stopped_nodes(nodes.folders):
@@ -205,7 +209,7 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
     if not inventories:
         raise ConfigError("there is no log directory of a broker here; check log.dirs")
     for inventory in inventories:
-        say(export_line(inventory))
+        say(encode_inventory_line(inventory))
         copies = "a copy" if inventory.copies else "no copy"
         note(
             f"broker {inventory.node_id}: {len(inventory.logs)} logs, and {copies} of the metadata"
@@ -214,21 +218,25 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
 
 def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[SelectedNodes, bool]:
     """Return the named nodes, and whether they are a cluster of `ottla up`."""
-    from broker.node.recovery.nodes import check_folder_owner, configured_nodes, local_nodes
+    from broker.node.recovery.nodes import (
+        check_folder_owner,
+        configured_nodes,
+        nodes_of_local_cluster,
+    )
 
     if config and data is not None:
         raise typer.BadParameter("name the nodes with --config or with --data, not with both")
     is_local = not config and (data is not None or "OTTLA_NODE_ID" not in os.environ)
     if is_local:
-        nodes = local_nodes(data or Path(os.environ.get("OTTLA_DATA") or _DEFAULT_DATA))
+        nodes = nodes_of_local_cluster(data or Path(os.environ.get("OTTLA_DATA") or _DEFAULT_DATA))
     else:
         nodes = configured_nodes(config or ())
     check_folder_owner(nodes)
     return nodes, is_local
 
 
-def _read_inventories(files: Sequence[str]) -> list[Inventory]:
-    from broker.node.recovery.inventory import parse_lines
+def _read_inventories(files: Sequence[str]) -> list[BrokerDiskInventory]:
+    from broker.node.recovery.inventory import parse_inventory_lines
     from ottla.core.text.terminal_input import read_standard_input
     from ottla.core.text.text_files import decode_text, read_text_file
 
@@ -236,9 +244,9 @@ def _read_inventories(files: Sequence[str]) -> list[Inventory]:
     for file in files:
         if file == "-":
             name = "standard input"
-            inventories += parse_lines(decode_text(read_standard_input(), name), name)
+            inventories += parse_inventory_lines(decode_text(read_standard_input(), name), name)
         else:
-            inventories += parse_lines(read_text_file(file), file)
+            inventories += parse_inventory_lines(read_text_file(file), file)
     return inventories
 
 

@@ -18,13 +18,13 @@ from typing import Final
 
 from broker.control.metadata_cache import MetadataCache
 from broker.node.recovery.metadata_copy import (
-    COPY_NAME,
-    PREVIOUS_NAME,
-    QUORUM_MARK_NAME,
+    COPY_FILE_NAME,
+    MIN_EPOCH_FILE_NAME,
+    PREVIOUS_COPY_FILE_NAME,
     MetadataCopy,
     read_copy,
-    read_quorum_mark,
-    write_quorum_mark,
+    read_min_controller_epoch,
+    write_min_controller_epoch,
 )
 from controller.metadata.state import ClusterState
 from ottla.core.clock import Clock
@@ -36,8 +36,8 @@ from storage.vfs import Vfs, read_file_uncached, replace_file
 
 logger = logging.getLogger(__name__)
 
-PAUSE_SECONDS_MIN: Final = 1.0
-PAUSE_SECONDS_MAX: Final = 30.0
+WRITE_INTERVAL_SECONDS_MIN: Final = 1.0
+WRITE_INTERVAL_SECONDS_MAX: Final = 30.0
 PAUSE_TO_ENCODING_RATIO: Final = 100
 """The pause after a write is this many times the CPU time of its encoding."""
 
@@ -66,7 +66,7 @@ class MetadataCopyWriter:
         self._quorum_marks: dict[str, int] = {}
         self._failing_paths: set[str] = set()
         self._written_offset = 0
-        self._pause_seconds = PAUSE_SECONDS_MIN
+        self._pause_seconds = WRITE_INTERVAL_SECONDS_MIN
         self._changed = asyncio.Event()
         self._lock = threading.Lock()  # a write of a cancelled task may still be running
         cache.subscribe(lambda _: self._changed.set())
@@ -77,9 +77,9 @@ class MetadataCopyWriter:
         This call blocks on disk I/O.
         """
         self._directories = directories
-        for path in self._paths():
+        for path in self._online_directory_paths():
             try:
-                self._quorum_marks[path] = read_quorum_mark(self._vfs, path)
+                self._quorum_marks[path] = read_min_controller_epoch(self._vfs, path)
                 self._raise_controller_epoch_min(self._quorum_marks[path])
                 if (stored_copy := read_copy(self._vfs, path)) is not None:
                     self._inherited_copies[path] = stored_copy
@@ -112,23 +112,25 @@ class MetadataCopyWriter:
 
         May raise OSError.
         """
-        if damaged := await asyncio.to_thread(self._find_damage, directory.path):
+        if damaged := await asyncio.to_thread(self._find_damaged_files, directory.path):
             await self.write_changes()
             self._changed.set()  # repeats a write that has failed
         return damaged
 
-    def _find_damage(self, directory: str) -> list[str]:
+    def _find_damaged_files(self, directory: str) -> list[str]:
         """Return the damaged files.
 
         The mark is rewritten at once, and the copy by the next write.
         """
-        copy, mark = (os.path.join(directory, name) for name in (COPY_NAME, QUORUM_MARK_NAME))
+        copy, mark = (
+            os.path.join(directory, name) for name in (COPY_FILE_NAME, MIN_EPOCH_FILE_NAME)
+        )
         damaged = []
         with contextlib.suppress(FileNotFoundError):
             controller_epoch = self._quorum_marks.get(directory)
             expected = b"%d" % (controller_epoch or 0)
             if controller_epoch and read_file_uncached(self._vfs, mark).strip() != expected:
-                write_quorum_mark(self._vfs, directory, controller_epoch)
+                write_min_controller_epoch(self._vfs, directory, controller_epoch)
                 damaged.append(mark)
         try:
             with contextlib.suppress(FileNotFoundError):
@@ -142,7 +144,7 @@ class MetadataCopyWriter:
     def _raise_controller_epoch_min(self, controller_epoch: int) -> None:
         self.controller_epoch_min = max(self.controller_epoch_min, controller_epoch)
 
-    def _paths(self) -> list[str]:
+    def _online_directory_paths(self) -> list[str]:
         return [directory.path for directory in self._directories if not directory.offline]
 
     def _write(self, state: ClusterState, offset: int) -> None:
@@ -154,22 +156,26 @@ class MetadataCopyWriter:
             with short_gil_switch_interval():
                 content = MetadataCopy.of(state, offset, self._clock.timestamp_ms()).encode()
             pause = PAUSE_TO_ENCODING_RATIO * (time.thread_time() - began)
-            self._pause_seconds = min(max(pause, PAUSE_SECONDS_MIN), PAUSE_SECONDS_MAX)
+            self._pause_seconds = min(
+                max(pause, WRITE_INTERVAL_SECONDS_MIN), WRITE_INTERVAL_SECONDS_MAX
+            )
             failed_before, self._failing_paths = self._failing_paths, set()
-            for path in self._paths():
+            for path in self._online_directory_paths():
                 try:
-                    if self._may_replace(path, state, offset):
-                        replace_file(self._vfs, os.path.join(path, COPY_NAME), content)
+                    if self._may_replace_existing_copy(path, state, offset):
+                        replace_file(self._vfs, os.path.join(path, COPY_FILE_NAME), content)
                 except OSError as error:
                     self._failing_paths.add(path)
                     if path not in failed_before:
                         logger.warning("the copy of the metadata in %s is old: %s", path, error)
                     with contextlib.suppress(OSError):
-                        self._vfs.unlink(os.path.join(path, COPY_NAME + names.TEMPORARY_SUFFIX))
+                        self._vfs.unlink(
+                            os.path.join(path, COPY_FILE_NAME + names.TEMPORARY_SUFFIX)
+                        )
             if not self._failing_paths:
                 self._written_offset = offset
 
-    def _may_replace(self, path: str, state: ClusterState, offset: int) -> bool:
+    def _may_replace_existing_copy(self, path: str, state: ClusterState, offset: int) -> bool:
         """Return whether the directory's copy may be replaced.
 
         If the previous process's copy has unknown topics, save it first.
@@ -182,7 +188,7 @@ class MetadataCopyWriter:
         if _has_unknown_topics(inherited, state):
             # Copy instead of renaming, so that a full disk does not leave the directory without a
             # copy.
-            replace_file(self._vfs, os.path.join(path, PREVIOUS_NAME), inherited.encode())
+            replace_file(self._vfs, os.path.join(path, PREVIOUS_COPY_FILE_NAME), inherited.encode())
         del self._inherited_copies[path]
         return True
 

@@ -23,11 +23,11 @@ from typing import Any, Final
 
 from broker.node.recovery.log_folders import LogFolder, log_folders
 from broker.node.recovery.metadata_copy import (
-    COPY_NAME,
-    PREVIOUS_NAME,
+    COPY_FILE_NAME,
+    PREVIOUS_COPY_FILE_NAME,
     MetadataCopy,
     read_copy,
-    read_quorum_mark,
+    read_min_controller_epoch,
 )
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
@@ -63,7 +63,7 @@ class FoundLog:
 
 
 @dataclass(frozen=True, slots=True)
-class Inventory:
+class BrokerDiskInventory:
     """What the log directories of one stopped broker contain.
 
     `broker_epoch` and `controller_epoch` are the highest values that are recorded in the
@@ -80,13 +80,13 @@ class Inventory:
     faults: tuple[str, ...] = ()
 
 
-def read_inventory(vfs: Vfs, directories: Sequence[str]) -> Inventory | None:
+def read_inventory(vfs: Vfs, directories: Sequence[str]) -> BrokerDiskInventory | None:
     """Read the log directories of one broker, without changing them.
 
     Returns None if no broker has used any of them. Raises ConfigError if they belong to different
     nodes or to a newer release, and OSError if the disk fails.
     """
-    metas = {path: meta for path in directories if (meta := marks.read_meta(vfs, path))}
+    metas = {path: meta for path in directories if (meta := marks.read_meta_properties(vfs, path))}
     if not metas:
         return None
     owners = {(meta.cluster_id, meta.node_id) for meta in metas.values()}
@@ -104,19 +104,19 @@ def read_inventory(vfs: Vfs, directories: Sequence[str]) -> Inventory | None:
                 logs.append(_read_log(vfs, folder, topic_id))
             elif _last_segment(vfs, folder.path) is not None:
                 faults.append(f"{folder.path} has records, but no topic id")
-        for name in (COPY_NAME, PREVIOUS_NAME):
+        for name in (COPY_FILE_NAME, PREVIOUS_COPY_FILE_NAME):
             try:
                 if (copy := read_copy(vfs, path, name)) is not None:
                     copies.append(copy)
             except DecodeError as error:
                 faults.append(str(error))
-    return Inventory(
+    return BrokerDiskInventory(
         *owners.pop(),
         directory_ids=tuple(meta.directory_id for meta in metas.values()),
         logs=tuple(logs),
         copies=tuple(dict.fromkeys(copies)),
         broker_epoch=max(marks.read_broker_epoch(vfs, path) or 0 for path in metas),
-        controller_epoch=max(read_quorum_mark(vfs, path) for path in metas),
+        controller_epoch=max(read_min_controller_epoch(vfs, path) for path in metas),
         faults=tuple(faults),
     )
 
@@ -129,9 +129,9 @@ def _read_log(vfs: Vfs, folder: LogFolder, topic_id: Uuid) -> FoundLog:
     with closing(vfs.open(segment + names.LOG_SUFFIX, OpenMode.READ)) as file:
         base_offset = int(os.path.basename(segment))
         batches = BatchWalker(file, file.size(), base_offset, None)
-        highest = _scan_log_end(batches, _last_indexed_position(vfs, segment)) or _scan_log_end(
-            batches, 0
-        )
+        highest = _scan_tail_for_highest_values(
+            batches, _last_indexed_position(vfs, segment)
+        ) or _scan_tail_for_highest_values(batches, 0)
     return FoundLog(*identity, True, *(highest or ()))
 
 
@@ -158,7 +158,9 @@ def _last_indexed_position(vfs: Vfs, segment: str) -> int:
     return max(0, int(struct.unpack(">ii", entry)[1]))
 
 
-def _scan_log_end(batches: BatchWalker, position: int) -> tuple[int, int, int] | None:
+def _scan_tail_for_highest_values(
+    batches: BatchWalker, position: int
+) -> tuple[int, int, int] | None:
     """Return the highest (leader epoch, producer id, timestamp) from `position` on.
 
     Damaged batches are skipped. The epoch and the timestamp are those of the last batch.
@@ -177,7 +179,7 @@ def _scan_log_end(batches: BatchWalker, position: int) -> tuple[int, int, int] |
     return None if last is None else (last.leader_epoch, producer_id, last.max_timestamp)
 
 
-def export_line(inventory: Inventory) -> str:
+def encode_inventory_line(inventory: BrokerDiskInventory) -> str:
     fields = {
         "cluster_id": inventory.cluster_id,
         "node_id": inventory.node_id,
@@ -192,7 +194,7 @@ def export_line(inventory: Inventory) -> str:
     return f"{_EXPORT_LINE_PREFIX} {encoded}"
 
 
-def parse_lines(text: str, source: str) -> list[Inventory]:
+def parse_inventory_lines(text: str, source: str) -> list[BrokerDiskInventory]:
     """Return the inventories in the text of the file `source`.
 
     Raises ConfigError if the text has no inventory, or contains anything else.
@@ -209,7 +211,7 @@ def parse_lines(text: str, source: str) -> list[Inventory]:
     return inventories
 
 
-def _parse(line: str, source: str) -> Inventory:
+def _parse(line: str, source: str) -> BrokerDiskInventory:
     prefix, _, packed = line.strip().partition(" ")
     if prefix != _EXPORT_LINE_PREFIX:
         raise ValueError(f"a line does not begin with {_EXPORT_LINE_PREFIX}")
@@ -218,7 +220,7 @@ def _parse(line: str, source: str) -> Inventory:
     if not unpacker.eof:
         raise ValueError("a line is cut short")
     fields: dict[str, Any] = json.loads(text)
-    return Inventory(
+    return BrokerDiskInventory(
         fields["cluster_id"],
         fields["node_id"],
         tuple(uuid_from_text(id_text) for id_text in fields["directory_ids"]),

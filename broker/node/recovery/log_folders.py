@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from storage import names
 from storage.vfs import Vfs
 
-RECOVERED_INFIX: Final = ".recovered."
+RECOVERED_TOPIC_NAME_INFIX: Final = ".recovered."
 """Part of the new name that a recovery gives a topic if another topic has the same name."""
 
 _SET_ASIDE_PATTERN: Final = re.compile(
@@ -41,6 +41,6 @@ def log_folders(vfs: Vfs, directory: str) -> list[LogFolder]:
     for name in vfs.listdir(directory):
         stray = _SET_ASIDE_PATTERN.fullmatch(name)
         original_name = stray[1] if stray else name
-        if (parsed := names.parse_folder(original_name)) is not None:
+        if (parsed := names.parse_log_folder_name(original_name)) is not None:
             folders.append(LogFolder(os.path.join(directory, name), *parsed, stray is not None))
     return folders

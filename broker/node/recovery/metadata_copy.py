@@ -35,14 +35,14 @@ from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
 from storage.vfs import Vfs, read_file, replace_file
 
-COPY_NAME: Final = "metadata.copy"
-PREVIOUS_NAME: Final = "metadata.copy.previous"
-QUORUM_MARK_NAME: Final = "quorum.mark"
+COPY_FILE_NAME: Final = "metadata.copy"
+PREVIOUS_COPY_FILE_NAME: Final = "metadata.copy.previous"
+MIN_EPOCH_FILE_NAME: Final = "quorum.mark"
 MAGIC: Final = b"OTTLAMC1"
 VERSION: Final = 1
 
-_HEADER: Final = struct.Struct("<8sIQQQ")
-_CRC: Final = struct.Struct("<I")
+_HEADER_STRUCT: Final = struct.Struct("<8sIQQQ")
+_CRC_STRUCT: Final = struct.Struct("<I")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +70,11 @@ class MetadataCopy:
         return decode_snapshot(self.snapshot)[0]
 
     def encode(self) -> bytes:
-        header = _HEADER.pack(MAGIC, VERSION, self.controller_epoch, self.offset, self.timestamp_ms)
+        header = _HEADER_STRUCT.pack(
+            MAGIC, VERSION, self.controller_epoch, self.offset, self.timestamp_ms
+        )
         content = header + self.snapshot
-        return content + _CRC.pack(crc32c(content))
+        return content + _CRC_STRUCT.pack(crc32c(content))
 
     @classmethod
     def decode(cls, content: bytes, path: str) -> MetadataCopy:
@@ -80,32 +82,34 @@ class MetadataCopy:
 
         Raises DecodeError if `content` is damaged, and NewerFormat for a later version.
         """
-        end = len(content) - _CRC.size
-        if end < _HEADER.size or _CRC.unpack_from(content, end)[0] != crc32c(content[:end]):
+        end = len(content) - _CRC_STRUCT.size
+        if end < _HEADER_STRUCT.size or _CRC_STRUCT.unpack_from(content, end)[0] != crc32c(
+            content[:end]
+        ):
             raise DecodeError(f"{path} fails its checksum")
-        magic, version, controller_epoch, offset, timestamp_ms = _HEADER.unpack_from(content)
+        magic, version, controller_epoch, offset, timestamp_ms = _HEADER_STRUCT.unpack_from(content)
         if magic != MAGIC:
             raise DecodeError(f"{path} is no copy of the metadata")
         if version > VERSION:
             raise NewerFormat(path, version, VERSION)
-        return cls(controller_epoch, offset, timestamp_ms, content[_HEADER.size : end])
+        return cls(controller_epoch, offset, timestamp_ms, content[_HEADER_STRUCT.size : end])
 
 
-def read_copy(vfs: Vfs, directory: str, name: str = COPY_NAME) -> MetadataCopy | None:
+def read_copy(vfs: Vfs, directory: str, name: str = COPY_FILE_NAME) -> MetadataCopy | None:
     """Return the copy in a log directory, or None. Raises the errors of `MetadataCopy.decode`."""
     path = os.path.join(directory, name)
     return MetadataCopy.decode(read_file(vfs, path), path) if vfs.exists(path) else None
 
 
-def read_quorum_mark(vfs: Vfs, directory: str) -> int:
+def read_min_controller_epoch(vfs: Vfs, directory: str) -> int:
     """Return the lowest controller epoch that the broker of this directory may follow.
 
     Returns 0 if the directory has no mark.
     """
-    path = os.path.join(directory, QUORUM_MARK_NAME)
+    path = os.path.join(directory, MIN_EPOCH_FILE_NAME)
     text = read_file(vfs, path).strip() if vfs.exists(path) else b""
     return int(text) if text.isdigit() and len(text) < 11 else 0
 
 
-def write_quorum_mark(vfs: Vfs, directory: str, controller_epoch: int) -> None:
-    replace_file(vfs, os.path.join(directory, QUORUM_MARK_NAME), b"%d\n" % controller_epoch)
+def write_min_controller_epoch(vfs: Vfs, directory: str, controller_epoch: int) -> None:
+    replace_file(vfs, os.path.join(directory, MIN_EPOCH_FILE_NAME), b"%d\n" % controller_epoch)

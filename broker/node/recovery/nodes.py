@@ -62,7 +62,7 @@ def configured_nodes(files: Sequence[str]) -> SelectedNodes:
     return SelectedNodes(all_settings[0].cluster_id, folders)
 
 
-def local_nodes(data: Path) -> SelectedNodes:
+def nodes_of_local_cluster(data: Path) -> SelectedNodes:
     """Return the nodes of a cluster of `ottla up`. All its controllers become voters."""
     cluster = existing_cluster(data)
     folders = []
@@ -74,7 +74,11 @@ def local_nodes(data: Path) -> SelectedNodes:
         # Store no addresses for the voters, as at the cluster's creation, because `ottla up --port`
         # may change them.
         folders.append(replace(node_folders, log_dirs=log_dirs, raft=None, internal=None))
-    users = credentials(ADMINISTRATOR, str(data / PASSWORD_FILE)) if cluster.plan.secure else ()
+    users = (
+        scram_credential_records(ADMINISTRATOR, str(data / PASSWORD_FILE))
+        if cluster.plan.secure
+        else ()
+    )
     return SelectedNodes(cluster.plan.cluster_id, folders, users)
 
 
@@ -91,7 +95,7 @@ def check_folder_owner(nodes: SelectedNodes) -> None:
                 )
 
 
-def credentials(user: str, password_file: str) -> list[ScramCredentialChanged]:
+def scram_credential_records(user: str, password_file: str) -> list[ScramCredentialChanged]:
     return [
         ScramCredentialChanged(
             user, ScramMechanism(record.mechanism), scram_credential_from_message(record)

@@ -19,14 +19,14 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.node.recovery.inventory import Inventory
+from broker.node.recovery.inventory import BrokerDiskInventory
 from broker.node.recovery.topics import (
     BrokersByInventory,
     RecoveredTopic,
+    leaderless_with_raised_epochs,
     recover_topics,
-    without_leader,
 )
-from controller.decisions.broker_commands import PRODUCER_ID_BLOCK
+from controller.decisions.broker_commands import PRODUCER_ID_BLOCK_SIZE
 from controller.metadata.goals import GoalState
 from controller.metadata.mirror_state import MirroredTopicRemoved
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -47,7 +47,7 @@ from controller.metadata.state import (
     TopicRemoved,
     partition_records,
 )
-from controller.quorum.replacement import StoredVoter
+from controller.quorum.replacement import StoredVoterMetadata
 from controller.quorum.voter_set import RECOVERY_INDEX_JUMP
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
@@ -89,7 +89,7 @@ class OperatorChoices:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class RecoveryPlan:
     """The plan of a recovery.
 
     The new quorum begins with `state`, in `term` and at `index`. The other fields explain the plan
@@ -102,19 +102,19 @@ class Plan:
     source: MetadataSource | None
     topics: Sequence[RecoveredTopic]
     brokers: BrokersByInventory
-    inventories: Sequence[Inventory]
+    inventories: Sequence[BrokerDiskInventory]
 
 
 def plan_recovery(
     cluster_id: str,
-    inventories: Sequence[Inventory],
-    voters: Sequence[tuple[str, StoredVoter]],
+    inventories: Sequence[BrokerDiskInventory],
+    voters: Sequence[tuple[str, StoredVoterMetadata]],
     choices: OperatorChoices,
     *,
     from_voters: bool,
     timestamp_ms: int,
     broker_ids: Collection[int] = (),
-) -> Plan:
+) -> RecoveryPlan:
     """Plan a recovery from the brokers' `inventories` and, if `from_voters`, from `voters`.
 
     `broker_ids` are brokers that exist, even if the metadata lacks them. Raises ConfigError if the
@@ -163,13 +163,15 @@ def plan_recovery(
         ),
     ):
         state.replay(record)
-    return Plan(state, term, index, sources[0] if sources else None, topics, brokers, inventories)
+    return RecoveryPlan(
+        state, term, index, sources[0] if sources else None, topics, brokers, inventories
+    )
 
 
 def _check_inputs(
     cluster_id: str,
-    inventories: Sequence[Inventory],
-    voters: Sequence[tuple[str, StoredVoter]],
+    inventories: Sequence[BrokerDiskInventory],
+    voters: Sequence[tuple[str, StoredVoterMetadata]],
 ) -> None:
     """Raise ConfigError if an input belongs to another cluster, or a broker has two inventories."""
     owners = [(f"broker {inventory.node_id}", inventory.cluster_id) for inventory in inventories]
@@ -187,7 +189,7 @@ def _check_inputs(
 
 
 def _sources_from_copies(
-    cluster_id: str, inventories: Sequence[Inventory]
+    cluster_id: str, inventories: Sequence[BrokerDiskInventory]
 ) -> Iterator[MetadataSource]:
     for inventory in inventories:
         for copy in inventory.copies:
@@ -197,7 +199,7 @@ def _sources_from_copies(
 
 
 def _newest_first(
-    sources: list[MetadataSource], inventories: Sequence[Inventory]
+    sources: list[MetadataSource], inventories: Sequence[BrokerDiskInventory]
 ) -> list[MetadataSource]:
     """Sort the sources so that the newest metadata comes first.
 
@@ -231,7 +233,7 @@ def _empty_cluster_state(cluster_id: str) -> ClusterState:
 
 def _classify_brokers(
     newest: ClusterState,
-    inventories: Sequence[Inventory],
+    inventories: Sequence[BrokerDiskInventory],
     broker_ids: Collection[int],
     lost: frozenset[int],
 ) -> BrokersByInventory:
@@ -239,7 +241,9 @@ def _classify_brokers(
     lost.
     """
     inventoried = frozenset(
-        inventory.node_id for inventory in inventories if _has_all_directories(inventory, newest)
+        inventory.node_id
+        for inventory in inventories
+        if _inventory_has_all_log_dirs(inventory, newest)
     )
     expected = {*broker_ids, *newest.brokers}
     for topic in newest.topics.values():
@@ -251,7 +255,7 @@ def _classify_brokers(
     return BrokersByInventory(inventoried, frozenset(expected) - inventoried - lost, lost)
 
 
-def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
+def _inventory_has_all_log_dirs(inventory: BrokerDiskInventory, newest: ClusterState) -> bool:
     """Whether the inventory covers all log directories that the metadata lists for the broker.
 
     It does not if a directory is missing or was restored from an older copy (SAFETY.md, rule 21).
@@ -265,7 +269,7 @@ def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
 
 def _fenced_registrations(
     newest: ClusterState,
-    inventories: Sequence[Inventory],
+    inventories: Sequence[BrokerDiskInventory],
     brokers: BrokersByInventory,
     broker_epoch: int,
 ) -> Iterator[BrokerRegistration]:
@@ -312,7 +316,9 @@ def _topic_records(
             until_ms = min(timestamp_ms + kept_ms, _TIMESTAMP_MAX)
             yield replace(deleted, undeletion=replace(undeletion, until_timestamp_ms=until_ms))
             partitions = newest.deleted_partitions[deleted.topic_id]
-            yield DeletedPartitions(deleted.topic_id, tuple(map(without_leader, partitions)))
+            yield DeletedPartitions(
+                deleted.topic_id, tuple(map(leaderless_with_raised_epochs, partitions))
+            )
 
 
 def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
@@ -336,13 +342,13 @@ def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> I
 
 
 def _producer_id_record(
-    states: Sequence[ClusterState], inventories: Sequence[Inventory], index: int
+    states: Sequence[ClusterState], inventories: Sequence[BrokerDiskInventory], index: int
 ) -> ProducerIdsAllocated:
     """Return the record that sets the producer id counter far above all ids that may be in use."""
     in_logs = (log.producer_id for inventory in inventories for log in inventory.logs)
     highest = max(
-        index * PRODUCER_ID_BLOCK,
+        index * PRODUCER_ID_BLOCK_SIZE,
         *(state.next_producer_id for state in states),
         *(producer_id for producer_id in in_logs if producer_id < MIRRORED_ID_MIN),
     )
-    return ProducerIdsAllocated(highest + RAFT_INDEX_INCREASE * PRODUCER_ID_BLOCK)
+    return ProducerIdsAllocated(highest + RAFT_INDEX_INCREASE * PRODUCER_ID_BLOCK_SIZE)

@@ -14,13 +14,18 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from broker.node.recovery.inventory import Inventory, read_inventory
-from broker.node.recovery.metadata_copy import write_quorum_mark
-from broker.node.recovery.plan import OperatorChoices, Plan, plan_recovery
+from broker.node.recovery.inventory import BrokerDiskInventory, read_inventory
+from broker.node.recovery.metadata_copy import write_min_controller_epoch
+from broker.node.recovery.plan import OperatorChoices, RecoveryPlan, plan_recovery
 from controller.quorum.bootstrap import read_mark, refuse_newer_folder
-from controller.quorum.replacement import StoredVoter, back_up_files, read_voter, write_voter
+from controller.quorum.replacement import (
+    StoredVoterMetadata,
+    back_up_files,
+    read_voter_metadata,
+    write_voter_files,
+)
 from controller.quorum.voter_set import VoterNode, VoterSet
-from controller.quorum.voter_thread import LOCK_NAME
+from controller.quorum.voter_thread import LOCK_FILE_NAME
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid
@@ -50,9 +55,9 @@ def lock_stopped_nodes(nodes: Sequence[NodeFolders]) -> Iterator[None]:
     """Lock the folders that exist, so that no node starts. Raises ConfigError if one runs."""
     with contextlib.ExitStack() as locks:
         for node in nodes:
-            folders = [(path, names.LOCK) for path in node.log_dirs]
+            folders = [(path, names.LOCK_FILE) for path in node.log_dirs]
             if node.metadata_dir is not None:
-                folders.append((node.metadata_dir, LOCK_NAME))
+                folders.append((node.metadata_dir, LOCK_FILE_NAME))
             for folder, name in folders:
                 if node.vfs.is_dir(folder) and not _try_lock(
                     node.vfs, os.path.join(folder, name), locks
@@ -76,7 +81,7 @@ def _try_lock(vfs: Vfs, path: str, locks: contextlib.ExitStack) -> bool:
     return True
 
 
-def inventory_of(node: NodeFolders) -> Inventory | None:
+def inventory_of(node: NodeFolders) -> BrokerDiskInventory | None:
     """Return the inventory of a node's log directories, or None if they are empty.
 
     Raises ConfigError if they belong to another node.
@@ -90,15 +95,15 @@ def inventory_of(node: NodeFolders) -> Inventory | None:
     return inventory
 
 
-def read_plan(
+def plan_recovery_from_disks(
     cluster_id: str,
     nodes: Sequence[NodeFolders],
     *,
     from_voters: bool,
     timestamp_ms: int,
-    exported: Sequence[Inventory] = (),
+    exported: Sequence[BrokerDiskInventory] = (),
     choices: OperatorChoices | None = None,
-) -> Plan:
+) -> RecoveryPlan:
     """Plan the recovery without changing anything. Lock the nodes with `lock_stopped_nodes` first.
 
     With `from_voters`, the plan uses a surviving controller. Otherwise it uses only the brokers.
@@ -110,7 +115,7 @@ def read_plan(
     ]
     local_ids = {inventory.node_id for inventory in inventories}
     inventories += [inventory for inventory in exported if inventory.node_id not in local_ids]
-    voters, faults = _read_voters(cluster_id, nodes)
+    voters, faults = _read_voters_stored_metadata(cluster_id, nodes)
     if from_voters and not any(voter.state.brokers for _, voter in voters):
         raise ConfigError(
             f"no controller here has the metadata of a cluster with brokers ({'; '.join(faults)}); "
@@ -132,9 +137,9 @@ def read_plan(
     )
 
 
-def _read_voters(
+def _read_voters_stored_metadata(
     cluster_id: str, nodes: Sequence[NodeFolders]
-) -> tuple[list[tuple[str, StoredVoter]], list[str]]:
+) -> tuple[list[tuple[str, StoredVoterMetadata]], list[str]]:
     """Return (name, stored metadata) for each readable controller, and a list of faults.
 
     A fault is a sentence about a folder that is damaged, empty or new.
@@ -143,9 +148,9 @@ def _read_voters(
     for node in nodes:
         if (folder := node.metadata_dir) is None:
             continue
-        _check_owner(node.vfs, folder, cluster_id, node.node_id)
+        _check_cluster_and_node_id(node.vfs, folder, cluster_id, node.node_id)
         try:
-            stored = read_voter(node.vfs, folder)
+            stored = read_voter_metadata(node.vfs, folder)
         except NewerFormat:
             raise
         except ConfigError:
@@ -158,7 +163,7 @@ def _read_voters(
     return voters, faults
 
 
-def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
+def _check_cluster_and_node_id(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
     """Raise ConfigError if the metadata folder belongs to another node or cluster."""
     try:
         refuse_newer_folder(folder, vfs)
@@ -175,7 +180,7 @@ def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
 
 
 def execute(
-    plan: Plan, nodes: Sequence[NodeFolders], source: random.Random | None = None
+    plan: RecoveryPlan, nodes: Sequence[NodeFolders], source: random.Random | None = None
 ) -> list[str]:
     """Make the controllers among the stopped nodes the new quorum, each with a new directory id.
     Returns the folders in which their earlier files are kept. Can be repeated after a crash."""
@@ -192,11 +197,11 @@ def execute(
     ]
     for node, folder in controllers:
         node.vfs.mkdirs(folder)
-        write_voter(
+        write_voter_files(
             node.vfs, folder, node.node_id, voters, plan.state, term=plan.term, index=plan.index
         )
     for node in nodes:
         for path in node.log_dirs:
             if node.vfs.exists(os.path.join(path, names.META_PROPERTIES)):
-                write_quorum_mark(node.vfs, path, plan.term)
+                write_min_controller_epoch(node.vfs, path, plan.term)
     return backup_folders

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from broker.node.recovery.plan import Plan
+from broker.node.recovery.plan import RecoveryPlan
 from broker.node.recovery.topics import RecoveredTopic
 from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import INTERNAL_TOPICS
@@ -20,7 +20,7 @@ PARTITIONS_SHOWN_MAX: Final = 10
 """The most partitions of one topic that are listed by name."""
 
 
-def describe_actions(plan: Plan, voter_ids: Sequence[int]) -> Iterator[str]:
+def describe_actions(plan: RecoveryPlan, voter_ids: Sequence[int]) -> Iterator[str]:
     """Yield sentences that describe what the recovery does."""
     state, source = plan.state, plan.source
     if len(voter_ids) == 1:
@@ -73,7 +73,7 @@ def _topic_actions(topic: RecoveredTopic) -> Iterator[str]:
         yield f"{name}: has folders that were set aside, on these brokers: {_format_ids(strays)}."
 
 
-def describe_risks(plan: Plan) -> Iterator[str]:
+def describe_risks(plan: RecoveryPlan) -> Iterator[str]:
     """Yield sentences that describe what may be lost, and what the operator can do about it."""
     if plan.source is None:
         yield (
@@ -113,7 +113,7 @@ def describe_risks(plan: Plan) -> Iterator[str]:
         yield from (f"Broker {inventory.node_id}: {fault}." for fault in inventory.faults)
 
 
-def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
+def _topic_risks(plan: RecoveryPlan, topic: RecoveredTopic) -> Iterator[str]:
     if topic.original_name in INTERNAL_TOPICS:
         yield (
             f"{topic.name}: the group offsets or transactions in it are not used. To use them "
@@ -145,7 +145,7 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
         )
 
 
-def _format_replicas_on(plan: Plan, broker_id: int) -> str:
+def _format_replicas_on(plan: RecoveryPlan, broker_id: int) -> str:
     """Return a text that lists the partitions with a replica on this broker."""
     names: list[str] = []
     for topic in plan.topics:

@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.node.recovery.log_folders import RECOVERED_INFIX, LogFolder, log_folders
+from broker.node.recovery.log_folders import RECOVERED_TOPIC_NAME_INFIX, LogFolder, log_folders
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
@@ -73,7 +73,7 @@ def rename_recovered_logs(
             folders += log_folders(vfs, current_path)
         topics = {*topic_by_partition.values(), *(folder.topic for folder in folders)}
         if not any(folder.is_stray for folder in folders) and not any(
-            RECOVERED_INFIX in t for t in topics
+            RECOVERED_TOPIC_NAME_INFIX in t for t in topics
         ):
             return
         folders_by_partition: dict[_Partition, list[LogFolder]] = {}
@@ -106,13 +106,14 @@ def _plan_renames(
             folder.topic == topic_by_partition[key] and not folder.is_stray for folder in folders
         ):
             best = max(
-                folders, key=lambda folder: (not folder.is_stray, _bytes_in(vfs, folder.path))
+                folders,
+                key=lambda folder: (not folder.is_stray, _folder_size_bytes(vfs, folder.path)),
             )
             renames.append((best, topic_by_partition[key]))
-    return sorted(renames, key=lambda rename: RECOVERED_INFIX not in rename[1])
+    return sorted(renames, key=lambda rename: RECOVERED_TOPIC_NAME_INFIX not in rename[1])
 
 
-def _bytes_in(vfs: Vfs, folder: str) -> int:
+def _folder_size_bytes(vfs: Vfs, folder: str) -> int:
     total = 0
     for name in vfs.listdir(folder):
         if name.endswith(names.LOG_SUFFIX):
@@ -127,7 +128,9 @@ def _rename(vfs: Vfs, folder: LogFolder, topic: str) -> None:
     target = os.path.join(directory, names.folder_name(topic, folder.partition))
     if vfs.exists(target):
         unique = random_uuid(random.SystemRandom())
-        aside = names.retired_name(topic, folder.partition, unique, names.STRAY_FOLDER_SUFFIX)
+        aside = names.retired_folder_name(
+            topic, folder.partition, unique, names.STRAY_FOLDER_SUFFIX
+        )
         vfs.rename(target, os.path.join(directory, aside))
         logger.warning("%s belongs to another topic: renamed to %s", target, aside)
     vfs.rename(folder.path, target)

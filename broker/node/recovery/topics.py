@@ -21,8 +21,8 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from broker.coordinators.runtime.topic_settings import settings_of
-from broker.node.recovery.inventory import FoundLog, Inventory
-from broker.node.recovery.log_folders import RECOVERED_INFIX
+from broker.node.recovery.inventory import BrokerDiskInventory, FoundLog
+from broker.node.recovery.log_folders import RECOVERED_TOPIC_NAME_INFIX
 from controller.metadata.rules import finalized_level, is_internal_topic
 from controller.metadata.state import TOPIC, ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
@@ -38,7 +38,7 @@ LEADER_EPOCH_MAX: Final = 1 << 30
 
 No checksum covers the epoch in a batch, so a higher epoch is taken to be corrupt and is ignored.
 """
-UNLIMITED_RETENTION: Final = {
+UNLIMITED_RETENTION_CONFIGS: Final = {
     "cleanup.policy": "delete",
     "retention.ms": "-1",
     "retention.bytes": "-1",
@@ -93,7 +93,7 @@ class BrokersByInventory:
 
 def recover_topics(
     states: Sequence[ClusterState],
-    inventories: Iterable[Inventory],
+    inventories: Iterable[BrokerDiskInventory],
     brokers: BrokersByInventory,
     preferred: Collection[Uuid],
 ) -> list[RecoveredTopic]:
@@ -119,18 +119,25 @@ def recover_topics(
     for topic in topics:
         topic.partitions = _recover_partitions(topic, brokers, finalized_level(states[0]))
         if topic.original_name is not None:
-            topic.internal, topic.settings = False, {**topic.settings, **UNLIMITED_RETENTION}
+            topic.internal, topic.settings = (
+                False,
+                {**topic.settings, **UNLIMITED_RETENTION_CONFIGS},
+            )
         elif topic.is_adopted:
             topic.internal = is_internal_topic(states[0], topic.name)
             replica_count = len(topic.partitions[0].replicas)
             topic.settings = (
-                settings_of(topic.name, replica_count) if topic.internal else UNLIMITED_RETENTION
+                settings_of(topic.name, replica_count)
+                if topic.internal
+                else UNLIMITED_RETENTION_CONFIGS
             )
     return topics
 
 
 def _collect_topics(
-    states: Sequence[ClusterState], inventories: Iterable[Inventory], brokers: BrokersByInventory
+    states: Sequence[ClusterState],
+    inventories: Iterable[BrokerDiskInventory],
+    brokers: BrokersByInventory,
 ) -> list[RecoveredTopic]:
     """Return each topic that the metadata or a log shows, with its logs.
 
@@ -236,7 +243,7 @@ def _resolve_name_conflict(
 
 
 def _recovered_suffix(topic: RecoveredTopic) -> str:
-    return RECOVERED_INFIX + topic.topic_id.hex()[:8]
+    return RECOVERED_TOPIC_NAME_INFIX + topic.topic_id.hex()[:8]
 
 
 def _known_replica_ids(topic: RecoveredTopic) -> set[int]:
@@ -294,7 +301,7 @@ def _recover_partitions(
             leader_epoch=max([base_partition.leader_epoch, *epochs]),
             unmatched_replicas=tuple(replica for replica in replicas if replica in unmatched),
         )
-        partitions.append(without_leader(latest, awaited))
+        partitions.append(leaderless_with_raised_epochs(latest, awaited))
     return tuple(partitions)
 
 
@@ -315,7 +322,9 @@ def _brokers_with_logs(logs: Sequence[tuple[int, FoundLog]], replicas: Collectio
     }
 
 
-def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) -> PartitionMetadata:
+def leaderless_with_raised_epochs(
+    partition: PartitionMetadata, awaited: Sequence[int] = ()
+) -> PartitionMetadata:
     """Return the partition without a leader, and with higher epochs.
 
     It waits for the logs of `awaited`, or of all replicas if `awaited` is empty.

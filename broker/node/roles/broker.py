@@ -20,30 +20,30 @@ from broker.api import resolved
 from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, preload_handlers
 from broker.api.handlers.services import BrokerServices
-from broker.api.lasting_refusals import LastingRefusals
+from broker.api.lasting_refusals import PersistentErrorTracker
 from broker.api.network.client_times import client_times
-from broker.api.network.cut_offs import enforce_cut_offs
-from broker.api.network.descriptors import Descriptors
+from broker.api.network.cut_offs import disconnect_blocked_users
+from broker.api.network.descriptors import FileDescriptorBudget
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
-from broker.api.network.opening import open_listeners, warn_of_unresolved
-from broker.api.security.sasl.credentials import Credentials
-from broker.confirmation.verdict import UNCONFIRMED
+from broker.api.network.opening import open_listeners, warn_of_unresolved_hosts
+from broker.api.security.sasl.credentials import CredentialLookup
+from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE
 from broker.control.metadata_cache import MetadataCache
 from broker.control.missing_mounts import MissingMounts
-from broker.coordinators.transactions.producer_limit import ProducerLimit
+from broker.coordinators.transactions.producer_limit import ProducerStateLimit
 from broker.http.gateway.gateway import Gateway
 from broker.http.readiness import FENCED_REASON, broker_not_ready_reasons, replica_not_ready_reasons
-from broker.node.load import CpuReader, LoadWatch
+from broker.node.load import BrokerLoadMonitor, CpuReader
 from broker.node.recovery.copy_writer import MetadataCopyWriter
 from broker.node.recovery.returning_logs import rename_logs_on_first_metadata
-from broker.node.roles.parts import STOPPING_STAGE, NodeParts, RunningBroker
+from broker.node.roles.parts import STOPPING_STAGE, RunningBroker, SharedNodeComponents
 from broker.replication.health.disk_headroom import headroom_of
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker, create_compactor
 from broker.server.settings import NodeSettings
-from broker.tls.certificates import Reloadable, is_wrong_name
+from broker.tls.certificates import ReloadingPemValue, is_hostname_mismatch
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from storage.manager.manager import LogDirectory, LogManager
@@ -61,7 +61,7 @@ class BrokerRole:
 
     A node opens the logs, then the components, and then serves clients."""
 
-    def __init__(self, parts: NodeParts) -> None:
+    def __init__(self, parts: SharedNodeComponents) -> None:
         self._parts = parts
         self._gateway: Gateway | None = None
         self._cache = MetadataCache()
@@ -99,7 +99,7 @@ class BrokerRole:
             yield logs
         finally:
             # Tasks that use the logs must be gone before they are closed.
-            await self._parts.end_tasks()
+            await self._parts.cancel_and_await_tasks()
             await self._copy_writer.write_changes()
             await asyncio.to_thread(logs.close)
 
@@ -107,7 +107,7 @@ class BrokerRole:
         self,
         logs: LogManager,
         internal: GrpcServer,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
         undo: contextlib.AsyncExitStack,
     ) -> Broker:
         """Create the components of this broker, and add their services to the `internal` listener.
@@ -151,13 +151,13 @@ class BrokerRole:
         )
         self._parts.ok_to_stop.metadata = lambda: cache.state if broker.client.caught_up else None
         broker.services.problems = self._parts.readiness.problems
-        refusals = LastingRefusals(broker.services)
+        refusals = PersistentErrorTracker(broker.services)
         broker.services.errors.on_error = refusals.note
         for part in (broker.client, broker.confirmation, logs, broker.replicas, refusals):
-            self._parts.readiness.add_problems(part.problems)
-        self._parts.readiness.add_problems(self._mounts.problems)
+            self._parts.readiness.add_problem_source(part.problems)
+        self._parts.readiness.add_problem_source(self._mounts.problems)
         for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
-            self._parts.readiness.add_problems(coordinator.topic.problems)
+            self._parts.readiness.add_problem_source(coordinator.topic.problems)
         self._parts.has_controller = lambda: broker.client.caught_up
 
         def reload(reloaded: NodeSettings) -> None:
@@ -172,7 +172,7 @@ class BrokerRole:
     ) -> None:
         """Register, and serve clients until `stop` is set. Then leaders move to other brokers, and
         the connections drain."""
-        warn_of_unresolved(self._parts.settings.addresses)
+        warn_of_unresolved_hosts(self._parts.settings.addresses)
         self._parts.start(group, broker.client.run(waits_for_id=self._parts.was_superseded))
         if not await _wait_unless_stopped(broker.client.registered, stop):
             return
@@ -181,7 +181,7 @@ class BrokerRole:
             return
         await asyncio.to_thread(logs.mark_running, broker.client.broker_epoch or 0)
         self._parts.start(group, logs.run_writers())
-        logs.housekeeping.postpone_until_opened(broker.replicas.opened)
+        logs.housekeeping.delay_syncs_until_logs_open(broker.replicas.opened)
         self._parts.start(group, logs.housekeeping.run())
         if len(logs.directories) > 1:
             self._parts.start(group, broker.directory_reports.run())
@@ -213,21 +213,21 @@ class BrokerRole:
         if broker.audit is not None:
             self._parts.start(group, broker.audit.run())
             for journal in broker.audit.journals:
-                self._parts.readiness.add_problems(journal.problems)
+                self._parts.readiness.add_problem_source(journal.problems)
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
-            self._parts.readiness.add_problems(broker.archive.problems)
+            self._parts.readiness.add_problem_source(broker.archive.problems)
         self._parts.start(group, broker.mirror.run())
-        self._parts.readiness.add_problems(broker.mirror.problems)
+        self._parts.readiness.add_problem_source(broker.mirror.problems)
         self._start_scrubber(group, broker, logs)
-        producer_limit = broker.services.producer_limit = ProducerLimit(
+        producer_limit = broker.services.producer_limit = ProducerStateLimit(
             lambda: broker.replicas.partitions,
             logs.housekeeping.ageing,
             self._parts.settings.transactions,
             self._parts.clock,
         )
         self._parts.start(group, producer_limit.run())
-        self._parts.readiness.add_problems(producer_limit.problems)
+        self._parts.readiness.add_problem_source(producer_limit.problems)
         server = Server(
             self._open_client_listeners(group, broker.services),
             Dispatcher(
@@ -240,18 +240,20 @@ class BrokerRole:
             ),
             broker.live_settings.now.network,
             self._parts.clock,
-            Descriptors(lambda: len(logs.logs())),
+            FileDescriptorBudget(lambda: len(logs.logs())),
         )
         broker.live_settings.subscribe(lambda now: server.set_connection_limits(now.network))
-        self._parts.readiness.add_problems(server.problems)
+        self._parts.readiness.add_problem_source(server.problems)
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         # A cut-off revokes a principal's access.
-        enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
+        disconnect_blocked_users(
+            server, broker.services.metadata, broker.services.closed_by_user_block
+        )
         broker.confirmation.on_refusals = lambda: _on_refused_requests_changed(server)
-        broker.confirmation.on_isolation = lambda: _on_isolation(server, broker)
+        broker.confirmation.on_isolation = lambda: _close_clients_on_isolation(server, broker)
         client_times.open_sessions = server.sessions
-        self._watch_load(group, broker.services)
+        self._start_load_monitor(group, broker.services)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
         self._parts.metrics.add_disks(
             lambda: (
@@ -300,9 +302,9 @@ class BrokerRole:
         # never be acknowledged, so the drain is short.
         await server.close(None if handed_over else DRAIN_WITHOUT_QUORUM_MS_MAX)
 
-    def _watch_load(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
+    def _start_load_monitor(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
         """Start measuring the broker's CPU load, and publish it in the metrics."""
-        watch = LoadWatch(CpuReader(self._parts.lag).read, client_times)
+        watch = BrokerLoadMonitor(CpuReader(self._parts.lag).read, client_times)
         services.load = watch.report
         self._parts.metrics.add_load(watch.report, is_open=services.authorizer.allows_all)
         self._parts.start(group, watch.run())
@@ -324,14 +326,14 @@ class BrokerRole:
 
         def problems() -> Iterator[Problem]:
             if ranges := broker.repair.ranges():
-                from broker.api.handlers.calls.scrub import range_problems
+                from broker.api.handlers.calls.scrub import damaged_range_problems
 
-                yield from range_problems(ranges)
+                yield from damaged_range_problems(ranges)
             yield from scrubber.problems(parts.settings.node_id)
 
         scrubber.other_files = scrub_other_files
         broker.services.scrubber, broker.services.repair = scrubber, broker.repair
-        parts.readiness.add_problems(problems)
+        parts.readiness.add_problem_source(problems)
         parts.start(group, scrubber.run(broker.replicas.opened))
 
     def _open_client_listeners(
@@ -340,7 +342,7 @@ class BrokerRole:
         """Return the listeners for clients, and start renewing their certificates and keys."""
         opened = open_listeners(
             self._parts.settings.client_listeners(),
-            Credentials(services.metadata, services.tokens),
+            CredentialLookup(services.metadata, services.tokens),
             ipv6_loopback=self._parts.settings.addresses.ipv6_loopback,
         )
         for certificate in opened.certificates:
@@ -349,13 +351,13 @@ class BrokerRole:
 
         def wrong_names() -> Iterator[Problem]:
             for certificate in opened.certificates:
-                for fault in filter(is_wrong_name, certificate.faults):
+                for fault in filter(is_hostname_mismatch, certificate.faults):
                     cause, _, remedy = fault.rpartition("; ")
                     node_ids = [self._parts.settings.node_id]
                     step = manual_step(Action.REPAIR_HOST, remedy, node_ids=node_ids)
                     yield Problem.with_steps(ProblemKind.CERTIFICATE_REFUSED, cause, step)
 
-        self._parts.readiness.add_problems(wrong_names)
+        self._parts.readiness.add_problem_source(wrong_names)
         self._parts.readiness.add_serving_check(lambda: map(str, wrong_names()))
         for keys in opened.token_keys:
             self._parts.start(group, keys.run())
@@ -381,10 +383,10 @@ def _on_refused_requests_changed(server: Server) -> None:
     The gate then checks all partitions of each fetch session.
     """
     resolved.invalidate()
-    server.end_waits()
+    server.expire_fetch_waits()
 
 
-def _on_isolation(server: Server, broker: Broker) -> None:
+def _close_clients_on_isolation(server: Server, broker: Broker) -> None:
     """Close the clients' connections shortly after the broker becomes isolated.
 
     Their waiting requests would never complete. Does nothing when the isolation ends.
@@ -393,7 +395,7 @@ def _on_isolation(server: Server, broker: Broker) -> None:
         return
     # The delay lets the broker first refer its clients to other brokers: in the responses to the
     # requests that wait in the gate, and to each consumer's next fetch.
-    reasons = dict.fromkeys(server.sessions(), UNCONFIRMED)
+    reasons = dict.fromkeys(server.sessions(), UNCONFIRMED_BROKER_MESSAGE)
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, server.disconnect, reasons.get)
 
 

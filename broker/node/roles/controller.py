@@ -15,36 +15,40 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 
 from broker.http.readiness import controller_not_ready_reasons
-from broker.node.roles.controller_advice import ControllerAdvice
-from broker.node.roles.metadata_disk import MetadataDisk
-from broker.node.roles.parts import NodeParts
-from broker.node.roles.time_file import TimeFile
-from broker.node.roles.voter_scrub import VoterScrub
+from broker.node.roles.controller_advice import ControllerDiagnostics
+from broker.node.roles.metadata_disk import MetadataDiskMonitor
+from broker.node.roles.parts import SharedNodeComponents
+from broker.node.roles.time_file import ClusterTimeFile
+from broker.node.roles.voter_scrub import ControllerFileScrubber
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls, quorum_tls
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 from controller.generated import metadata_pb2
 from controller.quorum import journal
 from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.bootstrap import (
     MARK_FILE_NAME,
-    format_joiner,
-    format_voter,
+    format_initial_voter,
+    format_joining_voter,
     read_mark,
     refuse_newer_folder,
 )
-from controller.quorum.first_users import FirstUsers, read_first_users, remove_once_cluster_exists
+from controller.quorum.first_users import (
+    FirstUsersLoader,
+    read_first_users,
+    remove_once_cluster_exists,
+)
 from controller.quorum.raft_log import RaftMetadataLog
-from controller.quorum.remedies import DamagedVoter
+from controller.quorum.remedies import DamagedVoterError
 from controller.service import ControllerService
 from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.errors import ConfigError
 from storage.ballast import fill_ballast
-from storage.errors import DISK_FULL, NewerFormat
+from storage.errors import DISK_FULL_ERRNOS, NewerFormat
 
 logger = logging.getLogger(__name__)
 
-FOLDER_CHECK_SECONDS = 3.0
+FOLDER_CHECK_INTERVAL_SECONDS = 3.0
 
 
 class ControllerRole:
@@ -55,13 +59,18 @@ class ControllerRole:
     """
 
     def __init__(
-        self, parts: NodeParts, *, initialize: bool, join: bool, first_users: FirstUsers | None
+        self,
+        parts: SharedNodeComponents,
+        *,
+        initialize: bool,
+        join: bool,
+        first_users: FirstUsersLoader | None,
     ) -> None:
         self._parts = parts
         self._initialize = initialize
         self._join = join
         self._first_users = first_users
-        self._advice = ControllerAdvice(parts)
+        self._advice = ControllerDiagnostics(parts)
 
     @property
     def _is_only_controller(self) -> bool:
@@ -80,7 +89,7 @@ class ControllerRole:
         self,
         group: asyncio.TaskGroup,
         internal: GrpcServer,
-        tls: Reloadable[NodeTls],
+        tls: ReloadingPemValue[NodeTls],
         *,
         has_broker_data: bool,
     ) -> AsyncIterator[None]:
@@ -92,7 +101,7 @@ class ControllerRole:
         voters = settings.addresses.voters()
         folder = settings.identity.metadata_log_dir
         with self._explain_folder_errors(folder):
-            self._maybe_format(voters)
+            self._maybe_format_metadata_folder(voters)
             first_users = read_first_users(folder, self._parts.vfs)
         auto_join = None
         if settings.addresses.auto_join:
@@ -111,7 +120,7 @@ class ControllerRole:
             internal=settings.addresses.advertised_internal(),
             auto_join=auto_join,
         )
-        time_file = TimeFile(self._parts.vfs, folder)
+        time_file = ClusterTimeFile(self._parts.vfs, folder)
         service = ControllerService(
             quorum,
             event_bridge,
@@ -129,32 +138,32 @@ class ControllerRole:
             await asyncio.to_thread(quorum.start)
         self._parts.readiness.add(lambda: controller_not_ready_reasons(quorum))
         self._parts.readiness.add_catch_up_check(lambda: controller_not_ready_reasons(quorum))
-        self._parts.readiness.add_problems(
+        self._parts.readiness.add_problem_source(
             lambda: self._advice.problems([*service.problems(), *quorum.problems()])
         )
         self._parts.metrics.add_controller(quorum, service)
         self._parts.has_controller = lambda: quorum.has_caught_up
         self._parts.ok_to_stop.voters = quorum.voter_states
         self._parts.ok_to_stop.controller_count = len(voters)
-        scrub = VoterScrub(quorum.files, folder, self._parts.vfs, self._parts.clock)
+        scrub = ControllerFileScrubber(quorum.files, folder, self._parts.vfs, self._parts.clock)
         self._parts.scrub_voter = scrub.scrub
-        self._parts.readiness.add_problems(scrub.problems)
+        self._parts.readiness.add_problem_source(scrub.problems)
         log_dirs = settings.identity.log_dirs if settings.identity.is_broker else ()
-        disk = MetadataDisk(settings.node_id, folder, log_dirs, self._parts.vfs)
+        disk = MetadataDiskMonitor(settings.node_id, folder, log_dirs, self._parts.vfs)
         service.disk_problems = disk.problems
         self._parts.metrics.add_disks(disk.headroom)
         try:
             # Check before anything else is printed, because a script may read the command that adds
             # this voter from the first line of the output.
             if auto_join is None:
-                await self._advice.check_voter(quorum)
+                await self._advice.diagnose_why_not_voter(quorum)
             self._parts.start(group, quorum.run())
-            self._parts.start(group, self._advice.watch_voter(quorum))
+            self._parts.start(group, self._advice.watch_voter_membership(quorum))
             self._parts.start(group, scrub.run(settings.storage.scrub_interval_ms))
             self._parts.start(group, service.run())
             self._parts.start(group, disk.run(quorum, lambda: {*service.image.state.brokers}))
             self._parts.start(group, time_file.run(service.time.keeper))
-            self._parts.start(group, self._watch_folder(folder, quorum))
+            self._parts.start(group, self._watch_for_folder_removal(folder, quorum))
             self._parts.start(
                 group, remove_once_cluster_exists(folder, service.image, self._parts.vfs)
             )
@@ -182,7 +191,7 @@ class ControllerRole:
             return JoinPolicy(f"cannot create the first user ({error})"), users
         return JoinPolicy(), users
 
-    async def _watch_folder(self, folder: str, quorum: RaftMetadataLog) -> None:
+    async def _watch_for_folder_removal(self, folder: str, quorum: RaftMetadataLog) -> None:
         """Check the metadata folder periodically, and report a problem if it has been removed.
 
         Writes to a deleted journal file still succeed, so the quorum itself would notice nothing.
@@ -196,19 +205,19 @@ class ControllerRole:
                 )
                 await self._advice.on_folder_checked(quorum, exists=exists)
                 if exists:
-                    await asyncio.to_thread(quorum.save_mounts)
+                    await asyncio.to_thread(quorum.save_voter_mount_points)
                     await asyncio.to_thread(fill_ballast, self._parts.vfs, folder)
-            await asyncio.sleep(FOLDER_CHECK_SECONDS)
+            await asyncio.sleep(FOLDER_CHECK_INTERVAL_SECONDS)
 
-    def _maybe_format(self, voters: Iterable[int]) -> None:
+    def _maybe_format_metadata_folder(self, voters: Iterable[int]) -> None:
         """Prepare the metadata folder of a new voter, if a flag or the setting asks for it."""
         settings = self._parts.settings
         folder = settings.identity.metadata_log_dir
         mark = read_mark(folder, self._parts.vfs)
         if mark is None and self._parts.vfs.exists(f"{folder}/{journal.FILE_NAME}"):
-            raise DamagedVoter(f"{folder}/{MARK_FILE_NAME} is missing")
+            raise DamagedVoterError(f"{folder}/{MARK_FILE_NAME} is missing")
         if mark is None and (self._join or settings.addresses.auto_join):
-            format_joiner(
+            format_joining_voter(
                 settings.identity.metadata_log_dir,
                 settings.cluster_id,
                 settings.node_id,
@@ -217,7 +226,7 @@ class ControllerRole:
         elif settings.addresses.auto_join:
             return
         elif mark is None and self._initialize:
-            format_voter(
+            format_initial_voter(
                 settings.identity.metadata_log_dir,
                 settings.cluster_id,
                 settings.node_id,
@@ -238,7 +247,7 @@ class ControllerRole:
         """Turn errors from opening the folder into a ConfigError with a fitting remedy."""
         try:
             yield
-        except DamagedVoter as error:
+        except DamagedVoterError as error:
             raise ConfigError(self._advice.damage_message(error)) from None
         except NewerFormat:
             # A damaged version number looks like the format of a newer release.
@@ -251,7 +260,7 @@ class ControllerRole:
             raise
         except OSError as error:
             remedy = "mend its permissions, or choose another folder in metadata.log.dir"
-            if error.errno in DISK_FULL:
+            if error.errno in DISK_FULL_ERRNOS:
                 remedy = "free some space on its disk, or enlarge the disk"
             elif error.errno == errno.EIO and self._is_only_controller:
                 remedy = "name an empty folder on a working disk in metadata.log.dir, then "

@@ -13,14 +13,18 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from broker.node.roles.parts import NodeParts
-from broker.rpc.tls import node_tls, quorum_tls
+from broker.node.roles.parts import SharedNodeComponents
+from broker.rpc.tls import load_node_tls, quorum_tls
 from controller.quorum import remedies
 from controller.quorum.messages import VoterIdentity
 from controller.quorum.non_voter import missing_mount_point, non_voter_problem
 from controller.quorum.raft_log import RaftMetadataLog
-from controller.quorum.remedies import DamagedVoter, LocalController, Statuses
-from controller.quorum.status_calls import StatusCalls
+from controller.quorum.remedies import (
+    ControllerStatusesById,
+    DamagedVoterError,
+    LocalControllerSettings,
+)
+from controller.quorum.status_calls import ControllerStatusClient
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step, remedy_text
@@ -28,17 +32,17 @@ from ottla.core.identifiers import NIL_UUID
 
 logger = logging.getLogger(__name__)
 
-VOTER_CHECK_SECONDS: Final = 1.0
+VOTER_CHECK_INTERVAL_SECONDS: Final = 1.0
 _MEMBERSHIP_PROBLEM_KINDS: Final = (ProblemKind.NOT_A_VOTER, ProblemKind.NO_QUORUM)
 
 
-class ControllerAdvice:
+class ControllerDiagnostics:
     """Asks the other controllers, and turns their responses into problems and exit messages."""
 
-    def __init__(self, parts: NodeParts) -> None:
+    def __init__(self, parts: SharedNodeComponents) -> None:
         settings = parts.settings
         self._parts = parts
-        self._local_controller = LocalController(
+        self._local_controller = LocalControllerSettings(
             settings.node_id,
             os.path.abspath(settings.identity.metadata_log_dir),
             settings.addresses.voters()[settings.node_id],
@@ -60,13 +64,13 @@ class ControllerAdvice:
             if self._non_voter_problem is None or problem.kind not in _MEMBERSHIP_PROBLEM_KINDS:
                 yield problem
 
-    async def watch_voter(self, quorum: RaftMetadataLog) -> None:
-        """Call `check_voter` until cancelled."""
+    async def watch_voter_membership(self, quorum: RaftMetadataLog) -> None:
+        """Call `diagnose_why_not_voter` until cancelled."""
         while True:
-            await asyncio.sleep(VOTER_CHECK_SECONDS)
-            await self.check_voter(quorum)
+            await asyncio.sleep(VOTER_CHECK_INTERVAL_SECONDS)
+            await self.diagnose_why_not_voter(quorum)
 
-    async def check_voter(self, quorum: RaftMetadataLog) -> None:
+    async def diagnose_why_not_voter(self, quorum: RaftMetadataLog) -> None:
         """Find out why this controller is not a voter of the quorum, and log the remedy if it has
         changed.
         """
@@ -93,7 +97,7 @@ class ControllerAdvice:
             ProblemKind.METADATA_REMOVED,
             f"the files of {self._local_controller.folder} were removed, so this controller cannot "
             "start again",
-            *remedies.replacement_steps(
+            *remedies.replace_controller_steps(
                 self._local_controller, await quorum.query_other_controllers(), is_running=True
             ),
         )
@@ -102,12 +106,12 @@ class ControllerAdvice:
 
     def replacement(self) -> str:
         """Return, as text, the steps that replace this controller's unusable metadata files."""
-        steps = remedies.replacement_steps(
+        steps = remedies.replace_controller_steps(
             self._local_controller, self._query_other_controllers(), is_running=False
         )
         return remedy_text(steps)
 
-    def damage_message(self, error: DamagedVoter) -> str:
+    def damage_message(self, error: DamagedVoterError) -> str:
         """Return the exit message for damaged files."""
         if len(self._parts.settings.addresses.voters()) == 1:
             return f"{error.fault}, and this is the only controller: {self.replacement()}"
@@ -146,18 +150,18 @@ class ControllerAdvice:
         """Return the cause and the remedy if the disk is not mounted, and else an empty string."""
         return self._mount_advice(self._query_other_controllers())
 
-    def _mount_advice(self, others: Statuses) -> str:
+    def _mount_advice(self, others: ControllerStatusesById) -> str:
         """Return the cause and the remedy if the others report this disk as not mounted, or else
         "".
         """
         if not (mount_point := missing_mount_point(others)):
             return ""
-        _, *steps = remedies.mount_steps(
+        _, *steps = remedies.mount_disk_steps(
             self._local_controller.node_id, mount_point
         )  # skip the step that stops the node, which is exiting anyway
         return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
-    def _query_other_controllers(self) -> Statuses:
+    def _query_other_controllers(self) -> ControllerStatusesById:
         """Return each other controller's status, or a text that says why it is unknown.
 
         This blocks.
@@ -166,7 +170,7 @@ class ControllerAdvice:
         peers = {node_id: (address,) for node_id, address in settings.addresses.voters().items()}
         del peers[own.node_id]
         try:
-            tls = quorum_tls(node_tls(settings.node_tls, settings.own_node()))
+            tls = quorum_tls(load_node_tls(settings.node_tls, settings.local_node_for_tls()))
             mount_point = self._parts.vfs.mount_point(own.folder)
         except (ConfigError, OSError) as error:
             return dict.fromkeys(peers, f"cannot be asked ({error})")
@@ -179,4 +183,4 @@ class ControllerAdvice:
             folder=own.folder,
             mount_point=mount_point,
         )
-        return StatusCalls(identity, tls).ask(peers)
+        return ControllerStatusClient(identity, tls).ask(peers)

@@ -19,10 +19,10 @@ from ottla.core.health.steps import Action, manual_step, steps_from_json
 from storage.directories.headroom import Headroom
 from storage.vfs import Vfs
 
-CHECK_SECONDS: Final = 5.0
+CHECK_INTERVAL_SECONDS: Final = 5.0
 
 
-class MetadataDisk:
+class MetadataDiskMonitor:
     """Measures the disk that contains `folder`.
 
     If one of the node's `log_dirs` is on the same disk, this class reports nothing, because the
@@ -49,7 +49,7 @@ class MetadataDisk:
             self._other_controllers_problems = [
                 problem for report in reports for problem in _decode_problems(report)
             ]
-            await asyncio.sleep(CHECK_SECONDS)
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
     def measure(self) -> None:
         """Measure the disk once.

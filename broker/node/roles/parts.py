@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from broker.http.metrics.route import MetricsRoute
 from broker.http.readiness import Readiness
 from broker.http.site.lazy import LazySite
-from broker.node.memory import MemoryWatch
-from broker.node.ok_to_stop import OkToStop
+from broker.node.memory import MemoryMonitor
+from broker.node.ok_to_stop import OkToStopCheck
 from broker.server.settings import NodeSettings
-from broker.tls.certificates import Reloadable
+from broker.tls.certificates import ReloadingPemValue
 from ottla.core.clock import Clock, ClusterClock, SystemClock
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
-from storage.process.measures import LoopLag
+from storage.process.measures import LoopLagMonitor
 from storage.process.memory import budget
 from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
     from broker.api.handlers.spec import Handler
     from broker.api.network.listener import Server
-    from broker.rpc.server import CallFilter
+    from broker.rpc.server import UserAgentFilter
     from broker.server.broker import Broker
     from storage.compaction.compactor import Compactor
     from storage.manager.manager import LogManager
@@ -41,7 +41,7 @@ class RunningBroker(NamedTuple):
     compactor: Compactor | None
 
 
-class NodeParts:
+class SharedNodeComponents:
     """The settings, clock, health checks and tasks that the roles of a node share."""
 
     def __init__(self, settings: NodeSettings) -> None:
@@ -51,13 +51,13 @@ class NodeParts:
         """
         self.clock: Clock = ClusterClock(SystemClock())
         self.vfs = OsVfs()
-        self.memory = MemoryWatch(settings.memory, budget, self.clock)
-        self.lag = LoopLag()
+        self.memory = MemoryMonitor(settings.memory, budget, self.clock)
+        self.lag = LoopLagMonitor()
         self.readiness = Readiness()
-        self.ok_to_stop = OkToStop(settings.node_id, self.readiness)
+        self.ok_to_stop = OkToStopCheck(settings.node_id, self.readiness)
         self.metrics = MetricsRoute(settings.web.metrics_token)
         self.web = LazySite(settings)
-        self.certificates: list[Reloadable[Any]] = []
+        self.certificates: list[ReloadingPemValue[Any]] = []
         self.on_broker_running: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
         self.scrub_voter: Callable[[], Awaitable[None]] | None = None
@@ -65,7 +65,7 @@ class NodeParts:
 
         It is None unless the node is a controller.
         """
-        self.admits_call: CallFilter | None = None
+        self.admits_call: UserAgentFilter | None = None
         """Decides which calls the internal listener accepts. Only a test sets it."""
         self.wrap_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
         """Wraps or replaces the broker's request handlers. Only a test sets it."""
@@ -73,7 +73,7 @@ class NodeParts:
         """Returns False while a role that has started finds no active controller."""
         self.on_reload: Callable[[NodeSettings], None] = lambda settings: None
         self._has_reload_failed = False
-        self.readiness.add_problems(self._problems)
+        self.readiness.add_problem_source(self._problems)
         self._tasks: list[asyncio.Task[None]] = []
 
     def has_joined_cluster(self) -> bool:
@@ -106,7 +106,7 @@ class NodeParts:
         for task in self._tasks:
             task.cancel()
 
-    async def end_tasks(self) -> None:
+    async def cancel_and_await_tasks(self) -> None:
         """Cancel the tasks and wait until they end, ignoring their results and errors."""
         self.cancel_tasks()
         if self._tasks:

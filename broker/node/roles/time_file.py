@@ -34,7 +34,7 @@ _POLL_SECONDS: Final = 1.0
 _CLUSTER_TIME_STRUCT: Final = struct.Struct(">q?qq")
 
 
-class TimeFile:
+class ClusterTimeFile:
     """Loads and saves the cluster's time in a controller's metadata folder."""
 
     def __init__(self, vfs: Vfs, folder: str) -> None:

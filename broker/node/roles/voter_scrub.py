@@ -28,12 +28,12 @@ DAMAGE_FILE_NAME: Final = "voter.damage"
 The name is not `scrub.state`, because the metadata folder may also be a log directory, which has a
 file of that name.
 """
-INTERVAL_MS_MAX: Final = 60_000
+SCRUB_INTERVAL_MS_MAX: Final = 60_000
 REWRITE_WAIT_MS_MAX: Final = 10_000
 POLL_MS: Final = 50
 
 
-class VoterScrub:
+class ControllerFileScrubber:
     """Checks a controller's files for damage at intervals, and reports what it has found."""
 
     def __init__(self, files: VoterFiles, folder: str, vfs: Vfs, clock: Clock) -> None:
@@ -51,7 +51,7 @@ class VoterScrub:
         while True:
             async with self._lock:
                 await self._load()  # an operator may have deleted the file
-            pause_ms = min(interval_ms or INTERVAL_MS_MAX, INTERVAL_MS_MAX)
+            pause_ms = min(interval_ms or SCRUB_INTERVAL_MS_MAX, SCRUB_INTERVAL_MS_MAX)
             await asyncio.sleep(max(pause_ms / 1000, self._files.read_bytes / BYTES_PER_SECOND_MIN))
             if interval_ms:
                 try:

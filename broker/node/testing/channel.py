@@ -17,7 +17,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
-from broker.node.roles.parts import NodeParts
+from broker.node.roles.parts import SharedNodeComponents
 from broker.node.testing import network
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.disk import FaultyDisk
@@ -74,15 +74,15 @@ def identify(node: ControlledNode) -> int:
 
 
 @contextlib.asynccontextmanager
-async def serve_test_control(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
+async def serve_test_control(parts: SharedNodeComponents, folder: Path) -> AsyncIterator[None]:
     """Apply the test's persistent commands, and serve its other commands until the block ends.
 
     Raises ConfigError if `folder` is missing, or if other users have access to it.
     """
     node = ControlledNode(parts, folder)
-    channel = _Channel(node)
+    channel = _ControlCommandServer(node)
     try:
-        _check_private(folder)
+        _check_folder_is_private(folder)
         server = await asyncio.start_unix_server(
             channel.serve, socket_path(folder, parts.settings.node_id), limit=LINE_BYTES_MAX
         )
@@ -97,13 +97,13 @@ async def serve_test_control(parts: NodeParts, folder: Path) -> AsyncIterator[No
         yield
 
 
-def _check_private(folder: Path) -> None:
+def _check_folder_is_private(folder: Path) -> None:
     status = folder.stat()
     if status.st_uid != os.geteuid() or status.st_mode & 0o077:
         raise ConfigError(f"--test-control: {folder} must belong to this user and have mode 0700")
 
 
-class _Channel:
+class _ControlCommandServer:
     """Serves the test's connections. Each has one JSON request and one JSON response."""
 
     def __init__(self, node: ControlledNode) -> None:

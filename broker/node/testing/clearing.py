@@ -15,10 +15,10 @@ from broker.control.requests import NewTopic
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.settling import (
     WAIT_MS_MAX,
-    broker_of,
+    require_running_broker,
     time_limited,
-    wait_for_coordinator,
-    wait_for_markers,
+    wait_for_txn_markers,
+    wait_until_coordinator_idle,
 )
 from broker.server.broker import Broker
 from controller.generated import metadata_pb2 as pb
@@ -35,7 +35,7 @@ from ottla.protocol.extensions.deleted_topics import deleted_name
 
 def read_users(node: ControlledNode) -> list[str]:
     """Return the salted credentials of all users, for `clear_metadata`."""
-    credentials = broker_of(node).broker.services.metadata.state.scram_credentials
+    credentials = require_running_broker(node).broker.services.metadata.state.scram_credentials
     return [
         scram_credential_message(*key, credential).SerializeToString().hex()
         for key, credential in credentials.items()
@@ -55,7 +55,7 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
     against deletion, or if a replica is out of sync. No topic is replaced if the cluster has a
     mirror link or an archive.
     """
-    broker = broker_of(node).broker
+    broker = require_running_broker(node).broker
     metadata, client = broker.services.metadata, broker.client
     state = metadata.state
     if state.mirror_links or node.parts.settings.archive.url:
@@ -78,7 +78,7 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
         new = [new_topics[result.name] for result in results if result.code is ErrorCode.NONE]
         created = await client.create_topics(new, timeout_ms=WAIT_MS_MAX)
         _raise_first_error((result.code, result.message) for result in created)
-        await _purge(broker, lambda topic_id: topic_id in old_ids)
+        await _purge_deleted_topics(broker, lambda topic_id: topic_id in old_ids)
     return [topic.name for topic in new]
 
 
@@ -89,7 +89,7 @@ async def clear_metadata(
     command in only one node. `users` is an earlier result of `read_users`, and lists the
     credentials to restore.
     """
-    broker = broker_of(node).broker
+    broker = require_running_broker(node).broker
     kept_topics = {*keep_topics, node.parts.settings.audit.topic or ""}
     async with time_limited("clear the metadata"):
         await _delete_mirrors(broker)
@@ -109,7 +109,7 @@ async def clear_metadata(
 
 async def clear_coordinators(node: ControlledNode) -> None:
     """Delete the groups and transactional ids that this broker coordinates."""
-    broker = broker_of(node).broker
+    broker = require_running_broker(node).broker
     async with time_limited("delete groups and transactions"):
         await _gather_all(_delete_groups(broker), _delete_transactions(broker))
 
@@ -124,10 +124,10 @@ async def _delete_topics(broker: Broker, kept: set[str]) -> None:
             )
     results = await client.delete_topics([topic.topic_id for topic in topics], WAIT_MS_MAX)
     _raise_first_error((result.code, result.message) for result in results)
-    await _purge(broker, lambda _: True)
+    await _purge_deleted_topics(broker, lambda _: True)
 
 
-async def _purge(broker: Broker, is_wanted: Callable[[Uuid], bool]) -> None:
+async def _purge_deleted_topics(broker: Broker, is_wanted: Callable[[Uuid], bool]) -> None:
     """Remove deleted topics that could still be brought back."""
     deleted = [topic for topic, _ in broker.services.metadata.state.undeletable_topics()]
     if names := [deleted_name(t.name, t.topic_id) for t in deleted if is_wanted(t.topic_id)]:
@@ -226,11 +226,11 @@ async def _delete_groups(broker: Broker) -> None:
     # Nothing is awaited in this loop, so that no member can join before its group is deleted.
     for index in runtime.indexes:
         runtime.tell(index, lambda machine, turn: machine.remove_all_members(turn))
-        if (machine := runtime.machine_at(index)) is None:
+        if (machine := runtime.active_state_machine(index)) is None:
             continue
         group_ids = {*machine.groups, *machine.offsets.group_ids, *machine.pending.groups}
         deletions += [broker.groups.delete(group_id) for group_id in group_ids]
-    await _gather_all(*deletions, wait_for_coordinator(runtime, broker))
+    await _gather_all(*deletions, wait_until_coordinator_idle(runtime, broker))
 
 
 async def _delete_transactions(broker: Broker) -> None:
@@ -238,7 +238,7 @@ async def _delete_transactions(broker: Broker) -> None:
     while any(machine.transactions for machine in runtime.machines()):
         for index in runtime.indexes:
             runtime.tell(index, lambda machine, turn: machine.abort_or_forget_all(turn))
-        await wait_for_markers(broker)
+        await wait_for_txn_markers(broker)
         await asyncio.sleep(0)
 
 

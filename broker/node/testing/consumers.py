@@ -14,7 +14,7 @@ from typing import Final
 from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
 from broker.api.security.session import Session
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.settling import poll_until, time_limited, wait_for_markers
+from broker.node.testing.settling import poll_until, time_limited, wait_for_txn_markers
 from broker.server.broker import Broker
 from ottla.core.identifiers import uuid_text
 from ottla.protocol.api import ApiKey
@@ -50,7 +50,7 @@ def fingerprint(node: ControlledNode) -> list[int]:
         broker.services.metadata.offset,
         sum(replica.log_end_offset + replica.high_watermark for replica in replicas),
         len(node.members),
-        sum(1 for _ in node.members.with_sessions(node.running.server.sessions())),
+        sum(1 for _ in node.members.members_using_sessions(node.running.server.sessions())),
     ]
 
 
@@ -82,7 +82,7 @@ def connected_members(node: ControlledNode) -> dict[str, int]:
     sessions = [] if node.running is None else node.running.server.sessions()
     used = {
         (group_id, session.connection_id)
-        for group_id, _, session in node.members.with_sessions(sessions)
+        for group_id, _, session in node.members.members_using_sessions(sessions)
     }
     return Counter(group_id for group_id, _ in used)
 
@@ -113,7 +113,7 @@ def _consumer_connections(node: ControlledNode) -> list[Session]:
 def _fetched_partitions(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartition]]:
     """Yield each partition of each fetch session, with the name of its topic."""
     names = {topic_id: name for name, topic_id in broker.services.metadata.state.topic_ids.items()}
-    for sessions in broker.services.fetch_sessions.by_fetcher().values():
+    for sessions in broker.services.fetch_sessions.sessions_by_fetcher().values():
         for session in sessions:
             for (topic, _), partition in session.partitions.items():
                 yield session, topic if isinstance(topic, str) else names.get(topic, ""), partition
@@ -123,7 +123,7 @@ async def complete_transactions(node: ControlledNode) -> None:
     """Wait until transaction markers are written. A producer's commit returns before that."""
     if node.running is not None:
         async with time_limited("write the markers of transactions"):
-            await wait_for_markers(node.running.broker)
+            await wait_for_txn_markers(node.running.broker)
 
 
 async def wait_replicated(node: ControlledNode) -> None:

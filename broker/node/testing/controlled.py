@@ -25,8 +25,8 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
-from broker.node.roles.parts import NodeParts
-from broker.node.testing.holding import HELD_APIS, RequestHold
+from broker.node.roles.parts import SharedNodeComponents
+from broker.node.testing.holding import DELAYED_APIS, RequestPauseSwitch
 from ottla.core.clock import MovedClock, SystemClock
 from ottla.protocol.api import ApiKey
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from broker.api.security.session import Session
     from broker.node.roles.parts import RunningBroker
 
-MEMBERS_MAX: Final = 100_000
+TRACKED_MEMBERS_MAX: Final = 100_000
 """The most members that are tracked. Beyond this, the member that has been silent longest is
 treated as disconnected.
 """
@@ -51,7 +51,7 @@ _GROUP_MEMBER_APIS: Final = frozenset(
     }
 )
 _TOPIC_LOOKUP_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
-TOPICS_MAX: Final = 10_000
+TOPICS_PER_CONNECTION_MAX: Final = 10_000
 """The most topic names that are stored for one connection."""
 T = TypeVar("T")
 
@@ -73,17 +73,19 @@ class MemberConnections:
         """Record that the member has sent a request on this connection."""
         self._connection_ids[group_id, member_id] = session.connection_id
         self._connection_ids.move_to_end((group_id, member_id))
-        if len(self._connection_ids) > MEMBERS_MAX:
+        if len(self._connection_ids) > TRACKED_MEMBERS_MAX:
             self._connection_ids.popitem(last=False)
 
     def connected(self, sessions: Iterable[Session]) -> dict[str, set[str]]:
         """Return the ids of the members that use one of `sessions`, by group id."""
         members_by_group: dict[str, set[str]] = {}
-        for group_id, member_id, _ in self.with_sessions(sessions):
+        for group_id, member_id, _ in self.members_using_sessions(sessions):
             members_by_group.setdefault(group_id, set()).add(member_id)
         return members_by_group
 
-    def with_sessions(self, sessions: Iterable[Session]) -> Iterator[tuple[str, str, Session]]:
+    def members_using_sessions(
+        self, sessions: Iterable[Session]
+    ) -> Iterator[tuple[str, str, Session]]:
         """Yield (group id, member id, session) for each member that uses one of `sessions`."""
         by_id = {session.connection_id: session for session in sessions}
         for (group_id, member_id), connection_id in self._connection_ids.items():
@@ -108,7 +110,9 @@ class LookedUpTopics:
             closed = asyncio.get_running_loop().create_future()
             closed.add_done_callback(lambda _: self._topics.pop(key))
             session.cancel_on_close(closed)
-        self._topics[key].update(islice(names, max(TOPICS_MAX - len(self._topics[key]), 0)))
+        self._topics[key].update(
+            islice(names, max(TOPICS_PER_CONNECTION_MAX - len(self._topics[key]), 0))
+        )
 
     def of(self, session: Session) -> set[str]:
         return self._topics.get(session.connection_id, set())
@@ -137,7 +141,7 @@ class _ObservedHandler(LazyHandler):
                 node.looked_up_topics.note(
                     context.session, (topic.name for topic in request.topics or ())
                 )
-            if node.hold.is_on and key in HELD_APIS and context.client_id != EXEMPT_CLIENT_ID:
+            if node.hold.is_on and key in DELAYED_APIS and context.client_id != EXEMPT_CLIENT_ID:
                 return node.hold.serve_after_release(
                     partial(spec.handle, services, context, request)
                 )
@@ -168,7 +172,7 @@ class ControlledNode:
 
     All nodes of the cluster share `folder` with the test."""
 
-    def __init__(self, parts: NodeParts, folder: Path) -> None:
+    def __init__(self, parts: SharedNodeComponents, folder: Path) -> None:
         self.parts = parts
         self.folder = folder
         self.running: RunningBroker | None = None
@@ -180,7 +184,7 @@ class ControlledNode:
         self.lock_clock = ShareLockClock()
         self.members = MemberConnections()
         self.looked_up_topics = LookedUpTopics()
-        self.hold = RequestHold()
+        self.hold = RequestPauseSwitch()
         parts.clock = self.clock
         parts.wrap_handlers = self._wrap_handlers
 
@@ -194,7 +198,7 @@ class ControlledNode:
         instance: T = self._states[kind]
         return instance
 
-    def with_broker(self, use: Callable[[RunningBroker], None]) -> None:
+    def call_when_broker_runs(self, use: Callable[[RunningBroker], None]) -> None:
         """Call `use` as soon as `running` is set."""
         if self.running is None:
             self._waiting.append(use)
@@ -202,7 +206,7 @@ class ControlledNode:
             use(self.running)
 
     def _wrap_handlers(self, handlers: Sequence[Handler]) -> Sequence[Handler]:
-        watched = _GROUP_MEMBER_APIS | _TOPIC_LOOKUP_APIS | HELD_APIS
+        watched = _GROUP_MEMBER_APIS | _TOPIC_LOOKUP_APIS | DELAYED_APIS
         return [
             _ObservedHandler(handler, self) if handler.api_key in watched else handler
             for handler in handlers

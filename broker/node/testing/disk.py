@@ -58,8 +58,8 @@ class FaultyDisk(OsVfs):
         identity = node.parts.settings.identity
         self.is_full = False
         self.delays: Sequence[tuple[HitCounter, float]] = ()
-        self._logs = tuple(map(_as_prefix, identity.log_dirs))
-        self._metadata = _as_prefix(identity.metadata_log_dir)
+        self._logs = tuple(map(_directory_path_prefix, identity.log_dirs))
+        self._metadata = _directory_path_prefix(identity.metadata_log_dir)
         node.parts.vfs = self
 
     def open(self, path: str, mode: OpenMode) -> OsFile:
@@ -91,12 +91,12 @@ class FaultyDisk(OsVfs):
 
         One may be nested in the other, so the innermost enclosing folder decides.
         """
-        inner = _as_prefix(path)
+        inner = _directory_path_prefix(path)
         enclosing = [folder for folder in (*self._logs, self._metadata) if inner.startswith(folder)]
         return max(enclosing, key=len, default="") in self._logs
 
 
-def _as_prefix(path: str) -> str:
+def _directory_path_prefix(path: str) -> str:
     """Return the resolved path with a trailing separator."""
     return os.path.join(os.path.realpath(path), "")
 

@@ -23,7 +23,7 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
-from broker.api.network.refusals import error_response, with_refusals
+from broker.api.network.refusals import add_refusals_to_response, error_response
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey
@@ -59,7 +59,7 @@ _FETCH_SESSION_ERRORS: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class InterceptedRequest:
     """A request on its way to its handler, as the faults of a test see it.
 
     The records in `body` are borrowed until dispatch returns."""
@@ -96,7 +96,7 @@ class Request:
 
 
 def failing_handler(
-    request: Request, code: ErrorCode, topic: str | None
+    request: InterceptedRequest, code: ErrorCode, topic: str | None
 ) -> Callable[[], Reply[Response]] | None:
     """Return a function that serves `request` with the error, in place of the handler.
 
@@ -125,24 +125,28 @@ def failing_handler(
         ]
     # Encode and decode the response, because this version may lack the field with the error.
     received = type(response).decode(response.encode(request.version), request.version)
-    return (lambda: response) if _has_error(received) else None
+    return (lambda: response) if _has_nonzero_error_code(received) else None
 
 
 def _close_connection() -> Response:
     raise CloseConnection(INJECTED_ERROR_MESSAGE)
 
 
-def _has_error(part: Any) -> bool:
+def _has_nonzero_error_code(part: Any) -> bool:
     """Return whether a response has an error code other than 0, at any depth."""
     if isinstance(part, list):
-        return any(map(_has_error, part))
+        return any(map(_has_nonzero_error_code, part))
     if not dataclasses.is_dataclass(part):
         return False
     values = ((field.name, getattr(part, field.name)) for field in dataclasses.fields(part))
-    return any(v if name.endswith("error_code") else _has_error(v) for name, v in values)
+    return any(
+        v if name.endswith("error_code") else _has_nonzero_error_code(v) for name, v in values
+    )
 
 
-def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
+def _fail_topics(
+    request: InterceptedRequest, code: ErrorCode, topics: set[Entity]
+) -> Reply[Response]:
     """Respond with the error for `topics`, and let the handler serve the request's other topics."""
     rest, failed = split(request.body, request.version, TOPIC_ENTITIES, lambda t: t not in topics)
     if request.spec.api_key is ApiKey.PRODUCE:
@@ -154,10 +158,10 @@ def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Repl
     errors = [
         replace(request, body=part).error_response(code, INJECTED_ERROR_MESSAGE) for part in failed
     ]
-    return with_refusals(errors.pop(0) if rest is None else result, errors)
+    return add_refusals_to_response(errors.pop(0) if rest is None else result, errors)
 
 
-def _note_refused_batches(request: Request, code: ErrorCode) -> None:
+def _note_refused_batches(request: InterceptedRequest, code: ErrorCode) -> None:
     """Record the request's batches as refused.
 
     Otherwise a new producer's second batch could be accepted before the retry of its failed first
@@ -169,7 +173,9 @@ def _note_refused_batches(request: Request, code: ErrorCode) -> None:
             refused.note(topic.name or topic.topic_id, data.index, data.records, code, now_ms)
 
 
-def _fail_fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
+def _fail_fetch(
+    request: InterceptedRequest, code: ErrorCode, topics: set[Entity]
+) -> Reply[Response]:
     """Fail `topics` in a Fetch. The handler runs, so that the fetch session stays valid."""
     services = copy.copy(request.services)
     services.replicas = cast(Any, _FailingReplicas(request, code, topics))
@@ -179,7 +185,7 @@ def _fail_fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply
 class _FailingReplicas:
     """Stands in for the replica manager, and raises the injected error for the failing topics."""
 
-    def __init__(self, request: Request, code: ErrorCode, topics: set[Entity]) -> None:
+    def __init__(self, request: InterceptedRequest, code: ErrorCode, topics: set[Entity]) -> None:
         self._replicas = request.services.replicas
         self._code = code
         self._topics = topics
@@ -197,7 +203,9 @@ class _FailingReplicas:
             raise ProtocolError(self._code, INJECTED_ERROR_MESSAGE)
 
 
-async def _fail_metadata(request: Request, code: ErrorCode, topics: set[Entity]) -> Response:
+async def _fail_metadata(
+    request: InterceptedRequest, code: ErrorCode, topics: set[Entity]
+) -> Response:
     """Fail `topics` in a Metadata response.
 
     The handler runs, because clients discard a response without brokers.

@@ -17,7 +17,7 @@ from typing import Final
 from broker.api.handlers.spec import Reply, Response
 from ottla.protocol.api import ApiKey
 
-HELD_APIS: Final = frozenset(
+DELAYED_APIS: Final = frozenset(
     {
         ApiKey.METADATA,
         ApiKey.DESCRIBE_TOPIC_PARTITIONS,
@@ -30,11 +30,11 @@ HELD_APIS: Final = frozenset(
         ApiKey.STREAMS_GROUP_HEARTBEAT,
     }
 )
-_HELD_SECONDS_MAX: Final = 120.0
+_REQUEST_DELAY_SECONDS_MAX: Final = 120.0
 """The longest time that a request is delayed. It is longer than a reset may take."""
 
 
-class RequestHold:
+class RequestPauseSwitch:
     """A switch that makes requests wait before their handler runs."""
 
     def __init__(self) -> None:
@@ -52,9 +52,9 @@ class RequestHold:
             self._ended.set()
 
     async def serve_after_release(self, handle: Callable[[], Reply[Response]]) -> Response:
-        """Call the handler once the switch is off, or after `_HELD_SECONDS_MAX`."""
+        """Call the handler once the switch is off, or after `_REQUEST_DELAY_SECONDS_MAX`."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_HELD_SECONDS_MAX):
+            async with asyncio.timeout(_REQUEST_DELAY_SECONDS_MAX):
                 await self._ended.wait()
         reply = handle()
         return await reply if isinstance(reply, Awaitable) else reply

@@ -25,12 +25,12 @@ from broker.rpc.connection import Http2Connection
 from controller import channels
 from controller.active import fencing
 from controller.quorum import transport as raft_transport
-from controller.quorum.dialing import Peer
+from controller.quorum.dialing import OutgoingVoterConnection
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Message
 from ottla.core.addresses import Address
 
-_SILENT_SECONDS_MAX: Final = 20.0
+_BLACK_HOLE_SECONDS_MAX: Final = 20.0
 """A silenced connection is closed after this time, as the kernel would close a really silent one
 (broker/rpc/silence.py).
 """
@@ -80,7 +80,7 @@ def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = set
     replace(raft_transport, "Peer", partial(_PartitionedPeer, network_partitions))
 
 
-class _PartitionedPeer(Peer):
+class _PartitionedPeer(OutgoingVoterConnection):
     """A Raft peer that a test can cut off.
 
     While it is cut off, it drops messages, opens no call, and never reports that the other
@@ -106,13 +106,13 @@ class _PartitionedPeer(Peer):
             return
         self._has_lost_message = False
         ended = threading.Event()
-        threading.Thread(target=self._end_when_silent, args=(ended,), daemon=True).start()
+        threading.Thread(target=self._end_call_after_silence, args=(ended,), daemon=True).start()
         try:
             super()._connect(stub, address)
         finally:
             ended.set()
 
-    def _end_when_silent(self, ended: threading.Event) -> None:
+    def _end_call_after_silence(self, ended: threading.Event) -> None:
         """Hang up a call that was cut off, when the partition heals or gRPC's keepalive would
         expire.
         """
@@ -124,8 +124,8 @@ class _PartitionedPeer(Peer):
                     self._hang_up()
             time.sleep(_POLL_SECONDS)
 
-    def _is_gone(self, address: Address) -> bool:
-        return not self.is_cut() and super()._is_gone(address) and not self.is_cut()
+    def _is_connection_refused(self, address: Address) -> bool:
+        return not self.is_cut() and super()._is_connection_refused(address) and not self.is_cut()
 
 
 def _user_agent(node_id: int) -> str:
@@ -198,7 +198,7 @@ class _DiscardingProtocol(asyncio.BufferedProtocol):
         self._on_end = on_end
         self._hides_end = hides_end
         self._has_ended = False
-        self._timer = asyncio.get_running_loop().call_later(_SILENT_SECONDS_MAX, self.end)
+        self._timer = asyncio.get_running_loop().call_later(_BLACK_HOLE_SECONDS_MAX, self.end)
         transport.set_protocol(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:

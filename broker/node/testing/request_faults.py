@@ -17,7 +17,7 @@ from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext, Response
 from broker.api.network.dispatch import Dispatcher
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.failures import Request, failing_handler
+from broker.node.testing.failures import InterceptedRequest, failing_handler
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, HitCounter
 
@@ -92,7 +92,7 @@ def request_faults(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) ->
     own_faults = [
         fault for fault in faults if fault.get("node") in (None, node.parts.settings.node_id)
     ]
-    node.with_broker(
+    node.call_when_broker_runs(
         lambda broker: node.state(_create_request_faults).apply(
             own_faults, broker.server.dispatcher
         )
@@ -104,7 +104,7 @@ def _create_request_faults(node: ControlledNode) -> RequestFaults:
 
 
 @dataclass(frozen=True, slots=True)
-class _Rule:
+class _RequestFaultRule:
     """One fault of the test. Without a `topic`, it applies to all requests of its API."""
 
     api_key: int
@@ -121,7 +121,7 @@ class RequestFaults:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._rules: dict[int, _Rule] = {}
+        self._rules: dict[int, _RequestFaultRule] = {}
 
     def apply(self, faults: Sequence[Mapping[str, Any]], dispatcher: Dispatcher) -> None:
         """Replace the faults.
@@ -137,8 +137,8 @@ class RequestFaults:
                 rule.effect.end()
         dispatcher.router.intercept({rule.api_key for rule in self._rules.values()}, self._serve)
 
-    def _build_rule(self, fault: Mapping[str, Any]) -> _Rule:
-        return _Rule(
+    def _build_rule(self, fault: Mapping[str, Any]) -> _RequestFaultRule:
+        return _RequestFaultRule(
             fault["api"],
             fault.get("topic"),
             HitCounter(self._folder, fault["id"], fault.get("times")),
@@ -148,7 +148,7 @@ class RequestFaults:
     def _serve(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, body: Any
     ) -> Reply[Response]:
-        request = Request(spec, services, context, body)
+        request = InterceptedRequest(spec, services, context, body)
         if context.client_id == EXEMPT_CLIENT_ID:
             return request.handle()
         rules = [rule for rule in self._rules.values() if rule.api_key == spec.api_key]
@@ -161,7 +161,9 @@ class RequestFaults:
             return delay.hold(request.error_response(error.code, error.message))
 
 
-def _matching_delay(rules: Sequence[_Rule], request: Request) -> ResponseDelay | None:
+def _matching_delay(
+    rules: Sequence[_RequestFaultRule], request: InterceptedRequest
+) -> ResponseDelay | None:
     """Return the first delay that applies to the request and has hits left, and count the hit."""
     for rule in rules:
         if (
@@ -173,7 +175,7 @@ def _matching_delay(rules: Sequence[_Rule], request: Request) -> ResponseDelay |
     return None
 
 
-def _respond(rules: Sequence[_Rule], request: Request) -> Reply[Response]:
+def _respond(rules: Sequence[_RequestFaultRule], request: InterceptedRequest) -> Reply[Response]:
     """Serve the request, with the first error that applies to it and has hits left."""
     for rule in rules:
         if isinstance(rule.effect, ErrorCode):

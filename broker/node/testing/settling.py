@@ -52,7 +52,7 @@ def status(node: ControlledNode) -> dict[str, Any]:
     }
 
 
-def broker_of(node: ControlledNode) -> RunningBroker:
+def require_running_broker(node: ControlledNode) -> RunningBroker:
     if node.running is None:
         raise OttlaError("the broker has not registered yet")
     return node.running
@@ -78,7 +78,7 @@ async def poll_until(is_done: Callable[[], bool]) -> None:
         await asyncio.sleep(_POLL_SECONDS)
 
 
-async def wait_for_coordinator(runtime: CoordinatorRuntime[Any], broker: Broker) -> None:
+async def wait_until_coordinator_idle(runtime: CoordinatorRuntime[Any], broker: Broker) -> None:
     """Wait until a coordinator has done the work that is due, and its records are committed."""
     now_ms = broker.services.clock.now_ms()
 
@@ -98,12 +98,12 @@ async def wait_for_coordinator(runtime: CoordinatorRuntime[Any], broker: Broker)
     )
 
 
-async def wait_for_markers(broker: Broker) -> None:
+async def wait_for_txn_markers(broker: Broker) -> None:
     """Wait until the commit or abort markers are written for all transactions whose outcome is
     decided. Transactions that are decided during the wait are not waited for.
     """
     runtime = broker.transactions.runtime
-    await wait_for_coordinator(runtime, broker)
+    await wait_until_coordinator_idle(runtime, broker)
     prepared = [
         (machine, name, stored)
         for machine in runtime.machines()

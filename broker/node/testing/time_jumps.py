@@ -13,11 +13,11 @@ from broker.node.roles.parts import RunningBroker
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.settling import (
     WAIT_MS_MAX,
-    broker_of,
     poll_until,
+    require_running_broker,
     time_limited,
-    wait_for_coordinator,
-    wait_for_markers,
+    wait_for_txn_markers,
+    wait_until_coordinator_idle,
 )
 from broker.server.broker import Broker
 from controller.metadata.state import INTERNAL_TOPICS
@@ -45,7 +45,7 @@ async def expire(
     """
     if node.parts.settings.node_id not in node_ids:
         return
-    running = broker_of(node)
+    running = require_running_broker(node)
     broker = running.broker
     transactions, groups = broker.transactions.runtime, broker.groups.runtime
     alive = node.members.connected(running.server.sessions()) if heartbeats else {}
@@ -54,14 +54,14 @@ async def expire(
     for index in groups.indexes:
         groups.tell(index, lambda machine, turn: machine.on_time_jump(skipped_ms, alive, turn))
     async with time_limited("replicate what has expired"):
-        await _expire_locks(broker)
-        await wait_for_markers(broker)
-        await wait_for_coordinator(groups, broker)
+        await _expire_share_locks(broker)
+        await wait_for_txn_markers(broker)
+        await wait_until_coordinator_idle(groups, broker)
         if node.parts.settings.node_id == node_ids[0]:
             await _remove_expired_tokens(broker)
 
 
-async def _expire_locks(broker: Broker) -> None:
+async def _expire_share_locks(broker: Broker) -> None:
     """Expire the record locks of share groups, and wait until the resulting state is stored."""
     if broker.shares.opened is None:
         return
@@ -78,7 +78,7 @@ async def _expire_locks(broker: Broker) -> None:
             share_partition.error is not None
             or (
                 share_partition.stored.confirmed_round >= number
-                and not share_partition.is_archiving
+                and not share_partition.is_writing_dead_letters
             )
             for share_partition, number in rounds.items()
         )
@@ -110,7 +110,7 @@ async def _age_logs(broker: RunningBroker, timestamp_ms: int) -> tuple[bool, boo
     compacted = {log for log in logs if log.config.compacts}
     has_compacted = False
     if compacted and broker.compactor is not None:
-        await broker.logs.housekeeping.flush_sealed(compacted)
-        while await broker.compactor.compact_one(among=compacted):
+        await broker.logs.housekeeping.flush_sealed_segments(compacted)
+        while await broker.compactor.compact_most_urgent_log(among=compacted):
             has_compacted = True
     return has_compacted, any(log.deletions.pending.due_offset(timestamp_ms) for log in compacted)

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ottla.core.errors import DecodeError
 from storage.names import CUT_SUFFIX
-from storage.segments.cut_files import CutFile, CutFileWriter
-from storage.segments.locating import boundary_at
+from storage.segments.cut_files import RemovedBytesSaver, SavedTailFile
+from storage.segments.locating import batch_boundary_at_offset
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -64,8 +64,8 @@ class TruncationBackup:
 
 
 async def _save_truncated_bytes(log: Log, offset: int) -> None:
-    def copy() -> list[CutFile]:
-        keeper = CutFileWriter(log.vfs, log.folder, timestamp_ms, log.vfs.listdir(log.folder))
+    def copy() -> list[SavedTailFile]:
+        keeper = RemovedBytesSaver(log.vfs, log.folder, timestamp_ms, log.vfs.listdir(log.folder))
         for piece in pieces:
             keeper.copy(*piece, CUT_SUFFIX)
         return keeper.files
@@ -88,7 +88,7 @@ def _truncated_ranges(log: Log, offset: int) -> Iterator[_FileRange]:
     for segment in log.segments:
         if segment.next_offset <= offset or not segment.size:
             continue
-        start, first = boundary_at(segment, max(offset, segment.base_offset))
+        start, first = batch_boundary_at_offset(segment, max(offset, segment.base_offset))
         edges = {start: first, segment.size: segment.next_offset}
         for damage in segment.damage:
             if damage.position >= start:

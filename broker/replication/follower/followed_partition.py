@@ -16,7 +16,7 @@ import logging
 from broker.replication.follower.cut_copy import TruncationBackup
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import NO_DELAY
-from broker.replication.stream.frames import LastBatch, Subscribe
+from broker.replication.stream.frames import LastBatchIdentity, Subscribe
 from broker.replication.stream.last_batch import last_batch_of
 from broker.replication.stream.truncation import (
     SET_ASIDE_LOG_EPOCH,
@@ -28,7 +28,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.log.log import Log
-from storage.lookups import LOADS_MAX
+from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
 from storage.manifest.trust import LogTrust
 from storage.vfs import run_from_page_cache
 
@@ -48,7 +48,7 @@ class Diverged(Exception):
         super().__init__(f"offsets {first_offset} to {end_offset - 1}")
 
 
-class BackupPending(Exception):
+class TruncationBackupPending(Exception):
     """Raised instead of truncating, while the records are copied for the operator (cut_copy.py)."""
 
 
@@ -94,7 +94,7 @@ class FollowedPartition:
         self.loads = 0
         """How often `_last_batch` has missed the page cache in a row.
 
-        After LOADS_MAX misses, it blocks on the disk.
+        After LOADS_BEFORE_BLOCKING_MAX misses, it blocks on the disk.
         """
         # Whether consumers read from this follower, as last reported to the leader.
         self.reported_readers = False
@@ -135,7 +135,7 @@ class FollowedPartition:
             self._last_batch(),
         )
 
-    def _last_batch(self) -> LastBatch | None:
+    def _last_batch(self) -> LastBatchIdentity | None:
         """Describe the log's last batch after a crash, so that the leader can compare it with its
         own. Returns None if no comparison is needed or possible.
         """
@@ -145,7 +145,7 @@ class FollowedPartition:
             return None
         log = partition.usable_log
         self.loads += 1
-        may_block = self.loads > LOADS_MAX
+        may_block = self.loads > LOADS_BEFORE_BLOCKING_MAX
         last_batch = (
             last_batch_of(log) if may_block else run_from_page_cache(lambda: last_batch_of(log))
         )
@@ -220,7 +220,7 @@ class FollowedPartition:
         """Truncate by leader epoch (KIP-101, KIP-279).
 
         Raises Diverged instead if that could remove committed records, or if the leader demands it.
-        Raises BackupPending if the caller must try again later.
+        Raises TruncationBackupPending if the caller must try again later.
         """
         partition = self.partition
         log = partition.usable_log
@@ -231,7 +231,7 @@ class FollowedPartition:
         target = decide_truncation(diverging, log.epochs.entries, log.log_start_offset, end)
         self._check_uncommitted(target)
         if not self.cut_copy.is_ready(log, target):
-            raise BackupPending
+            raise TruncationBackupPending
         logger.info(
             "%s-%d: truncating from %d to %d; the leader ends epoch %d at %d (high watermark here "
             "%d)",
@@ -277,7 +277,7 @@ class FollowedPartition:
             raise
         partition.on_truncated()
 
-    def replace_outdated(self, deleted_below: int, *, keeps_copy: bool) -> None:
+    def empty_outdated_log(self, deleted_below: int, *, keeps_copy: bool) -> None:
         """Empty the log so that it is replicated again from the start. This is needed if the
         leader's compaction has removed tombstones or transaction markers that this follower never
         received.
@@ -296,7 +296,7 @@ class FollowedPartition:
             partition.index,
             log.log_end_offset,
         )
-        partition.host.compaction.outdated_count += 1
+        partition.host.compaction.recopied_log_count += 1
         if keeps_copy:
             partition.host.log_diverged(partition)
             return

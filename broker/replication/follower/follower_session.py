@@ -19,11 +19,15 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
-from broker.replication.compaction import CompactionReport, LeaderCompactionState, can_continue_log
+from broker.replication.compaction import (
+    CompactionProgressReport,
+    LeaderCompactionState,
+    can_continue_log,
+)
 from broker.replication.follower.followed_partition import (
-    BackupPending,
     Diverged,
     FollowedPartition,
+    TruncationBackupPending,
 )
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
@@ -40,7 +44,7 @@ from ottla.core.levels import Level
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
 from storage.log.log import Log
-from storage.manifest.deletions import DeletionLimits
+from storage.manifest.deletions import TombstoneRemovalLimits
 from storage.process.threads import reader_pool
 from storage.segments.blocks import checksum
 from storage.vfs import NotCached
@@ -52,7 +56,7 @@ STORAGE_RETRY_MS = 5_000
 """How long a partition waits to subscribe again after a storage error other than a full disk."""
 PENDING_SUBSCRIBES_MAX = 250
 """The limit on pending SUBSCRIBE requests. Thousands at once would stall leader and follower."""
-TRUNCATIONS_MAX = 1_000
+CONSECUTIVE_TRUNCATIONS_MAX = 1_000
 """The limit on consecutive truncations of one log. Each truncation removes at least one leader
 epoch from the log, so reaching the limit indicates a bug."""
 
@@ -133,7 +137,7 @@ class FollowerSession:
         self.heard_ms = self._sent_ms = clock.now_ms()
 
     @property
-    def streaming_count(self) -> int:
+    def streaming_partition_count(self) -> int:
         return len(self._streaming)
 
     @property
@@ -218,16 +222,18 @@ class FollowerSession:
         elif followed is None:
             pass  # a heartbeat, or a late frame of an ended subscription
         elif kind == frames.COMPACTION_LIMITS:
-            self._on_compaction_limits(number, DeletionLimits(*frames.LIMITS_BODY.unpack(body)))
+            self._on_compaction_limits(
+                number, TombstoneRemovalLimits(*frames.COMPACTION_LIMITS_BODY.unpack(body))
+            )
         elif kind == frames.CANCELLED:
             self._pause(followed, self._settings.retry_ms, unsubscribe=False)
         elif kind == frames.DAMAGED:
-            self._on_damaged(followed, *frames.DAMAGED_BODY.unpack(body))
+            self._on_leader_damaged_range(followed, *frames.DAMAGED_BODY.unpack(body))
         elif kind == frames.OTHER_STREAM:
             self._stop_replicating(followed, unsubscribe=False)
             self._switch_stream(followed.partition)
         elif kind == frames.LONG_DATA:
-            (is_checked, crc, *_), start = frames.split_long_data(body)
+            (is_checked, crc, *_), start = frames.split_long_data_frame(body)
             self._on_data(followed, body, start, crc if is_checked else None)
         self._subscribe_queued()
 
@@ -279,7 +285,7 @@ class FollowerSession:
             self._throttle.take(len(batches), self.heard_ms)
         self._writer = log.directory.writer
 
-    def _on_damaged(
+    def _on_leader_damaged_range(
         self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
     ) -> None:
         """Mark offsets as damaged in this log, because the leader cannot read their records."""
@@ -322,7 +328,7 @@ class FollowerSession:
         followed.acknowledged = None
         followed.reported_readers = False
         self._streaming[number] = followed
-        self._report_disk(followed)
+        self._send_disk_delay_if_changed(followed)
         followed.leader_state = high_watermark, deleted_below
         self._apply_leader_state(followed)
         if followed.partition.full and followed.subscription is not None:
@@ -344,17 +350,17 @@ class FollowerSession:
         self._stop_replicating(followed, unsubscribe=True)
         if leader_log.may_have_damage:
             self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
-        elif _is_writing(followed.partition):
+        elif _has_pending_writes(followed.partition):
             self._awaiting_writes[followed] = None
-        elif leader_log.must_keep_copy or followed.partition.is_unmatched:
+        elif leader_log.follower_must_keep_log or followed.partition.is_unmatched:
             self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
-            followed.replace_outdated(deleted_below, keeps_copy=True)
+            followed.empty_outdated_log(deleted_below, keeps_copy=True)
         else:
-            followed.replace_outdated(deleted_below, keeps_copy=False)
+            followed.empty_outdated_log(deleted_below, keeps_copy=False)
             self._subscribe(followed)
 
-    def _on_compaction_limits(self, number: int, limits: DeletionLimits) -> None:
-        def send(report: CompactionReport) -> None:
+    def _on_compaction_limits(self, number: int, limits: TombstoneRemovalLimits) -> None:
+        def send(report: CompactionProgressReport) -> None:
             if number in self._streaming:
                 body = frames.COMPACTED_BODY.pack(*report)
                 self._send(frames.frame(frames.COMPACTED, number, body))
@@ -369,7 +375,7 @@ class FollowerSession:
         high_watermark, deleted_below = followed.leader_state
         try:
             log = partition.usable_log
-            if partition.machine.on_leader_state(high_watermark, log.written_end_offset):
+            if partition.machine.on_leader_high_watermark(high_watermark, log.written_end_offset):
                 partition.on_high_watermark_moved()
             is_saved = log.log_start_offset <= partition.machine.low_watermark.saved
             if deleted_below > log.deleted_below or not is_saved:
@@ -383,15 +389,15 @@ class FollowerSession:
             return
         followed.request = None
         if kind == frames.REFUSED:
-            (code,) = frames.CODE_BODY.unpack(body)
+            (code,) = frames.ERROR_CODE_BODY.unpack(body)
             logger.debug("broker %d refuses %r: %d", self.leader_id, followed.partition, code)
-            self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
+            self._pause(followed, followed.backoff.next_delay_ms(), unsubscribe=False)
             return
-        if _is_writing(followed.partition):  # a truncation would wait for the disk
+        if _has_pending_writes(followed.partition):  # a truncation would wait for the disk
             self._awaiting_writes[followed] = None
             return
         followed.rounds += 1
-        if followed.rounds > TRUNCATIONS_MAX:
+        if followed.rounds > CONSECUTIVE_TRUNCATIONS_MAX:
             raise DecodeError(f"no end of truncations of {followed.partition!r}")
         if kind == frames.DIVERGING:
             diverging = Diverging(*frames.DIVERGING_BODY.unpack(body))
@@ -399,13 +405,17 @@ class FollowerSession:
         else:
             (log_start,) = frames.OFFSET_BODY.unpack(body)
             if followed.partition.is_unproven:
-                self._try_log_change(followed, lambda: self._resolve_unproven(followed, log_start))
+                self._try_log_change(
+                    followed, lambda: self._keep_or_replace_unproven_log(followed, log_start)
+                )
                 return
             succeeded = self._try_log_change(followed, lambda: followed.reset(log_start))
         if succeeded:
             self._subscribe(followed)
 
-    def _resolve_unproven(self, followed: FollowedPartition, leader_start_offset: int) -> None:
+    def _keep_or_replace_unproven_log(
+        self, followed: FollowedPartition, leader_start_offset: int
+    ) -> None:
         if followed.try_keep_unproven_log(leader_start_offset):
             self._subscribe(followed)
 
@@ -425,9 +435,9 @@ class FollowerSession:
             self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
             partition.host.log_diverged(partition)
             return False
-        except BackupPending:
+        except TruncationBackupPending:
             followed.rounds -= 1
-            self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
+            self._pause(followed, followed.backoff.next_delay_ms(), unsubscribe=False)
             return False
         except ProtocolError as error:
             self._on_log_error(followed, error)
@@ -454,7 +464,7 @@ class FollowerSession:
             )
 
     def _report_cannot_append(self, followed: FollowedPartition) -> None:
-        code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
+        code = frames.ERROR_CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
         self._send(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
         # Wait 1 ms per partition, so that a full disk causes at most 1,000 retries a second.
         full_disk_retry_ms = max(RETRY_MS_MAX, len(self._followed))
@@ -491,7 +501,7 @@ class FollowerSession:
         elif has_dropped:
             self._on_log_error(followed, partition.usable_log.directory.free_space.error())
 
-    def note_disk_delay(self, partition: Partition) -> None:
+    def report_disk_delay(self, partition: Partition) -> None:
         """Report to the leader how long the partition's disk writes take, if that has changed."""
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
@@ -500,16 +510,16 @@ class FollowerSession:
             del self._awaiting_writes[followed]
             self._subscribe(followed)
         else:
-            self._report_disk(followed)
+            self._send_disk_delay_if_changed(followed)
 
-    def _report_disk(self, followed: FollowedPartition) -> None:
+    def _send_disk_delay_if_changed(self, followed: FollowedPartition) -> None:
         delay = followed.partition.host.disk_delay(followed.partition)
         if followed.subscription is not None and delay != followed.reported_disk:
             followed.reported_disk = delay
-            body = frames.DELAY_BODY.pack(*delay)
+            body = frames.DISK_DELAY_BODY.pack(*delay)
             self._send(frames.frame(frames.DISK_DELAY, followed.subscription, body))
 
-    def note_log_start(self, partition: Partition) -> None:
+    def report_saved_log_start(self, partition: Partition) -> None:
         """Send the leader the log start offset that this follower has saved to disk. A
         DeleteRecords request may be waiting for it."""
         followed = self._followed.get((partition.topic_id, partition.index))
@@ -577,7 +587,7 @@ class FollowerSession:
         # unless the request reports a slow disk.
         #
         # `reported_disk.now_ms` is the disk's current write delay.
-        if _is_writing(partition) and (
+        if _has_pending_writes(partition) and (
             followed.reported_disk.now_ms < SLOW_WRITE_MS
             or partition.usable_log.writes.has_slow_steps
         ):
@@ -625,6 +635,6 @@ class FollowerSession:
         self._wake()
 
 
-def _is_writing(partition: Partition) -> bool:
+def _has_pending_writes(partition: Partition) -> bool:
     log = partition.log
     return log is not None and log.directory.writer.is_running and len(log.writes) > 0

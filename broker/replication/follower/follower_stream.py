@@ -32,7 +32,7 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.stream import frames
 from broker.replication.stream.sender import Sender, run_ticks
-from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
+from broker.replication.stream.transport import PROTOCOL_VERSION, ReplicaStream, StreamConnector
 from broker.replication.throttle import Throttle
 from broker.rpc.stream import StreamClosed
 from controller import distance
@@ -66,7 +66,7 @@ class FollowerStream:
         *,
         address: Callable[[], tuple[str, int] | None],
         broker_epoch: Callable[[], int | None],
-        dial: Dial,
+        dial: StreamConnector,
         settings: ReplicationSettings,
         clock: Clock,
         rng: random.Random,
@@ -131,17 +131,17 @@ class FollowerStream:
         if self._session is not None and self._session.is_heard:
             self._is_heard, self._session.is_heard = True, False
 
-    def note_disk_delay(self, partition: Partition) -> None:
+    def report_disk_delay(self, partition: Partition) -> None:
         if self._session is not None:
-            self._session.note_disk_delay(partition)
+            self._session.report_disk_delay(partition)
 
     def pause_full_partitions(self) -> None:
         if self._session is not None:
             self._session.pause_full_partitions()
 
-    def note_log_start(self, partition: Partition) -> None:
+    def report_saved_log_start(self, partition: Partition) -> None:
         if self._session is not None:
-            self._session.note_log_start(partition)
+            self._session.report_saved_log_start(partition)
 
     def redial(self) -> None:
         """Skip the reconnect back-off, because the leader's broker registration changed."""
@@ -171,7 +171,7 @@ class FollowerStream:
             if self._clock.now_ms() - connected_ms > settings.reconnect_ms_max:
                 backoff.reset()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(backoff.next_seconds()):
+                async with asyncio.timeout(backoff.next_delay_seconds()):
                     await self._redial.wait()
                 backoff.reset()
 
@@ -270,7 +270,7 @@ class FollowerStream:
                 group.create_task(run_ticks(partial(self._tick, session), self._tick_ms(session)))
                 if self._catch_up:
                     await self._read_with_pauses(session, stream)
-                await stream.read_each(session.receive)
+                await stream.read_with_callback(session.receive)
         except* (StreamClosed, DecodeError) as ended:
             reason = "; ".join(str(error) for error in ended.exceptions)
         raise StreamClosed(reason)
@@ -298,7 +298,7 @@ class FollowerStream:
         session.on_tick(now_ms)
         silent_ms = now_ms - session.heard_ms
         is_overdue = silent_ms > SILENT_KEEPALIVES_MAX * self._settings.keepalive_ms
-        if is_overdue and silent_ms > distance.silence_ms_min():
+        if is_overdue and silent_ms > distance.peer_timeout_ms_min():
             raise StreamClosed("the leader is silent")
         if self._partitions:
             self._used_ms = now_ms
@@ -388,13 +388,13 @@ class FollowerStreams:
         for stream in self._streams.values():
             stream.pause_full_partitions()
 
-    def note_disk_delay(self, partition: Partition) -> None:
+    def report_disk_delay(self, partition: Partition) -> None:
         if (stream := self._stream_of(partition)) is not None:
-            stream.note_disk_delay(partition)
+            stream.report_disk_delay(partition)
 
-    def note_log_start(self, partition: Partition) -> None:
+    def report_saved_log_start(self, partition: Partition) -> None:
         if (stream := self._stream_of(partition)) is not None:
-            stream.note_log_start(partition)
+            stream.report_saved_log_start(partition)
 
     def _stream_of(self, partition: Partition) -> FollowerStream | None:
         key = (partition.topic_id, partition.index)

@@ -28,8 +28,8 @@ from controller.metadata.state import TOPIC
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.health.steps import Step, command_step
 from ottla.core.text.units import bytes_text
-from storage.log.reclaiming import is_worth_rewriting
-from storage.segments.locating import locate
+from storage.log.reclaiming import is_worth_trimming
+from storage.segments.locating import locate_batch
 from storage.vfs import NotCached, run_from_page_cache
 
 if TYPE_CHECKING:
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PARTITIONS_MAX: Final = 4
-TOPICS_MAX: Final = 8
+SUGGESTED_PARTITIONS_MAX: Final = 4
+SUGGESTED_TOPICS_MAX: Final = 8
 SMALL_SEGMENT_BYTES: Final = 1 << 20
-_INDEX_INODES: Final = 2
-_SEGMENT_INODES: Final = 1 + _INDEX_INODES
+_INDEX_INODES_PER_SEGMENT: Final = 2
+_SEGMENT_INODES: Final = 1 + _INDEX_INODES_PER_SEGMENT
 _FOLDER_INODES: Final = 2  # the folder of a log, and its partition.metadata
 
 
@@ -86,7 +86,7 @@ class DiskSpace:
         return sum(min(share, 1) for share in shares), sum(shares)
 
 
-def size_of(logs: Iterable[Log]) -> DiskSpace:
+def space_freed_by_removing(logs: Iterable[Log]) -> DiskSpace:
     """Return the least disk space that removing these logs frees."""
     total = DiskSpace()
     for log in logs:
@@ -98,7 +98,7 @@ def size_of(logs: Iterable[Log]) -> DiskSpace:
 def unsaved_index_inodes(logs: Iterable[Log]) -> DiskSpace:
     """Return the inodes that the indexes of sealed segments will use as soon as any are free."""
     count = sum(segment.dirty and segment.sealed for log in logs for segment in log.segments)
-    return DiskSpace(inodes=count * _INDEX_INODES)
+    return DiskSpace(inodes=count * _INDEX_INODES_PER_SEGMENT)
 
 
 def deletable_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, DiskSpace]]:
@@ -117,7 +117,7 @@ def deletable_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, DiskSp
             continue
         if segment.base_offset < end_offset and log.directory.free_space.full:
             position = _position_before(segment, end_offset)
-            if is_worth_rewriting(position, segment.size, log.directory.free_space.free):
+            if is_worth_trimming(position, segment.size, log.directory.free_space.free):
                 yield end_offset, DiskSpace(position)
         return
 
@@ -128,13 +128,13 @@ def _position_before(segment: Segment, offset: int) -> int:
     If the batch is not cached, the result is a cautious estimate.
     """
     try:
-        return run_from_page_cache(lambda: locate(segment, offset - 1))[0]
+        return run_from_page_cache(lambda: locate_batch(segment, offset - 1))[0]
     except (NotCached, OSError, DecodeError):
         share = (segment.next_offset - offset) / (segment.next_offset - segment.base_offset)
         return int(segment.size * (1 - 2 * share))
 
 
-def deletion_steps(
+def record_deletion_remedy_steps(
     logs: LogManager,
     replicas: Sequence[Log],
     state: ClusterState,
@@ -148,7 +148,7 @@ def deletion_steps(
     """
     topics: dict[str, list[Log]] = {}
     for log in replicas:
-        if _may_lose_records(logs, log, state):
+        if _allows_record_deletion(logs, log, state):
             topics.setdefault(log.topic, []).append(log)
     freeable = {
         log: sum((amount for _, amount in deletable_segments(logs, log)), DiskSpace())
@@ -156,7 +156,7 @@ def deletion_steps(
         if topic_logs[0].config.deletes and _has_leaders(state, topic_logs[0])
         for log in topic_logs
     }
-    if chosen := lacking.choose_fewest_covering(freeable, PARTITIONS_MAX):
+    if chosen := lacking.choose_fewest_covering(freeable, SUGGESTED_PARTITIONS_MAX):
         steps = _larger_segment_steps(chosen, state) if lacking.inodes else []
         lacking += margin
         for log in chosen:
@@ -173,12 +173,13 @@ def deletion_steps(
         for topic, topic_logs in fully_archived_topics.items()
         if topic_logs[0] in freeable
     }
-    if names := lacking.choose_fewest_covering(freeable_by_topic, TOPICS_MAX):
+    if names := lacking.choose_fewest_covering(freeable_by_topic, SUGGESTED_TOPICS_MAX):
         emptied = [log for topic in names for log in fully_archived_topics[topic]]
         steps = _larger_segment_steps(emptied, state) if lacking.inodes else []
         return steps + [_empty_topic_step(fully_archived_topics[topic], state) for topic in names]
     topic_sizes = {
-        topic: size_of(topic_logs) for topic, topic_logs in fully_archived_topics.items()
+        topic: space_freed_by_removing(topic_logs)
+        for topic, topic_logs in fully_archived_topics.items()
     }
     return [
         _empty_topic_step(fully_archived_topics[topic], state)
@@ -187,11 +188,11 @@ def deletion_steps(
         if not lacking.inodes
         and freeable_by_topic.get(topic, DiskSpace()).size_bytes == topic_sizes[topic].size_bytes
         else _delete_topic_step(fully_archived_topics[topic], state, lacking)
-        for topic in lacking.choose_fewest_covering(topic_sizes, TOPICS_MAX)
+        for topic in lacking.choose_fewest_covering(topic_sizes, SUGGESTED_TOPICS_MAX)
     ]
 
 
-def _may_lose_records(logs: LogManager, log: Log, state: ClusterState) -> bool:
+def _allows_record_deletion(logs: LogManager, log: Log, state: ClusterState) -> bool:
     """Whether a plan may delete records of this log."""
     if log.topic.startswith("__") or log.topic == "_schemas" or log.config.is_tiered:
         return False
@@ -273,7 +274,7 @@ def _delete_topic_step(topic_logs: Sequence[Log], state: ClusterState, lacking: 
 
 def _topic_size_text(topic_logs: Sequence[Log], state: ClusterState) -> str:
     """Describe the size of a topic. Only its logs on this disk, `topic_logs`, are known."""
-    text = bytes_text(size_of(topic_logs).size_bytes)
+    text = bytes_text(space_freed_by_removing(topic_logs).size_bytes)
     if not topic_logs[0].config.compacts:  # compaction leaves gaps between the offsets
         record_count = sum(log.log_end_offset - log.log_start_offset for log in topic_logs)
         text = f"about {record_count:,}, {text}"

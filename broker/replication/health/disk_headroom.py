@@ -23,7 +23,7 @@ def headroom_of(
 ) -> Headroom:
     """Return the headroom of a log directory. This does not wait for the disk."""
     space = directory.free_space
-    incoming = incoming_bytes(logs, directory, state, broker_id)
+    incoming = remaining_copy_bytes(logs, directory, state, broker_id)
     appendable_bytes = space.free - space.reserve
     if not space.full:  # `left` also subtracts the appends since the last measurement
         appendable_bytes = min(appendable_bytes, space.left)
@@ -33,11 +33,11 @@ def headroom_of(
         appendable_bytes=appendable_bytes,
         reserve_bytes=space.reserve,
         incoming_bytes=sum(incoming.values()),
-        accepted_bytes=directory.incoming.accepted_bytes,
+        incoming_bytes_total=directory.incoming.incoming_bytes_total,
     )
 
 
-def incoming_bytes(
+def remaining_copy_bytes(
     logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
 ) -> dict[tuple[Uuid, int], int]:
     """Return how many bytes each unfinished copy in `directory` has yet to receive. Finished copies
@@ -61,7 +61,7 @@ def incoming_bytes(
             and log.directory is directory
             and partition is not None
             and broker_id in partition.replicas
-            and broker_id not in (*partition.isr, *partition.abandoned_replicas)
+            and broker_id not in (*partition.isr, *partition.cancelled_move_replicas)
         ):
             remaining[key] = max(0, incoming.sizes[key] - log.size_bytes)
         else:

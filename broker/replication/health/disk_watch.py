@@ -18,26 +18,31 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.partition import Partition
-from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
+from broker.replication.state.disk_delay import (
+    NO_DELAY,
+    SAMPLE_MS,
+    DiskWriteLatency,
+    WriteLatencyHistory,
+)
 from controller.metadata.rules import finalized_level
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 if TYPE_CHECKING:
     from storage.directories.directory import LogDirectory
 
 logger = logging.getLogger(__name__)
 
-SAMPLES_PER_CHECK = 2
+SAMPLES_PER_ISR_CHECK = 2
 
 
-class DiskWatch:
+class DiskLatencyMonitor:
     """Samples the write latency of each log directory, and passes it to the replicas there.
 
-    In a `DiskDelay`, `now_ms` is the current delay, and `recent_ms` is a slow disk's peak delay
-    until it has recovered.
+    In a `DiskWriteLatency`, `now_ms` is the current delay, and `recent_ms` is a slow disk's peak
+    delay until it has recovered.
     """
 
     def __init__(
@@ -50,7 +55,9 @@ class DiskWatch:
         self._metadata = metadata
         self._partitions = partitions
         self._streams = streams
-        self._histories = {directory: (DelayHistory(), DelayHistory()) for directory in directories}
+        self._histories = {
+            directory: (WriteLatencyHistory(), WriteLatencyHistory()) for directory in directories
+        }
         """Per directory: (append delays, sync delays)."""
         self._reported = dict.fromkeys(directories, (NO_DELAY, NO_DELAY))
         """Per directory: (delay for ordinary topics, delay for topics with `flush.messages=1`)."""
@@ -58,7 +65,7 @@ class DiskWatch:
         self._watched: dict[Partition, None] = {}
         self._samples = 0
 
-    def delay_of(self, partition: Partition) -> DiskDelay:
+    def write_latency_of(self, partition: Partition) -> DiskWriteLatency:
         log = partition.log
         return NO_DELAY if log is None else self._reported[log.directory][partition.durable]
 
@@ -99,18 +106,18 @@ class DiskWatch:
                 logger.warning("the disk of log directory %s is %s", directory.path, state)
             directory.is_stuck = appends.is_stuck or syncs.is_stuck
             directory.delay_ms = max(appends.delay.now_ms, syncs.delay.now_ms)
-            delays = (appends.delay, DiskDelay(*map(max, appends.delay, syncs.delay)))
+            delays = (appends.delay, DiskWriteLatency(*map(max, appends.delay, syncs.delay)))
             if is_enabled and delays != self._reported[directory]:
                 self._reported[directory] = delays
                 changed.add(directory)
         if changed:
-            await for_each(
+            await for_each_in_slices(
                 self._partitions.values(), lambda partition: self._report(partition, changed)
             )
         self._samples += 1
-        if self._watched and self._samples % SAMPLES_PER_CHECK == 0:
+        if self._watched and self._samples % SAMPLES_PER_ISR_CHECK == 0:
             watched, self._watched = self._watched, {}
-            await for_each(
+            await for_each_in_slices(
                 watched, Partition.tick
             )  # `tick` calls `watch` again if a disk stays slow
 
@@ -119,4 +126,4 @@ class DiskWatch:
             if partition.is_leader:
                 partition.tick()
             else:
-                self._streams.note_disk_delay(partition)
+                self._streams.report_disk_delay(partition)

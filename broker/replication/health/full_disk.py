@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, Final
 from broker.replication.health.deletions import (
     DiskSpace,
     deletable_segments,
-    deletion_steps,
-    size_of,
+    record_deletion_remedy_steps,
+    space_freed_by_removing,
     unsaved_index_inodes,
 )
-from broker.replication.health.disk_headroom import headroom_of, incoming_bytes
+from broker.replication.health.disk_headroom import headroom_of, remaining_copy_bytes
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.health.problems import Problem, ProblemKind
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
 
 TOPICS_SHOWN_MAX: Final = 3
-TOPICS_NAMED_MAX: Final = 8
+TOPICS_PER_REMEDY_MAX: Final = 8
 """The most topics in the steps of one alternative."""
 FOLDERS_NAMED_MAX: Final = 8
 FREE_INODES_TO_RESUME: Final = 16
@@ -54,14 +54,14 @@ def space_problems(
     headroom = headroom_of(logs, directory, state, broker_id)
     below_limit = DiskSpace(headroom.lacking_bytes, headroom.lacking_inodes)
     if directory.free_space.full:
-        yield _DiskAdvisor(logs, directory, state, broker_id).full(below_limit)
+        yield _DiskSpaceAdvisor(logs, directory, state, broker_id).full(below_limit)
     elif headroom.is_low:
-        yield _DiskAdvisor(logs, directory, state, broker_id).disk_low_problem(
+        yield _DiskSpaceAdvisor(logs, directory, state, broker_id).disk_low_problem(
             headroom.describe(), below_limit
         )
 
 
-class _DiskAdvisor:
+class _DiskSpaceAdvisor:
     """Finds what uses the space of one log directory, and proposes steps that free it."""
 
     def __init__(
@@ -71,7 +71,7 @@ class _DiskAdvisor:
         self._directory = directory
         self._state = state
         self._broker_id = broker_id
-        self._incoming = incoming_bytes(logs, directory, state, broker_id)
+        self._incoming = remaining_copy_bytes(logs, directory, state, broker_id)
         self._replicas: list[Log] = []
         self._copies: list[Log] = []
         """The logs that a move is adding. Cancelling the move frees them without a loss."""
@@ -81,7 +81,7 @@ class _DiskAdvisor:
             partition = state.partition(log.topic_id, log.partition)
             if log.directory is not directory or partition is None:
                 continue
-            if broker_id in partition.abandoned_replicas:
+            if broker_id in partition.cancelled_move_replicas:
                 self._abandoned.append(log)
             elif broker_id in partition.adding_replicas:
                 self._copies.append(log)
@@ -101,7 +101,7 @@ class _DiskAdvisor:
         for folder in sorted(folders, key=lambda folder: -folder.size_bytes):
             (
                 self._redundant_folders
-                if leftovers.is_redundant(folder)
+                if leftovers.is_covered_by_open_log(folder)
                 else self._possibly_unique_folders
             ).append(folder)
 
@@ -145,7 +145,7 @@ class _DiskAdvisor:
             indexes = unsaved_index_inodes([*self._replicas, *self._copies])
             lacking += indexes
             # The ballast files, which reserve space on the disk, need inodes too.
-            below_limit += indexes + DiskSpace(inodes=ballast.PIECES_MAX)
+            below_limit += indexes + DiskSpace(inodes=ballast.BALLAST_FILES_MAX)
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
             cause + self._describe_usage(lacking),
@@ -160,13 +160,13 @@ class _DiskAdvisor:
         """Return the clauses that name what uses the bytes or inodes."""
         text = ""
         if lacking.inodes and (
-            most_segments := self._top_topics(lambda log: len(log.segment_list))
+            most_segments := self._largest_topics(lambda log: len(log.segment_list))
         ):
             topics_text = ", ".join(f"{topic} ({count:,})" for topic, count in most_segments)
             text += f", and the topics with the most segments are {topics_text}"
         if not lacking.size_bytes:
             return text
-        if largest := self._top_topics(lambda log: log.size_bytes):
+        if largest := self._largest_topics(lambda log: log.size_bytes):
             topics_text = ", ".join(f"{topic} ({bytes_text(size)})" for topic, size in largest)
             text += f", and its largest topics are {topics_text}"
         space, mount_point = self._directory.free_space, self._directory.mount_point
@@ -193,7 +193,7 @@ class _DiskAdvisor:
             text += "; retention keeps what is not archived yet ('ottla backup status')"
         return text
 
-    def _top_topics(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
+    def _largest_topics(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
         totals: Counter[str] = Counter()
         for log in self._replicas:
             totals[log.topic] += measure(log)
@@ -233,9 +233,9 @@ class _DiskAdvisor:
         if self._incoming_move_space.covers(lacking):
             yield from _as_alternative_remedy("otherwise", self._cancel_move_steps())
         yield from _as_alternative_remedy("otherwise", self._shorten_local_retention_steps(lacking))
-        if self._can_drain() and (self._incoming_move_space + size_of(self._replicas)).covers(
-            lacking
-        ):
+        if self._can_drain() and (
+            self._incoming_move_space + space_freed_by_removing(self._replicas)
+        ).covers(lacking):
             yield command_step(
                 "move the replicas there with {}", "broker", "drain", self._broker_id
             ).only_if("if other brokers have space")
@@ -251,12 +251,18 @@ class _DiskAdvisor:
             ).only_if("otherwise")
 
     def _lossy_steps(self, lacking: DiskSpace, margin: DiskSpace) -> Iterator[Step]:
-        lacking -= self._incoming_move_space + size_of(self._abandoned) + self._deleted_space
+        lacking -= (
+            self._incoming_move_space
+            + space_freed_by_removing(self._abandoned)
+            + self._deleted_space
+        )
         redundant = _size_of_folders(self._redundant_folders)
         if lacking == DiskSpace() or redundant.covers(lacking):
             return
         lacking -= redundant
-        if steps := deletion_steps(self._logs, self._replicas, self._state, lacking, margin):
+        if steps := record_deletion_remedy_steps(
+            self._logs, self._replicas, self._state, lacking, margin
+        ):
             harmless = [*self._remove_redundant_steps(), *self._cancel_move_steps()]
             yield from _as_alternative_remedy("as a last resort", [*harmless, *steps])
 
@@ -277,11 +283,13 @@ class _DiskAdvisor:
     @property
     def _incoming_move_space(self) -> DiskSpace:
         """The space that cancelling the moves to this disk saves, including bytes yet to arrive."""
-        return self._size_of_copies(self._copies)
+        return self._size_of_incoming_replicas(self._copies)
 
-    def _size_of_copies(self, copies: Sequence[Log]) -> DiskSpace:
+    def _size_of_incoming_replicas(self, copies: Sequence[Log]) -> DiskSpace:
         keys = ((log.topic_id, log.partition) for log in copies)
-        return size_of(copies) + DiskSpace(sum(self._incoming.get(key, 0) for key in keys))
+        return space_freed_by_removing(copies) + DiskSpace(
+            sum(self._incoming.get(key, 0) for key in keys)
+        )
 
     def _cancel_move_steps(self) -> list[Step]:
         """Return steps that cancel the largest moves to this disk. Any further moves are listed
@@ -290,12 +298,14 @@ class _DiskAdvisor:
         Each step names its partitions, so that the topic's moves to other disks continue.
         """
         topics: dict[str, list[Log]] = {}
-        for log in sorted(self._copies, key=lambda log: -self._size_of_copies([log]).size_bytes):
+        for log in sorted(
+            self._copies, key=lambda log: -self._size_of_incoming_replicas([log]).size_bytes
+        ):
             topics.setdefault(log.topic, []).append(log)
         steps = []
-        for topic in [*topics][:TOPICS_NAMED_MAX]:
+        for topic in [*topics][:TOPICS_PER_REMEDY_MAX]:
             copies = topics[topic][:PARTITIONS_MAX]
-            size = bytes_text(self._size_of_copies(copies).size_bytes)
+            size = bytes_text(self._size_of_incoming_replicas(copies).size_bytes)
             indexes = sorted(log.partition for log in copies)
             options = [word for index in indexes for word in ("--partition", str(index))]
             text = f"free {size} of unfinished moves with {{}}"
@@ -317,7 +327,7 @@ class _DiskAdvisor:
                 "keep only the archive's copy of old records with {}",
                 *("config", "set", f"local.retention.ms={SHORT_RETENTION_MS}", "--topic", topic),
             )
-            for topic in lacking.choose_fewest_covering(archived, TOPICS_NAMED_MAX)
+            for topic in lacking.choose_fewest_covering(archived, TOPICS_PER_REMEDY_MAX)
         ]
 
     def _can_drain(self) -> bool:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-class MissingLogs:
+class MissingUndeletedLogs:
     """Keeps a replica from leading if its folder is gone after `ottla topic undelete`.
 
     Such a replica is added to `failed`, the broker's table of replicas without a usable log. The

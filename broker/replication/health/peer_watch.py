@@ -1,9 +1,9 @@
 """Detects broken connections to live brokers, long before their replicas count as lagging.
 
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
-nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time, so that
-its followers notice a broken connection before the leader reacts to it. Receiving any part of a
-message resets the timer, so a broker behind a slow network link is not mistaken for silent. On
+nothing for `ReplicationSettings.follower_silence_ms_max`. A leader is silent after half that time,
+so that its followers notice a broken connection before the leader reacts to it. Receiving any part
+of a message resets the timer, so a broker behind a slow network link is not mistaken for silent. On
 links with a long round-trip time, the limit is raised (controller/distance.py).
 
 This broker reacts to silence as follows:
@@ -48,14 +48,14 @@ from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 logger = logging.getLogger(__name__)
 
 TICK_MS = 250
 
 
-class PeerWatch:
+class PeerLivenessMonitor:
     """Tracks for how long each other broker has not responded.
 
     `is_opening` returns whether this broker is still opening logs. Until they are open, this broker
@@ -78,7 +78,7 @@ class PeerWatch:
         self._streams = streams
         self._node_id = settings.node_id
         self._settings = settings
-        self._silence_ms_max = settings.silence_ms_max
+        self._silence_ms_max = settings.follower_silence_ms_max
         self._is_opening = is_opening
         self._tick_clock_ms = 0
         """The clock for time-outs. It advances by TICK_MS per tick, even if the tick is late, so
@@ -99,7 +99,9 @@ class PeerWatch:
 
     def on_leader(self, partition: Partition) -> None:
         """Start a grace period, because this broker has become the partition's leader. The
-        followers get `silence_ms_max` to connect before silence can remove them from the ISR."""
+        followers get `follower_silence_ms_max` to connect before silence can remove them from the
+        ISR.
+        """
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._tick_clock_ms
         self._new_leaderships.move_to_end(key)
@@ -135,16 +137,16 @@ class PeerWatch:
         """Update which brokers are silent, and pass that to the partitions led here."""
         self._tick_clock_ms += TICK_MS
         # The higher limit for links with a long round-trip time.
-        distant_ms = min(distance.silence_ms_min(), self._settings.replica_lag_ms_max // 2)
-        self._silence_ms_max = max(self._settings.silence_ms_max, distant_ms)
+        distant_ms = min(distance.peer_timeout_ms_min(), self._settings.replica_lag_ms_max // 2)
+        self._silence_ms_max = max(self._settings.follower_silence_ms_max, distant_ms)
         self._note_registrations()
-        have_leaders_changed = self._watch_leaders()
-        have_followers_changed = self._watch_followers()
+        have_leaders_changed = self._update_silent_leaders()
+        have_followers_changed = self._update_silent_followers()
         due = self._pop_expired_grace_periods()
         if have_leaders_changed or have_followers_changed:
             due = [*self._partitions]
         if due:
-            await for_each(due, self._notify_partition)
+            await for_each_in_slices(due, self._notify_partition)
 
     def _note_registrations(self) -> None:
         """Update the live brokers, and restart the time-outs of newly registered ones."""
@@ -158,7 +160,7 @@ class PeerWatch:
             if before.get(peer) != broker_epoch:
                 self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._tick_clock_ms
 
-    def _watch_leaders(self) -> bool:
+    def _update_silent_leaders(self) -> bool:
         """Update the set of silent leaders, and return whether it has changed."""
         now_ms, is_opening = self._tick_clock_ms, self._is_opening()
         silent = {peer for peer in self._silent_leaders if peer in self._metadata.state.brokers}
@@ -176,7 +178,7 @@ class PeerWatch:
         before, self._silent_leaders = self._silent_leaders, frozenset(silent)
         return silent != before
 
-    def _watch_followers(self) -> bool:
+    def _update_silent_followers(self) -> bool:
         """Update the set of silent followers, and return whether it has changed."""
         is_enabled = finalized_level(self._metadata.state) >= Level.RESIGNATIONS
         heard = self._service.pop_heard_followers()

@@ -18,14 +18,14 @@ from broker.replication.state.partition_machine import Role
 from ottla.core import checked
 from ottla.core.clock import Clock
 from storage.config import NEVER
-from storage.process.slicing import for_each
+from storage.process.slicing import for_each_in_slices
 
 TICK_MS_MAX = 1_000
 TICK_REPLICAS_MIN = 500
 """A tick checks at least this many of the due replicas. If more are due, they are spread over
 several ticks.
 """
-ROUND_MS_MAX = 10_000
+RECHECK_INTERVAL_MS_MAX = 10_000
 """The longest time between two checks of an unsettled replica. If a third of
 replica.lag.time.max.ms is shorter, that is the limit."""
 
@@ -51,7 +51,9 @@ class PeriodicChecks:
         self._on_tick = on_tick
         self._clock = clock
         self._tick_ms = min(replica_lag_ms_max / 2, TICK_MS_MAX)
-        self._ticks_per_round = max(1, min(replica_lag_ms_max / 3, ROUND_MS_MAX) // self._tick_ms)
+        self._ticks_per_round = max(
+            1, min(replica_lag_ms_max / 3, RECHECK_INTERVAL_MS_MAX) // self._tick_ms
+        )
         self.deadlines: dict[Partition, int] = {}
         """Wall times at which the compaction of a replica needs the next check."""
         self._first_deadline_ms = NEVER
@@ -70,7 +72,7 @@ class PeriodicChecks:
                 rest_of_round[replicas_per_tick:],
             )
             self._on_tick(due)
-            await for_each(due, self._check)
+            await for_each_in_slices(due, self._check)
 
     def _begin_round(self) -> list[Partition]:
         if checked.is_on:

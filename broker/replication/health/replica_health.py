@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from broker.control.requests import ReplicaState
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.full_disk import space_problems
-from broker.replication.logs.log_state import LogState
+from broker.replication.logs.log_state import UnusableLogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
 from broker.replication.state.partition_machine import Role
@@ -85,7 +85,7 @@ class ReplicaHealth:
             self._changed.set()
         self._check_directories()
 
-    def log_diverged(self, partition: Partition, state: LogState) -> None:
+    def log_diverged(self, partition: Partition, state: UnusableLogState) -> None:
         """Take a replica offline because its log is damaged, or cannot be continued from the
         leader's.
 
@@ -157,7 +157,7 @@ def disk_problems(
             yield Problem.with_steps(
                 ProblemKind.LOG_DIRECTORY_OFFLINE,
                 f"log directory {directory.path} is offline: {directory.failure}",
-                *_offline_steps(directory, broker_id),
+                *_offline_directory_remedy(directory, broker_id),
             )
         else:
             yield from space_problems(logs, directory, state, broker_id)
@@ -172,7 +172,7 @@ def disk_problems(
         )
 
 
-def _offline_steps(directory: LogDirectory, broker_id: int) -> list[Step]:
+def _offline_directory_remedy(directory: LogDirectory, broker_id: int) -> list[Step]:
     """Return the remedy for an offline log directory. A permission error needs no new disk."""
     path = directory.failed_path or directory.path
     if directory.failure_errno in (errno.EACCES, errno.EPERM):

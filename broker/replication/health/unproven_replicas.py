@@ -16,7 +16,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.partition import Partition
-from broker.replication.state.probation import Probation, ProbationOutcome
+from broker.replication.state.probation import LeaderProbation, ProbationOutcome
 from controller.metadata.state import PartitionMetadata
 
 logger = logging.getLogger(__name__)
@@ -98,16 +98,16 @@ class UnprovenReplicas:
             replica.serving.probation = None
         return leads_alone or self._node_id in info.elr
 
-    def _probation(self, replica: Partition, info: PartitionMetadata) -> Probation | None:
-        if replica.log is None or replica.log.directory.can_detect_short_logs:
+    def _probation(self, replica: Partition, info: PartitionMetadata) -> LeaderProbation | None:
+        if replica.log is None or replica.log.directory.can_detect_lost_log_tails:
             return None  # recovery itself detects a shortened log
         probation = replica.serving.probation
         if probation is None or probation.leader_epoch != info.leader_epoch:
             now_ms = replica.host.clock.now_ms()
-            return Probation(
+            return LeaderProbation(
                 info.leader_epoch, info.elr, now_ms, partial(self._on_probation_decided, replica)
             )
-        probation.witnesses = info.elr
+        probation.replicas_to_compare = info.elr
         return probation
 
     def _on_probation_decided(

@@ -13,17 +13,21 @@ from collections.abc import Callable
 from functools import partial
 
 from broker.replication.feed import Batches
-from broker.replication.leader.cold_reads import CheckedBatches, SliceReader, read_checked
+from broker.replication.leader.cold_reads import (
+    CheckedBatches,
+    SliceReader,
+    read_and_verify_batches,
+)
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.leader.subscription import Subscription
 from broker.replication.stream import frames
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.log_damage import NotRepaired
-from storage.lookups import LOADS_MAX
+from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
 from storage.segments.slices import LogSlice
 from storage.vfs import NotCached, run_from_page_cache
 
-COLD_READS_MAX = 4
+CONCURRENT_DISK_READS_MAX = 4
 """The limit on concurrent disk reads per stream. Each reads up to one message's worth of data, or
 one larger batch."""
 THREADED_READ_BYTES_MIN = 256 * 1024
@@ -109,13 +113,17 @@ class BatchSource:
             loaded_batches, subscription.read = subscription.read, None
             return loaded_batches
         # The search raises NotCached if it would wait for the disk. `loads` counts these misses.
-        # After LOADS_MAX of them, the search blocks instead.
+        # After LOADS_BEFORE_BLOCKING_MAX of them, the search blocks instead.
         find = partial(subscription.find, bytes_max)
         try:
-            next_batches = run_from_page_cache(find) if subscription.loads < LOADS_MAX else find()
+            next_batches = (
+                run_from_page_cache(find)
+                if subscription.loads < LOADS_BEFORE_BLOCKING_MAX
+                else find()
+            )
         except NotCached as missing:
             uncached_range = LogSlice(missing.file, missing.position, missing.size, 0, 0)
-            self._read_cold(subscription, uncached_range, is_for_look_up=True)
+            self._read_uncached_in_thread(subscription, uncached_range, is_for_look_up=True)
             return None
         subscription.loads = 0
         if subscription.should_switch_stream(next_batches):
@@ -127,14 +135,14 @@ class BatchSource:
         if (
             self._catch_up and next_batches.size >= THREADED_READ_BYTES_MIN
         ) or not self._reader.is_cached(next_batches):
-            self._read_cold(subscription, next_batches, is_for_look_up=False)
+            self._read_uncached_in_thread(subscription, next_batches, is_for_look_up=False)
             return None
         try:
-            return read_checked(next_batches)
+            return read_and_verify_batches(next_batches)
         except OSError as error:
             subscription.fail_reading(error)
 
-    def _read_cold(
+    def _read_uncached_in_thread(
         self, subscription: Subscription, found: LogSlice, *, is_for_look_up: bool
     ) -> None:
         """Read the file range `found`, which is not in the page cache, in a thread. Then queue the
@@ -143,7 +151,7 @@ class BatchSource:
         With `is_for_look_up`, the bytes are not sent. They are only loaded into the page cache, so
         that locating the follower's next batch in the log does not block the event loop.
         """
-        if self._cold_reads >= COLD_READS_MAX:
+        if self._cold_reads >= CONCURRENT_DISK_READS_MAX:
             self._queue.add(subscription, wakes=False)  # woken when another read ends
             return
 
@@ -185,7 +193,7 @@ class BatchSource:
             self._send(frames.frame(frames.DAMAGED, subscription.number, body))
             self._queue.add(subscription)
 
-    def retry_damaged(self) -> None:
+    def requeue_awaiting_repair(self) -> None:
         """Queue the subscriptions that wait for a repair, so that they read the log again."""
         while self._awaiting_repair:
             self._queue.add(self._awaiting_repair.popitem()[0])

@@ -33,7 +33,7 @@ class CheckedBatches(NamedTuple):
 ReadCallback = Callable[[CheckedBatches | OSError], None]
 
 
-def read_checked(found: LogSlice) -> CheckedBatches:
+def read_and_verify_batches(found: LogSlice) -> CheckedBatches:
     """Read the batches of a slice and check them. Raises DamagedBatch or OSError."""
     data, next_offset = found.read_with_next_offset()
     return CheckedBatches([data], next_offset)
@@ -49,7 +49,7 @@ class SliceReader(Protocol):
         ...
 
 
-class ColdReads:
+class ThreadedSliceReader:
     """A SliceReader whose threads start on demand."""
 
     def __init__(self) -> None:
@@ -78,7 +78,7 @@ class ColdReads:
 
 def _read(found: LogSlice) -> CheckedBatches | OSError:
     try:
-        checked_batches = read_checked(found)
+        checked_batches = read_and_verify_batches(found)
     except OSError as error:
         return error
     with contextlib.suppress(OSError):  # the file may be closed by now

@@ -89,7 +89,10 @@ def abort_open_transactions(partition: Partition) -> int:
     """
     partition.serving.check_leader(-1)
     log, markers = partition.usable_log, bytearray()
-    timestamp_ms, opened = client_timestamp_ms(partition.host.clock), log.producers.open_producers()
+    timestamp_ms, opened = (
+        client_timestamp_ms(partition.host.clock),
+        log.producers.producers_with_open_txn(),
+    )
     for offset, (producer_id, producer) in enumerate(opened.items(), log.log_end_offset):
         marker = end_transaction_batch(
             producer_id, producer.producer_epoch, 0, is_commit=False, timestamp_ms=timestamp_ms

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.health.remedies import start_step
+from ottla.core.health.remedies import start_brokers_step
 from ottla.core.health.steps import Action, manual_step
 
 if TYPE_CHECKING:
@@ -36,7 +36,9 @@ def check_leader_batch_is_trusted(leader: Partition, follower_id: int, offset: i
         raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader's tail is unchecked too")
 
 
-def dispute_problems(replicas: Iterable[Partition], state: ClusterState) -> Iterator[Problem]:
+def last_batch_mismatch_problems(
+    replicas: Iterable[Partition], state: ClusterState
+) -> Iterator[Problem]:
     """Yield a problem if followers wait because nothing shows whose last batch is right."""
     followers = {
         replica: disputing[1]
@@ -67,5 +69,9 @@ def dispute_problems(replicas: Iterable[Partition], state: ClusterState) -> Iter
         ProblemKind.LOG_SET_ASIDE,
         f"{named('partition', names)} with a follower that waits, because its last batch "
         "differs from this leader's, and both brokers have crashed",
-        *([start_step(down), compare.only_if("if that is impossible")] if down else [compare]),
+        *(
+            [start_brokers_step(down), compare.only_if("if that is impossible")]
+            if down
+            else [compare]
+        ),
     )

@@ -18,30 +18,30 @@ import logging
 from collections.abc import Callable
 from functools import partial
 
-from broker.replication.compaction import CompactionReport, LeaderCompactionState
+from broker.replication.compaction import CompactionProgressReport, LeaderCompactionState
 from broker.replication.leader.batch_source import BatchSource
 from broker.replication.leader.cold_reads import CheckedBatches, SliceReader
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.leader.subscription import Subscription
 from broker.replication.partition import Partition
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.stream import frames
 from broker.replication.stream.frames import Buffer, Subscribe
-from broker.replication.stream.last_batch import has_other_batch
-from broker.replication.stream.truncation import Diverging, Matched, ResetTo
+from broker.replication.stream.last_batch import last_batch_differs_on_leader
+from broker.replication.stream.truncation import Diverging, FollowerLogMatches, ResetTo
 from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.lookups import LOADS_MAX
-from storage.manifest.deletions import DeletionLimits
+from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
+from storage.manifest.deletions import TombstoneRemovalLimits
 from storage.segments.blocks import checksum
 from storage.segments.slices import LogSlice
 from storage.vfs import NotCached, run_from_page_cache
 
 logger = logging.getLogger(__name__)
 
-COLD_REQUESTS_MAX = 500
+SUBSCRIBES_AWAITING_DISK_MAX = 500
 """The limit on *cold* SUBSCRIBE requests per stream: those that wait for a disk read."""
 
 
@@ -147,7 +147,7 @@ class LeaderSession:
             elif kind == frames.SUBSCRIBE:
                 self._subscribe(number, frames.decode_subscribe(body))
             elif number in self._subscriptions:  # otherwise the frame is late
-                self._receive_report(self._subscriptions[number], kind, body)
+                self._receive_control_frame(self._subscriptions[number], kind, body)
         if any(self._queue.waiting):  # acknowledgements may allow more data to be sent
             self._wake()
 
@@ -165,7 +165,7 @@ class LeaderSession:
             )
         self._queue.on_acknowledged(subscription, end_offset, self._now_ms)
         machine = subscription.partition.machine
-        if subscription.position < machine.log_end_offset and not self._queue.maybe_defer(
+        if subscription.position < machine.log_end_offset and not self._queue.maybe_defer_send(
             subscription
         ):
             self._queue.add(subscription)
@@ -177,21 +177,25 @@ class LeaderSession:
         if effects := machine.on_progress(self.follower_id, end_offset, self._now_ms):
             subscription.partition.run(effects)
 
-    def _receive_report(self, subscription: Subscription, kind: int, body: memoryview) -> None:
+    def _receive_control_frame(
+        self, subscription: Subscription, kind: int, body: memoryview
+    ) -> None:
         match kind:
             case frames.UNSUBSCRIBE:
                 self.drop(subscription)
                 subscription.end()
             case frames.CANNOT_APPEND:
-                self._on_cannot_append(subscription, *frames.CODE_BODY.unpack(body))
+                self._on_cannot_append(subscription, *frames.ERROR_CODE_BODY.unpack(body))
             case frames.LOG_START:
                 subscription.log_start_saved(*frames.OFFSET_BODY.unpack(body))
             case frames.COMPACTED:
-                report = CompactionReport(*frames.COMPACTED_BODY.unpack(body))
+                report = CompactionProgressReport(*frames.COMPACTED_BODY.unpack(body))
                 subscription.partition.compaction.on_report(self.follower_id, report)
                 subscription.partition.schedule_periodic_check()
             case frames.DISK_DELAY:
-                subscription.on_disk_delay_report(DiskDelay(*frames.DELAY_BODY.unpack(body)))
+                subscription.on_disk_delay_report(
+                    DiskWriteLatency(*frames.DISK_DELAY_BODY.unpack(body))
+                )
                 self._queue.regroup(subscription)
             case frames.READERS:
                 (subscription.has_readers,) = frames.READERS_BODY.unpack(body)
@@ -211,16 +215,16 @@ class LeaderSession:
             )
             last_batch_differs = False
             # After a crash, a follower describes its last batch, which is compared with the
-            # leader's. A miss of the page cache raises NotCached. After LOADS_MAX misses, the
-            # comparison blocks on the disk instead.
+            # leader's. A miss of the page cache raises NotCached. After LOADS_BEFORE_BLOCKING_MAX
+            # misses, the comparison blocks on the disk instead.
             if subscribe.last_batch is not None and (log := subscription.partition.log) is not None:
-                compare = partial(has_other_batch, log, subscribe)
+                compare = partial(last_batch_differs_on_leader, log, subscribe)
                 last_batch_differs = (
-                    run_from_page_cache(compare) if loads < LOADS_MAX else compare()
+                    run_from_page_cache(compare) if loads < LOADS_BEFORE_BLOCKING_MAX else compare()
                 )
             comparison = subscription.admit(subscribe, request, has_other_batch=last_batch_differs)
         except NotCached as missing:
-            self._subscribe_after_load(request, subscribe, loads, missing)
+            self._subscribe_after_disk_read(request, subscribe, loads, missing)
             return
         except ProtocolError as error:
             self._refuse(request, error.code)
@@ -232,16 +236,16 @@ class LeaderSession:
             case ResetTo():
                 body = frames.OFFSET_BODY.pack(comparison.log_start_offset)
                 self._send(frames.frame(frames.RESET, request, body))
-            case Matched():
+            case FollowerLogMatches():
                 self._start_subscription(request, subscribe, subscription)
 
-    def _subscribe_after_load(
+    def _subscribe_after_disk_read(
         self, request: int, subscribe: Subscribe, loads: int, missing: NotCached
     ) -> None:
         """Load the missing bytes into the page cache in a thread, and then handle the SUBSCRIBE
         request again, as if it had just arrived.
         """
-        if self._cold_requests >= COLD_REQUESTS_MAX:
+        if self._cold_requests >= SUBSCRIBES_AWAITING_DISK_MAX:
             self._refuse(request, ErrorCode.REQUEST_TIMED_OUT)
             return
 
@@ -254,7 +258,7 @@ class LeaderSession:
         self._reader.read(LogSlice(missing.file, missing.position, missing.size, 0, 0), done)
 
     def _refuse(self, request: int, code: ErrorCode) -> None:
-        self._send(frames.frame(frames.REFUSED, request, frames.CODE_BODY.pack(code)))
+        self._send(frames.frame(frames.REFUSED, request, frames.ERROR_CODE_BODY.pack(code)))
 
     def _start_subscription(
         self, request: int, subscribe: Subscribe, subscription: Subscription
@@ -266,7 +270,7 @@ class LeaderSession:
             partition.usable_log,
             self.follower_id,
             subscribe.log_end_offset,
-            has_lost_records=subscription.has_lost_records(subscribe),
+            has_lost_records=subscription.leader_may_have_lost_records(subscribe),
         )
         body = frames.SUBSCRIBED_BODY.pack(
             number,
@@ -280,7 +284,7 @@ class LeaderSession:
         if partition.machine.is_excluded_for_full_disk(self.follower_id):
             # SUBSCRIBED has the offsets that the follower needs to free disk space. Cancel at once,
             # so that the high watermark does not wait for this follower.
-            code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
+            code = frames.ERROR_CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
             self._send(frames.frame(frames.CANCELLED, number, code))
             subscription.on_follower_disk_full(subscribe.log_start_offset)
             return
@@ -312,16 +316,18 @@ class LeaderSession:
             self._is_state_due = True
             self._wake()
 
-    def send_deletion_limits(self, subscription: Subscription, limits: DeletionLimits) -> None:
+    def send_deletion_limits(
+        self, subscription: Subscription, limits: TombstoneRemovalLimits
+    ) -> None:
         if limits != subscription.limits:
             subscription.limits = limits
-            body = frames.LIMITS_BODY.pack(*limits)
+            body = frames.COMPACTION_LIMITS_BODY.pack(*limits)
             self._send(frames.frame(frames.COMPACTION_LIMITS, subscription.number, body))
 
     def cancel(self, subscription: Subscription, code: ErrorCode) -> None:
         """End a subscription and send the error code to the follower."""
         self.drop(subscription)
-        body = frames.CODE_BODY.pack(code)
+        body = frames.ERROR_CODE_BODY.pack(code)
         self._send(frames.frame(frames.CANCELLED, subscription.number, body))
 
     def _cancel_unreadable(self, subscription: Subscription, code: ErrorCode) -> None:
@@ -433,7 +439,7 @@ class LeaderSession:
 
     def on_tick(self, now_ms: int) -> None:
         """Send changed high watermarks and deletions, or a heartbeat if idle."""
-        self._source.retry_damaged()
+        self._source.requeue_awaiting_repair()
         if self._with_unsent_state:
             self._is_state_due = True
             self._wake()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-BATCH_OFFSETS_MAX: Final = 1 << 30
+EMPTY_BATCH_OFFSETS_MAX: Final = 1 << 30
 """The most offsets in one empty batch. They must fit a signed 32-bit delta."""
 
 
@@ -44,8 +44,8 @@ def skip_lost_offsets(
     if partition.internal or log.config.is_mirrored or log.log_end_offset >= resume_offset:
         return
     batches = bytearray()
-    for base_offset in range(log.log_end_offset, resume_offset, BATCH_OFFSETS_MAX):
-        end_offset = min(base_offset + BATCH_OFFSETS_MAX, resume_offset)
+    for base_offset in range(log.log_end_offset, resume_offset, EMPTY_BATCH_OFFSETS_MAX):
+        end_offset = min(base_offset + EMPTY_BATCH_OFFSETS_MAX, resume_offset)
         batches += given_up(base_offset, end_offset, partition.leader_epoch)
     try:
         append_mirrored(partition, batches, record_count=0)

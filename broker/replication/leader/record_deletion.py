@@ -21,7 +21,7 @@ DELETE_TO_HIGH_WATERMARK = -1
 """The request offset that means "delete up to the high watermark"."""
 
 
-def check_deletion(partition: Partition, offset: int) -> int:
+def validate_delete_records(partition: Partition, offset: int) -> int:
     """Validate a DeleteRecords request, and return the offset below which to delete.
 
     Raises POLICY_VIOLATION for a compact-only topic, and OFFSET_OUT_OF_RANGE for an offset outside
@@ -59,15 +59,15 @@ def needs_start_offset_in_metadata(partition: Partition) -> bool:
 def delete_before(partition: Partition, offset: int) -> asyncio.Future[None]:
     """Advance the log start offset. The future completes once all live replicas have saved it.
 
-    The offset never moves back. Raises like `check_deletion`. The future fails with
+    The offset never moves back. Raises like `validate_delete_records`. The future fails with
     NOT_LEADER_OR_FOLLOWER if the leader epoch changes; cancel it to stop waiting.
     """
-    offset = check_deletion(partition, offset)
-    advance_start(partition, offset, "DeleteRecords")
+    offset = validate_delete_records(partition, offset)
+    advance_log_start_offset(partition, offset, "DeleteRecords")
     return partition.requests.wait_deleted(offset)
 
 
-def advance_start(partition: Partition, offset: int, reason: str) -> None:
+def advance_log_start_offset(partition: Partition, offset: int, reason: str) -> None:
     """Advance a leader's log start offset to `offset`, which must not exceed the high watermark.
     `reason` is only logged."""
     log = partition.usable_log

@@ -12,16 +12,16 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Final, TypeAlias
 
-from broker.replication.leader.subscription import InFlight, SendGroup, Subscription
-from broker.replication.throttle import NOT_THROTTLED, UNLIMITED, Throttle
+from broker.replication.leader.subscription import SendGroup, Subscription, UnacknowledgedBytes
+from broker.replication.throttle import NOT_THROTTLED, UNLIMITED_RATE, Throttle
 from ottla.core import checked
 from ottla.core.clock import Clock
 
 LINGER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
-UNAWAITED_LINGER_BYTES: Final = 512 * 1024
+LINGER_BYTES_WITHOUT_ACKS_ALL: Final = 512 * 1024
 """If no acks=all producer waits for a partition, its data can be held back beyond LINGER_BYTES,
-until the partition has this many unsent bytes (`SendQueue.maybe_defer`)."""
+until the partition has this many unsent bytes (`SendQueue.maybe_defer_send`)."""
 LATE_ACK_THRESHOLD_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
@@ -56,7 +56,7 @@ The leader does not know that rate. Kafka's followers receive as much before the
 effect.
 """
 
-Send: TypeAlias = Callable[[Subscription, int], int]
+AddBatchesCallback: TypeAlias = Callable[[Subscription, int], int]
 """Adds a subscription's batches to the message, given a byte limit. Returns the bytes added."""
 
 
@@ -92,7 +92,7 @@ class SendQueue:
         self,
         clock: Clock,
         *,
-        send: Send,
+        send: AddBatchesCallback,
         wake: Callable[[], None],
         wake_later: Callable[[], None],
         credit_bytes: int,
@@ -106,12 +106,12 @@ class SendQueue:
         self._credit_bytes = credit_bytes
         self._catch_up = catch_up
         self._throttle = throttle
-        self._in_flight = InFlight()
+        self._in_flight = UnacknowledgedBytes()
         self._internal = SendGroup(self._in_flight)
         self._others = SendGroup(self._in_flight)
         self._large = SendGroup(self._in_flight)
-        self._slow = SendGroup(InFlight())
-        self._throttled = SendGroup(InFlight())
+        self._slow = SendGroup(UnacknowledgedBytes())
+        self._throttled = SendGroup(UnacknowledgedBytes())
         self._small_groups = (self._internal, self._others, self._slow)
         self._deferred: dict[Subscription, None] = {}
         """Subscriptions whose data is held back for batching, longest-waiting first."""
@@ -186,15 +186,15 @@ class SendQueue:
                 self._set_has_large_frames(subscription, True)
             if any(self._small_groups):
                 self._wake()
-        if not (subscription.linger_until_ms and self.maybe_defer(subscription)):
+        if not (subscription.linger_until_ms and self.maybe_defer_send(subscription)):
             self.add(subscription)
 
-    def maybe_defer(self, subscription: Subscription) -> bool:
+    def maybe_defer_send(self, subscription: Subscription) -> bool:
         """Hold a subscription's data back to send more in one frame, or return False.
 
-        Data is held only if no acks=all producer waits for it, and less than UNAWAITED_LINGER_BYTES
-        have collected. The wait ends at the latest about LINGER_MS_MAX after the partition's
-        previous frame was sent.
+        Data is held only if no acks=all producer waits for it, and less than
+        LINGER_BYTES_WITHOUT_ACKS_ALL have collected. The wait ends at the latest about
+        LINGER_MS_MAX after the partition's previous frame was sent.
 
         The wait ends earlier if the follower acknowledges that frame promptly (see
         LATE_ACK_THRESHOLD_MS). A late acknowledgement suggests that the leader or the follower is
@@ -204,7 +204,7 @@ class SendQueue:
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
             or subscription in subscription.group
-            or subscription.gathered_bytes >= UNAWAITED_LINGER_BYTES
+            or subscription.gathered_bytes >= LINGER_BYTES_WITHOUT_ACKS_ALL
             or self._clock.now_ms() >= subscription.linger_until_ms
         ):
             return False
@@ -311,7 +311,7 @@ class SendQueue:
     @property
     def _throttled_credit_bytes(self) -> int:
         bytes_max = self._credit_bytes // 2
-        if self._throttle is None or self._throttle.bytes_per_second == UNLIMITED:
+        if self._throttle is None or self._throttle.bytes_per_second == UNLIMITED_RATE:
             return min(bytes_max, THROTTLED_BYTES_WITHOUT_RATE)
         share = self._throttle.bytes_per_second * THROTTLED_IN_FLIGHT_WINDOW_MS // 1_000
         return min(bytes_max, max(share, THROTTLED_BYTES_MIN))

@@ -28,7 +28,7 @@ from broker.generated.replication_pb2 import (
     StreamHello,
     StreamWelcome,
 )
-from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.leader.send_queue import LINGER_MS_MAX
 from broker.replication.partition import Partition
@@ -77,7 +77,7 @@ class ReplicationService:
         self._find = find
         self._settings = settings
         self._clock = clock
-        self._reads = ColdReads()
+        self._reads = ThreadedSliceReader()
         self.throttle = Throttle(settings.throttled_rate_out)
         """Limits the bytes sent to throttled replicas, across all streams."""
         self._sessions: dict[tuple[int, int], LeaderSession] = {}
@@ -94,11 +94,11 @@ class ReplicationService:
     def pop_heard_followers(self) -> set[int]:
         """Return the followers that sent a message on their in-sync stream since the last call."""
         for session in self._sessions.values():
-            self._note_heard(session)
+            self._record_follower_activity(session)
         heard, self._heard = self._heard, set()
         return heard
 
-    def _note_heard(self, session: LeaderSession) -> None:
+    def _record_follower_activity(self, session: LeaderSession) -> None:
         if session.is_heard and not session.catch_up:
             self._heard.add(session.follower_id)
         session.is_heard = False
@@ -167,7 +167,7 @@ class ReplicationService:
                 group.create_task(sender.run(session.next_message))
                 group.create_task(_raise_when_closed(is_closed))
                 group.create_task(run_ticks(partial(self._tick, session), settings.heartbeat_ms))
-                await stream.read_each(session.receive)
+                await stream.read_with_callback(session.receive)
         except* StreamClosed as closed:
             logger.info(
                 "the stream of broker %d ended: %s", hello.follower_id, _first_exception(closed)
@@ -178,7 +178,7 @@ class ReplicationService:
             )
         finally:
             session.close()
-            self._note_heard(session)
+            self._record_follower_activity(session)
             self._unregister_session(hello, session)
 
     def _register_session(self, hello: StreamHello, session: LeaderSession) -> None:

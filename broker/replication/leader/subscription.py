@@ -15,26 +15,26 @@ from collections import OrderedDict, deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NoReturn
 
-from broker.replication.compaction import CompactionReport, is_outdated
-from broker.replication.feed import Batches, Stream
+from broker.replication.compaction import CompactionProgressReport, is_outdated
+from broker.replication.feed import Batches, LeaderSessionLike
 from broker.replication.leader.cold_reads import CheckedBatches
 from broker.replication.leader.disputes import check_leader_batch_is_trusted
 from broker.replication.partition import Partition
-from broker.replication.state.disk_delay import SLOW_WRITE_MS, DiskDelay
+from broker.replication.state.disk_delay import SLOW_WRITE_MS, DiskWriteLatency
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
     SET_ASIDE_LOG_EPOCH,
     Diverging,
+    FollowerLogMatches,
     LogComparison,
-    Matched,
     ResetTo,
     compare_logs,
-    has_lost_records,
+    leader_may_have_lost_records,
 )
 from broker.replication.throttle import NOT_THROTTLED
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.log_damage import NotRepaired
-from storage.manifest.deletions import DeletionLimits, RemovedDeletions
+from storage.manifest.deletions import RemovedTombstones, TombstoneRemovalLimits
 
 if TYPE_CHECKING:
     from storage.log.log import LogSlice
@@ -58,7 +58,7 @@ it lags by more than CAUGHT_UP_BYTES."""
 
 
 @dataclass(slots=True)
-class InFlight:
+class UnacknowledgedBytes:
     """Sent and unacknowledged bytes that share one limit."""
 
     bytes: int = 0
@@ -67,12 +67,12 @@ class InFlight:
 class SendGroup(OrderedDict["Subscription", None]):
     """The subscriptions of one priority that wait to send, in order (send_queue.py)."""
 
-    def __init__(self, in_flight: InFlight) -> None:
+    def __init__(self, in_flight: UnacknowledgedBytes) -> None:
         super().__init__()
         self.in_flight = in_flight
 
 
-_NO_GROUP = SendGroup(InFlight())
+_NO_GROUP = SendGroup(UnacknowledgedBytes())
 
 
 class Subscription:
@@ -112,7 +112,7 @@ class Subscription:
 
     def __init__(
         self,
-        session: Stream,
+        session: LeaderSessionLike,
         number: int,
         partition: Partition,
         follower_id: int,
@@ -148,10 +148,10 @@ class Subscription:
         """True while a thread reads this subscription's data from disk."""
         self.read: CheckedBatches | None = None
         """Unsent batches that a thread has read, starting at `position`."""
-        self.limits: DeletionLimits | None = None
+        self.limits: TombstoneRemovalLimits | None = None
         """Which tombstones and transaction markers the follower's compaction may remove, as last
         sent to the follower."""
-        self.removed = RemovedDeletions()
+        self.removed = RemovedTombstones()
         """How far the leader's compaction had removed tombstones and transaction markers when the
         subscription began. Used to detect later removals that the follower would miss."""
         self.active = True
@@ -197,13 +197,13 @@ class Subscription:
                 partition.host.clock.now_ms(),
                 is_longer=subscribe.log_end_offset > machine.epoch_start_offset,
                 dissents=has_other_batch
-                and isinstance(self._compare_follower_log(subscribe), Matched),
+                and isinstance(self._compare_follower_log(subscribe), FollowerLogMatches),
             )
         partition.serving.check_leader(subscribe.leader_epoch)
         log, comparison = partition.usable_log, self._compare_follower_log(subscribe)
-        if isinstance(comparison, ResetTo) and self.has_lost_records(subscribe):
+        if isinstance(comparison, ResetTo) and self.leader_may_have_lost_records(subscribe):
             return Diverging(SET_ASIDE_LOG_EPOCH, log.deleted_below)
-        if isinstance(comparison, Matched) and has_other_batch:
+        if isinstance(comparison, FollowerLogMatches) and has_other_batch:
             check_leader_batch_is_trusted(partition, self.follower_id, subscribe.log_end_offset - 1)
             return Diverging(SET_ASIDE_LOG_EPOCH, subscribe.log_end_offset - 1)
         return comparison
@@ -212,10 +212,10 @@ class Subscription:
         log = self.partition.usable_log
         return compare_logs(subscribe, log.epochs.entries, log.log_start_offset, log.log_end_offset)
 
-    def has_lost_records(self, subscribe: Subscribe) -> bool:
+    def leader_may_have_lost_records(self, subscribe: Subscribe) -> bool:
         """Whether the follower may have records that this leader has lost (SAFETY rule 48)."""
         log = self.partition.usable_log
-        return has_lost_records(subscribe, log.deleted_below, log.log_start_offset)
+        return leader_may_have_lost_records(subscribe, log.deleted_below, log.log_start_offset)
 
     def begin(self, broker_epoch: int) -> None:
         """Start sending from offset `position`, after `admit` has accepted the follower's log."""
@@ -223,7 +223,7 @@ class Subscription:
         partition.feed.add(self)
         self.removed = partition.usable_log.deletions.removed
         partition.compaction.on_report(
-            self.follower_id, CompactionReport()
+            self.follower_id, CompactionProgressReport()
         )  # forget its earlier progress
         # With flush.messages=1 or a slow disk, the follower may not have synced or written up to
         # `position`, so only its acknowledgements count for the high watermark. On the catch-up
@@ -240,7 +240,7 @@ class Subscription:
         """Record the log start offset of a follower whose disk is too full to receive data. A
         DeleteRecords request may be waiting for that offset."""
         partition = self.partition
-        partition.run(partition.machine.on_full_follower(self.follower_id, log_start_offset))
+        partition.run(partition.machine.on_follower_disk_full(self.follower_id, log_start_offset))
 
     def end(self) -> None:
         """Forget the follower's offsets, unless a newer subscription has replaced this one."""
@@ -251,7 +251,7 @@ class Subscription:
 
     # ---- from the follower
 
-    def on_disk_delay_report(self, delay: DiskDelay) -> None:
+    def on_disk_delay_report(self, delay: DiskWriteLatency) -> None:
         self.slow = delay.now_ms >= SLOW_WRITE_MS
         self.partition.machine.on_disk_delay(self.follower_id, delay)
         if self.slow:
@@ -312,7 +312,7 @@ class Subscription:
             return None
         later_epochs = (start for _, start in log.epochs.entries if start > position)
         self.position = min([damage.end_offset, *later_epochs])
-        partition.run(partition.machine.on_placeholder_sent(position, self.position))
+        partition.run(partition.machine.on_damage_placeholder_sent(position, self.position))
         leader_epoch = log.epochs.epoch_at(position)
         return self.position, -1 if leader_epoch is None else leader_epoch
 
@@ -371,23 +371,23 @@ class Subscription:
         partition = self.partition
         if self.catch_up:
             if self.is_throttled():
-                return not self._lags_by_more(THROTTLED_CAUGHT_UP_BYTES, found)
+                return not self._has_more_unsent_bytes_than(THROTTLED_CAUGHT_UP_BYTES, found)
             if isinstance(found, tuple):
                 return True
             if self.position < self.backlog_end_offset:
                 return False
-            return not partition.usable_log.reader.has_more_bytes_than(found, CAUGHT_UP_BYTES)
+            return not partition.usable_log.reader.bytes_to_log_end_exceed(found, CAUGHT_UP_BYTES)
         if self.follower_id in partition.machine.maximal_isr:
             return False
         follower = partition.machine.followers.get(self.follower_id)
         has_caught_up_before = follower is not None and follower.arrived
         if self.is_throttled():
-            return self._lags_by_more(
+            return self._has_more_unsent_bytes_than(
                 CAUGHT_UP_BYTES if has_caught_up_before else THROTTLED_CAUGHT_UP_BYTES, found
             )
         if isinstance(found, tuple):
             return False
-        return partition.usable_log.reader.has_more_bytes_than(
+        return partition.usable_log.reader.bytes_to_log_end_exceed(
             found,
             FAR_BEHIND_BYTES if has_caught_up_before else min(FAR_BEHIND_BYTES, BACKLOG_BYTES),
         )
@@ -395,7 +395,7 @@ class Subscription:
     def has_caught_up(self) -> bool:
         """Whether a throttled follower has nearly caught up. It must then move to the in-sync
         stream, because it cannot join the ISR while on the catch-up stream."""
-        return not self._lags_by_more(THROTTLED_CAUGHT_UP_BYTES)
+        return not self._has_more_unsent_bytes_than(THROTTLED_CAUGHT_UP_BYTES)
 
     def note_caught_up(self) -> None:
         self.partition.machine.on_caught_up(self.follower_id)
@@ -403,7 +403,9 @@ class Subscription:
     def _is_in_sync(self) -> bool:
         return self.follower_id in self.partition.machine.maximal_isr
 
-    def _lags_by_more(self, bytes_max: int, found: Batches | LogSlice | None = None) -> bool:
+    def _has_more_unsent_bytes_than(
+        self, bytes_max: int, found: Batches | LogSlice | None = None
+    ) -> bool:
         """Whether more than `bytes_max` remain to be sent. Can raise OFFSET_OUT_OF_RANGE.
 
         `found` is the result of `find`, if the caller has one. Only a LogSlice locates the batches
@@ -415,4 +417,4 @@ class Subscription:
                 found = log.read(self.position, 1, end_offset=log.log_end_offset)
             except NotRepaired:
                 return self.catch_up  # the follower stays on its stream
-        return found is not None and log.reader.has_more_bytes_than(found, bytes_max)
+        return found is not None and log.reader.bytes_to_log_end_exceed(found, bytes_max)

@@ -38,11 +38,15 @@ class Action(Enum):
     RESIGN = "resign"
 
 
-def decide_at_damage(leader: Partition, damage: Damage, state: ClusterState) -> Action:
+def decide_damaged_range_action(leader: Partition, damage: Damage, state: ClusterState) -> Action:
     if damage.end_offset <= leader.high_watermark:
         return Action.SEND_PLACEHOLDER
     machine, info = leader.machine, state.partition(leader.topic_id, leader.index)
-    if info is None or info.partition_epoch != machine.partition_epoch or machine.pending_change:
+    if (
+        info is None
+        or info.partition_epoch != machine.partition_epoch
+        or machine.pending_isr_change
+    ):
         return Action.WAIT  # the ISR is changing, so a follower may no longer be eligible
     eligible = {*info.isr, *info.elr} - {machine.node_id}
     # `position` is the next offset to send, so the follower's log ends at or below it. It is used

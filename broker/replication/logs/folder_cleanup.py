@@ -37,7 +37,7 @@ SPACE_CHECK_MS: Final = 500
 SPACE_CHECKS_PER_SCAN: Final = 10
 """While folders of deleted or unknown topics remain, the log directories are scanned for unused
 folders every SPACE_CHECKS_PER_SCAN * SPACE_CHECK_MS milliseconds."""
-MARGIN_BYTES_MIN: Final = 4 << 20
+FREE_SPACE_MARGIN_BYTES_MIN: Final = 4 << 20
 """Folders kept for undeletion are removed when free space falls below ottla.log.min.free.bytes plus
 a margin. The margin is half of that setting, but at least this many bytes."""
 
@@ -92,7 +92,7 @@ class FolderCleanup:
             while True:
                 self.is_due.clear()
                 await self._clean_up()
-                await self._watch_space()
+                await self._free_space_until_next_scan()
         finally:
             self._unused.on_displaced = lambda: None
 
@@ -130,14 +130,16 @@ class FolderCleanup:
             case _:
                 assert_never(status)
 
-    async def _watch_space(self) -> None:
+    async def _free_space_until_next_scan(self) -> None:
         """Until the next scan, free nearly full disks by removing the folders of deleted topics."""
         if not self._kept and not self._unused.unknown:
             await self.is_due.wait()
             return
         for _ in range(SPACE_CHECKS_PER_SCAN):
             for directory in {folder.directory for folder in self._kept}:
-                while await _is_low_on_space(directory) and await self._remove_oldest(directory):
+                while await _is_low_on_space(directory) and await self._remove_oldest_deleted_topic(
+                    directory
+                ):
                     self._full.discard(directory)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(SPACE_CHECK_MS / 1000):
@@ -147,10 +149,10 @@ class FolderCleanup:
         # free the directories that have rejected appends at two checks in a row.
         full = {folder.directory for folder in self._kept if folder.directory.free_space.full}
         for directory in full & self._full:
-            await self._remove_oldest(directory)
+            await self._remove_oldest_deleted_topic(directory)
         self._full = full - self._full
 
-    async def _remove_oldest(self, directory: LogDirectory) -> bool:
+    async def _remove_oldest_deleted_topic(self, directory: LogDirectory) -> bool:
         """Free space in `directory` by removing the folders of one topic kept for undeletion.
 
         Choose the topic that was deleted first. Return False if there is no such topic.
@@ -173,4 +175,4 @@ async def _is_low_on_space(directory: LogDirectory) -> bool:
         free = await asyncio.to_thread(free_space.measure)
     except OSError:
         return False  # housekeeping takes the directory offline
-    return free < free_space.reserve + max(free_space.reserve // 2, MARGIN_BYTES_MIN)
+    return free < free_space.reserve + max(free_space.reserve // 2, FREE_SPACE_MARGIN_BYTES_MIN)

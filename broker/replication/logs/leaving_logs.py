@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
 
 
-class LeavingLogs:
+class LogsKeptForRepair:
     """Keeps the log of a removed replica open, in case the leader's log needs a repair from it.
 
     A replica that a reassignment removes may have the only intact copy of a batch. Its log is

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.replication.logs.folder_cleanup import FolderCleanup, FolderStatus, folder_status_of
-from broker.replication.logs.leaving_logs import LeavingLogs
+from broker.replication.logs.leaving_logs import LogsKeptForRepair
 from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 class LogRemoval:
     """Deletes, closes or keeps the logs of removed replicas.
 
-    It owns the logs that stay open for a repair (LeavingLogs), and the cleanup of the folders that
-    closed logs leave behind (FolderCleanup).
+    It owns the logs that stay open for a repair (LogsKeptForRepair), and the cleanup of the folders
+    that closed logs leave behind (FolderCleanup).
     """
 
     def __init__(
@@ -32,12 +32,12 @@ class LogRemoval:
         self._metadata = metadata
         self._controller = controller
         self.cleanup = FolderCleanup(node_id, metadata, logs.unused)
-        self.leaving_logs = LeavingLogs(logs, self.cleanup.is_due.set)
+        self.leaving_logs = LogsKeptForRepair(logs, self.cleanup.is_due.set)
 
     def keep_or_drop(self, key: PartitionKey, log: Log | None, *, is_copied: bool) -> None:
         """Keep a removed replica's log if the leader may need it for a repair, or else drop it.
 
-        `LeavingLogs.keep` explains `is_copied`.
+        `LogsKeptForRepair.keep` explains `is_copied`.
         """
         state = self._metadata.state
         if not (

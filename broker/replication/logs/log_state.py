@@ -28,7 +28,7 @@ from controller.metadata.state import PartitionMetadata
 from storage.names import DAMAGED_FOLDER_SUFFIX, DIVERGED_FOLDER_SUFFIX
 
 
-class LogState(Enum):
+class UnusableLogState(Enum):
     """What must happen before a replica has a log again. See the module's table."""
 
     SUSPECT = auto()
@@ -43,11 +43,15 @@ class LogState(Enum):
     @property
     def is_readable(self) -> bool:
         """Whether the old log is still open, so that it can be used if nobody else can lead."""
-        return self in (LogState.SUSPECT, LogState.DIVERGED, LogState.DAMAGED)
+        return self in (
+            UnusableLogState.SUSPECT,
+            UnusableLogState.DIVERGED,
+            UnusableLogState.DAMAGED,
+        )
 
     @property
     def has_old_folder(self) -> bool:
-        return self not in (LogState.RENAMED, LogState.NO_SEED)
+        return self not in (UnusableLogState.RENAMED, UnusableLogState.NO_SEED)
 
     def ending(self, *, is_unmatched: bool) -> str:
         """Return the suffix that the folder gets when it is set aside.
@@ -58,7 +62,7 @@ class LogState(Enum):
         """
         return (
             DIVERGED_FOLDER_SUFFIX
-            if self is LogState.DIVERGED or is_unmatched
+            if self is UnusableLogState.DIVERGED or is_unmatched
             else DAMAGED_FOLDER_SUFFIX
         )
 
@@ -71,26 +75,32 @@ class Action(Enum):
     """Set the folder aside, and start an empty log."""
 
 
-def state_after(state: LogState, node_id: int, partition: PartitionMetadata) -> LogState:
+def state_after_metadata_change(
+    state: UnusableLogState, node_id: int, partition: PartitionMetadata
+) -> UnusableLogState:
     """Return the state of broker `node_id`'s replica after a change of the metadata."""
-    if state is LogState.LEADERLESS and partition.leader_id == node_id:
-        return LogState.GIVEN_UP
-    is_waiting = state in (LogState.UNREADABLE, LogState.LEADERLESS)
+    if state is UnusableLogState.LEADERLESS and partition.leader_id == node_id:
+        return UnusableLogState.GIVEN_UP
+    is_waiting = state in (UnusableLogState.UNREADABLE, UnusableLogState.LEADERLESS)
     if is_waiting and node_id in partition.offline_replicas:
-        return LogState.LEADERLESS if partition.leader_id is None else LogState.UNREADABLE
+        return (
+            UnusableLogState.LEADERLESS
+            if partition.leader_id is None
+            else UnusableLogState.UNREADABLE
+        )
     return state
 
 
-def decide_action(state: LogState, node_id: int, partition: PartitionMetadata) -> Action:
+def decide_action(state: UnusableLogState, node_id: int, partition: PartitionMetadata) -> Action:
     """Decide what to do with the old folder of broker `node_id`'s replica.
 
     A replacement starts empty, so it must not be elected by accident. Replacing is safe once the
     controller knows of the damage and another broker leads, or an operator has accepted the loss.
     """
-    if state is LogState.GIVEN_UP:
+    if state is UnusableLogState.GIVEN_UP:
         return Action.REPLACE
     if node_id not in partition.offline_replicas or not state.has_old_folder:
         return Action.WAIT
-    if partition.leader_id is not None and state is not LogState.SUSPECT:
+    if partition.leader_id is not None and state is not UnusableLogState.SUSPECT:
         return Action.REPLACE
     return Action.REOPEN if state.is_readable else Action.WAIT

@@ -4,8 +4,8 @@ A log that may have lost records is not deleted. It is *set aside*: its folder i
 replica copies the leader's log. To *seed* a replica is to build its folder from the archive (object
 storage) during a restore from a backup.
 
-`LogState` (log_state.py) records the next step for a damaged or restored log. For example, a
-SUSPECT log opens but may lack records, and a GIVEN_UP log is replaced after an unclean election.
+`UnusableLogState` (log_state.py) records the next step for a damaged or restored log. For example,
+a SUSPECT log opens but may lack records, and a GIVEN_UP log is replaced after an unclean election.
 """
 
 from __future__ import annotations
@@ -19,7 +19,12 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from broker.control.requests import ReplicaState
-from broker.replication.logs.log_state import Action, LogState, decide_action, state_after
+from broker.replication.logs.log_state import (
+    Action,
+    UnusableLogState,
+    decide_action,
+    state_after_metadata_change,
+)
 from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
 from controller.partitions.remedies import leaderless_steps
 from ottla.core.errors import ProtocolError
@@ -28,7 +33,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import restart_step
 from ottla.core.identifiers import Uuid
 from storage.config import LogConfig
-from storage.errors import DiskFull, LogDamaged, NoFolder, OutOfDescriptors
+from storage.errors import DiskFull, LogDamaged, LogFolderMissing, OutOfDescriptors
 from storage.manifest.trust import LogTrust
 
 if TYPE_CHECKING:
@@ -39,9 +44,9 @@ logger = logging.getLogger(__name__)
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
-BATCH_LOGS_MAX = 64
+LOGS_PER_OPEN_BATCH_MAX = 64
 """The most logs that the worker thread opens before handing them to the event loop."""
-BATCH_SCANNED_BYTES_MAX = 1 << 20
+OPEN_BATCH_SCANNED_BYTES_MAX = 1 << 20
 """If recovering a log scans more bytes than this, the worker thread hands over the logs opened so
 far. They can then serve without waiting for further slow recoveries."""
 
@@ -144,20 +149,20 @@ class ReplicaLogs:
         """Queued logs of internal topics. They open first: groups and transactions need them."""
         self._queue: dict[PartitionKey, None] = {}
         self._queued = asyncio.Event()
-        self._states: dict[PartitionKey, LogState] = {}
+        self._states: dict[PartitionKey, UnusableLogState] = {}
 
     @property
     def waiting(self) -> bool:
         """Whether any log waits to be opened or restored."""
-        return self.has_queued or bool(self.unseeded)
+        return self.has_logs_queued_to_open or bool(self.unseeded)
 
     @property
-    def has_queued(self) -> bool:
+    def has_logs_queued_to_open(self) -> bool:
         return bool(self._internal or self._queue)
 
     def is_unreadable(self, key: PartitionKey) -> bool:
         """Whether the log is too damaged to open, and waits for a leader to copy from."""
-        return self._states.get(key) is LogState.LEADERLESS
+        return self._states.get(key) is UnusableLogState.LEADERLESS
 
     def queue(self, key: PartitionKey) -> None:
         if key in self.unseeded:
@@ -176,7 +181,7 @@ class ReplicaLogs:
             self.failed[key] = ReplicaState.FULL
             self._host.report_failed()
 
-    def on_seeded(self, key: PartitionKey, *, is_empty: bool = False) -> None:
+    def on_log_restored(self, key: PartitionKey, *, is_empty: bool = False) -> None:
         """Queue a replica's log for opening, now that its restore from the archive has ended.
 
         `is_empty` means that the restore built no folder, for example because the archive has no
@@ -184,10 +189,10 @@ class ReplicaLogs:
         """
         del self.unseeded[key]
         if is_empty:
-            self._states[key] = LogState.NO_SEED
+            self._states[key] = UnusableLogState.NO_SEED
         self.queue(key)
 
-    def note_damaged(self, key: PartitionKey, state: LogState) -> None:
+    def note_damaged(self, key: PartitionKey, state: UnusableLogState) -> None:
         """Report a replica as damaged, so that the controller removes it from the ISR and the ELR.
         `state` determines what happens to its log afterwards."""
         self._note_damaged(key, state)
@@ -200,11 +205,11 @@ class ReplicaLogs:
         if key in self._states:
             return  # the log is already being replaced, which also closes it
         if is_damaged:
-            self.note_damaged(key, LogState.UNREADABLE)
+            self.note_damaged(key, UnusableLogState.UNREADABLE)
         else:
             self.failed[key] = ReplicaState.OFFLINE
 
-    def _note_damaged(self, key: PartitionKey, state: LogState) -> None:
+    def _note_damaged(self, key: PartitionKey, state: UnusableLogState) -> None:
         self.failed[key] = ReplicaState.DAMAGED
         self._states[key] = state
 
@@ -226,11 +231,13 @@ class ReplicaLogs:
         state = self._states.get((topic.topic_id, index))
         placement = self._logs.placement
         # `is_first` means that a reassignment has just added the replica, so it has no old log.
-        copy = None if placement is None else placement.new_copy(topic.topic_id, index)
+        copy = None if placement is None else placement.placement_for_new_log(topic.topic_id, index)
         is_first = copy is not None and copy.is_first
-        may_exist = may_have_older_log and state is not LogState.RENAMED and not is_first
-        may_create = state is LogState.NO_SEED or not self._host.must_be_seeded(topic)
-        is_new = state is LogState.NO_SEED or _is_joining(self._node_id, topic.partitions[index])
+        may_exist = may_have_older_log and state is not UnusableLogState.RENAMED and not is_first
+        may_create = state is UnusableLogState.NO_SEED or not self._host.must_be_seeded(topic)
+        is_new = state is UnusableLogState.NO_SEED or _is_new_reassigned_replica(
+            self._node_id, topic.partitions[index]
+        )
         accepts_loss = self._host.allows_unclean_election(topic)
         open_log = self._logs.open_log
 
@@ -267,13 +274,13 @@ class ReplicaLogs:
                 logger.error("cannot open the log of %s-%d: %s", topic.name, index, outcome)
             self.failed[key] = _replica_state_for(outcome)
             if isinstance(outcome, LogDamaged):
-                self._states[key] = LogState.UNREADABLE
+                self._states[key] = UnusableLogState.UNREADABLE
             return None
         self.failed.pop(key, None)
         if (resume_offset := self._logs.absent.resume_offset(*key)) > outcome.log_end_offset:
             self.resume_offsets[key] = resume_offset
         previous_state = self._states.pop(key, None)
-        if previous_state is LogState.RENAMED:
+        if previous_state is UnusableLogState.RENAMED:
             # This log is new and empty, so mark it as trusted, or it would be replaced again.
             outcome.facts.note_log_matches_leader()
         if outcome.facts.trust is LogTrust.SOUND or (
@@ -283,7 +290,7 @@ class ReplicaLogs:
         logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.trust])
         if len(topic.partitions[index].replicas) == 1:
             return outcome
-        self._note_damaged(key, LogState.SUSPECT)  # so that an intact replica leads
+        self._note_damaged(key, UnusableLogState.SUSPECT)  # so that an intact replica leads
         return None
 
     async def run(self) -> None:
@@ -291,10 +298,10 @@ class ReplicaLogs:
             await self._queued.wait()
             self._queued.clear()
             while queue := self._internal or self._queue:
-                await self._open_batch(queue)
+                await self._open_queued_logs(queue)
             self._on_idle()
 
-    def retry_full_logs(self) -> None:
+    def retry_resource_starved_opens(self) -> None:
         """Retry the logs that failed to open for lack of disk space or file descriptors."""
         for key, state in self.failed.items():
             if state is ReplicaState.FULL:
@@ -308,12 +315,12 @@ class ReplicaLogs:
         key = (partition.topic_id, partition.index)
         if (before := self._states.get(key)) is None:
             return
-        state = self._states[key] = state_after(before, self._node_id, partition)
-        if state is LogState.GIVEN_UP:
+        state = self._states[key] = state_after_metadata_change(before, self._node_id, partition)
+        if state is UnusableLogState.GIVEN_UP:
             self.failed.pop(key, None)
         if decide_action(state, self._node_id, partition) is not Action.WAIT:
             self.queue(key)
-        elif state is LogState.LEADERLESS and before is not state:
+        elif state is UnusableLogState.LEADERLESS and before is not state:
             logger.error(
                 "%s-%d is damaged, and no live replica has all of it: nothing is changed, and the "
                 "partition has no leader",
@@ -323,7 +330,7 @@ class ReplicaLogs:
 
     def problems(self, state: ClusterState) -> Iterator[Problem]:
         """Yield a problem for the operator if damaged replicas have no leader to copy from."""
-        keys = (key for key in self._states if self._states[key] is LogState.LEADERLESS)
+        keys = (key for key in self._states if self._states[key] is UnusableLogState.LEADERLESS)
         topics = ((self._host.assigned_topic(key), key[1]) for key in keys)
         partitions = [(topic.name, topic.partitions[index]) for topic, index in topics if topic]
         if names := sorted(f"{topic}-{partition.index}" for topic, partition in partitions):
@@ -336,12 +343,12 @@ class ReplicaLogs:
                 *leaderless_steps(state, partitions, put_back, restart_step(self._node_id)),
             )
 
-    async def _open_batch(self, queue: dict[PartitionKey, None]) -> None:
-        """Open up to BATCH_LOGS_MAX logs, and dequeue each once it has opened or failed."""
+    async def _open_queued_logs(self, queue: dict[PartitionKey, None]) -> None:
+        """Open up to LOGS_PER_OPEN_BATCH_MAX logs, and dequeue each once it has opened or failed."""
         # Find out first which log directories do not respond.
         await self._logs.find_hanging()
         batch: dict[PartitionKey, TopicMetadata] = {}
-        for key in [*islice(queue, BATCH_LOGS_MAX)]:
+        for key in [*islice(queue, LOGS_PER_OPEN_BATCH_MAX)]:
             topic = self._host.assigned_topic(key)
             is_damaged = key in self._states and self._states[key].has_old_folder
             if is_damaged and batch:
@@ -359,24 +366,24 @@ class ReplicaLogs:
         finally:
             cancelled.set()
         for (key, topic), outcome in zip(batch.items(), outcomes, strict=False):
-            if isinstance(outcome, NoFolder):
-                self._note_unseeded(topic, key)
+            if isinstance(outcome, LogFolderMissing):
+                self._request_log_restore(topic, key)
             else:
                 self._install_log(key, self._record_open_result(topic, key[1], outcome))
             if not self._may_reopen(key):
                 del queue[key]
-        self._logs.notify_placement()
+        self._logs.notify_placement_changed()
 
     def _may_reopen(self, key: PartitionKey) -> bool:
         """Whether a log that has just opened as SUSPECT can be put to use at once, because the
         metadata already lists its replica as offline.
         """
-        if self._states.get(key) is not LogState.SUSPECT:
+        if self._states.get(key) is not UnusableLogState.SUSPECT:
             return False
         topic = self._host.assigned_topic(key)
         return topic is not None and self._node_id in topic.partitions[key[1]].offline_replicas
 
-    def _note_unseeded(self, topic: TopicMetadata, key: PartitionKey) -> None:
+    def _request_log_restore(self, topic: TopicMetadata, key: PartitionKey) -> None:
         self.forget(key)  # if it stayed marked as damaged, the restored folder would be renamed
         if self._host.assigned_topic(key) is None:
             return
@@ -413,29 +420,31 @@ class ReplicaLogs:
         if action is not Action.REPLACE:
             return action is Action.REOPEN
         folder_suffix = state.ending(is_unmatched=self._node_id in partition.unmatched_replicas)
-        put_aside = partial(self._logs.set_log_aside, accepts_loss=state is LogState.GIVEN_UP)
+        put_aside = partial(
+            self._logs.set_log_aside, accepts_loss=state is UnusableLogState.GIVEN_UP
+        )
         try:
             path = await asyncio.to_thread(
                 put_aside, topic.name, key[1], topic.topic_id, folder_suffix
             )
         except OSError as error:
             logger.error("cannot put the log of %s-%d aside: %s", topic.name, key[1], error)
-            if state is LogState.GIVEN_UP:
-                self._note_damaged(key, LogState.UNREADABLE)
+            if state is UnusableLogState.GIVEN_UP:
+                self._note_damaged(key, UnusableLogState.UNREADABLE)
             return False
         logger.warning(
             "the log of %s-%d %s: %s, and the replica is made again from broker %s, which leads",
             topic.name,
             key[1],
-            "has diverged" if state is LogState.DIVERGED else "is damaged",
+            "has diverged" if state is UnusableLogState.DIVERGED else "is damaged",
             "its folder is missing" if path is None else f"it was renamed to {path}",
             partition.leader_id,
         )
-        self._states[key] = LogState.RENAMED
+        self._states[key] = UnusableLogState.RENAMED
         return True
 
 
-def _is_joining(node_id: int, partition: PartitionMetadata) -> bool:
+def _is_new_reassigned_replica(node_id: int, partition: PartitionMetadata) -> bool:
     """Whether a reassignment adds the replica, and no committed record depends on it yet."""
     holders = (*partition.isr, *partition.elr, *partition.last_known_elr)
     return node_id in partition.adding_replicas and node_id not in holders
@@ -446,8 +455,8 @@ def _open_logs(
 ) -> list[Log | Exception]:
     """Call `openers` in order, and return the log or the error of each one called. This blocks.
 
-    Stop early when `cancelled` is set, or after an error. NoFolder does not count as an error here:
-    it only means that the replica must first be restored from the archive.
+    Stop early when `cancelled` is set, or after an error. LogFolderMissing does not count as an
+    error here: it only means that the replica must first be restored from the archive.
 
     Also stop after a log that needed a long recovery, so that the logs opened so far can start to
     serve.
@@ -456,9 +465,9 @@ def _open_logs(
     for opener in openers:
         outcome = opener()
         outcomes.append(outcome)
-        if isinstance(outcome, NoFolder):
+        if isinstance(outcome, LogFolderMissing):
             continue
-        if isinstance(outcome, Exception) or outcome.scanned_bytes > BATCH_SCANNED_BYTES_MAX:
+        if isinstance(outcome, Exception) or outcome.scanned_bytes > OPEN_BATCH_SCANNED_BYTES_MAX:
             break
         if cancelled.is_set():
             break

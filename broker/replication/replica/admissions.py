@@ -34,7 +34,7 @@ class PendingTransactionChecks:
         self._pending.add(admission)
         return admission
 
-    def note_marker(self, marker: TransactionMarker) -> None:
+    def invalidate_checks_ended_by(self, marker: TransactionMarker) -> None:
         for admission in self._pending:
             if admission.may_be_ended_by(marker):
                 admission.is_valid = False

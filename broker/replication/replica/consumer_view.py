@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Protocol
 from broker.replication.replica.serving import ServingState, offline_error
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from ottla.core import checked
-from storage.lookups import NotDownloaded
+from storage.lookups import DataNotAvailableYet
 
 if TYPE_CHECKING:
-    from broker.replication.feed import RecentBatches
+    from broker.replication.feed import ConsumerBatchCache
     from broker.replication.interfaces import (
+        ConsumerVisibleOffsets,
         FetchWaiter,
-        Offsets,
         ReadableLog,
         ReadOptions,
         ReadPosition,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from storage.log.log import Log
     from storage.segments.transaction_index import AbortedTransaction
 
-UNREAD_APPENDS_MAX = 100
+APPENDS_WITHOUT_FETCH_MAX = 100
 """A follower assumes that its consumers have left after this many appends with no waiting fetch."""
 
 
@@ -65,7 +65,7 @@ class ConsumerView:
         machine: PartitionMachine,
         log: Log | None,
         serving: ServingState,
-        recent: RecentBatches,
+        recent: ConsumerBatchCache,
         host: ViewHost,
     ) -> None:
         self._machine = machine
@@ -77,8 +77,8 @@ class ConsumerView:
         self.has_readers = False
         """Whether consumers wait for new records here. Only then are batches cached for them."""
         self._unread_appends = 0
-        self._cached_offsets: Offsets | None = None
-        """The offsets that `read_recent` has cached. `wake_fetchers` discards them."""
+        self._cached_offsets: ConsumerVisibleOffsets | None = None
+        """The offsets that `read_from_batch_cache` has cached. `wake_fetchers` discards them."""
         self._fetch_waiters: dict[FetchWaiter, None] = {}
 
     @property
@@ -109,7 +109,7 @@ class ConsumerView:
         log = self._usable_log
         if not log.config.is_tiered:
             return log.log_start_offset
-        self._host.remote_tier.call_after_change(self.wake_fetchers)
+        self._host.remote_tier.call_after_next_manifest(self.wake_fetchers)
         return self.readable_log.log_start_offset
 
     @property
@@ -150,7 +150,7 @@ class ConsumerView:
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
         try:
             return self.readable_log.aborted_transactions(offset, end_offset)
-        except NotDownloaded as missing:
+        except DataNotAvailableYet as missing:
             missing.waiters[self.wake_fetchers] = None
             raise
 
@@ -195,9 +195,9 @@ class ConsumerView:
 
     # ---- recent batches
 
-    def read_recent(
+    def read_from_batch_cache(
         self, position: ReadPosition, reader: ReadOptions, max_bytes: int
-    ) -> tuple[Offsets, bytes] | None:
+    ) -> tuple[ConsumerVisibleOffsets, bytes] | None:
         """Serve a fetch from the cache of recent batches, which never contains aborted records.
 
         Return ((high watermark, last stable offset, log start offset), batches). Return None if the
@@ -226,7 +226,7 @@ class ConsumerView:
         batches = self._recent.read(offset, end_offset, max_bytes, self._host.clock.now_ms())
         return None if batches is None else (offsets, batches)
 
-    def _readable_offsets(self) -> Offsets | None:
+    def _readable_offsets(self) -> ConsumerVisibleOffsets | None:
         """Return the offsets that all consumers see, or None if the replica may have to refuse
         reads.
         """
@@ -241,7 +241,7 @@ class ConsumerView:
     def cache_for_readers(self, batches: memoryview) -> None:
         """Cache the batches that a follower has appended, unless its consumers have left."""
         self._unread_appends = 0 if self._fetch_waiters else self._unread_appends + 1
-        if self._unread_appends < UNREAD_APPENDS_MAX:
+        if self._unread_appends < APPENDS_WITHOUT_FETCH_MAX:
             self._recent.append_replicated(batches, self._host.clock.now_ms())
         else:
             self.has_readers, self._unread_appends = False, 0
@@ -265,6 +265,6 @@ class ConsumerView:
         for waiter in [*self._fetch_waiters]:
             waiter.wake()
 
-    def invalidate_offsets(self) -> None:
+    def invalidate_cached_offsets(self) -> None:
         """Discard the cached offsets, but wake no fetch yet."""
         self._cached_offsets = None

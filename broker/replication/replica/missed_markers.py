@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from storage.log.log import Log
 
 
-class Leader(Protocol):
+class MarkerAppender(Protocol):
     """The part of Partition that appends the markers."""
 
     @property
@@ -25,7 +25,7 @@ class Leader(Protocol):
     def append(self, batch: memoryview, *, acks: int, internal: bool) -> object: ...
 
 
-class MissedMarkers:
+class MarkersMissedWhileDeleted:
     """Owns the commit and abort markers that a leader must append after `ottla topic undelete`.
 
     Their transactions ended while the topic was deleted, so they are still open in the restored
@@ -42,7 +42,7 @@ class MissedMarkers:
         """The log end offset after this broker last appended such a marker. The markers are
         committed once the high watermark reaches this offset."""
 
-    def write(self, leader: Leader) -> None:
+    def write(self, leader: MarkerAppender) -> None:
         """Append the waiting markers. Raises the errors of `Partition.append`.
 
         Call this before any other append, or a producer's new records could join its old

@@ -15,7 +15,7 @@ from storage.directories.directory import StopState
 from storage.manifest.trust import LogTrust
 
 if TYPE_CHECKING:
-    from broker.replication.state.probation import Probation
+    from broker.replication.state.probation import LeaderProbation
     from ottla.core.clock import Clock
     from storage.log.log import Log
 
@@ -47,7 +47,7 @@ class ServingState:
         self._clock = clock
         self.log = log
         """The replica's log. Only `Partition.use_log` replaces it."""
-        self.probation: Probation | None = None
+        self.probation: LeaderProbation | None = None
         """Set if this replica was elected after a crash. It keeps the replica from serving until
         its log is checked for lost records (state/probation.py)."""
         self.has_unchecked_tail = log is not None and _has_tail_outside_manifest(log)
@@ -116,7 +116,7 @@ class ServingState:
 
         A *suspended* replica must first restore missing records from the archive.
         """
-        is_ready = not (self._machine.is_suspended or self._awaits_comparison)
+        is_ready = not (self._machine.is_suspended or self._awaits_leader_log_comparison)
         return self._machine.role is Role.FOLLOWER and is_ready
 
     @property
@@ -125,7 +125,7 @@ class ServingState:
         return machine.leader_id is not None and machine.node_id not in machine.isr
 
     @property
-    def _awaits_comparison(self) -> bool:
+    def _awaits_leader_log_comparison(self) -> bool:
         """Whether the log must be compared with the leader's before consumers may read it.
 
         It may end in batches that do not belong to it, or contain records that had been deleted.

@@ -43,7 +43,9 @@ class WaitingRequests:
         `Partition.wait_committed`. Return an id for `forget`. If the outcome is known at once, call
         `waiter` before returning, and return None.
         """
-        if self._dropped_in_epoch is not None and self._is_dropped(next_offset, leader_epoch):
+        if self._dropped_in_epoch is not None and self._was_batch_discarded(
+            next_offset, leader_epoch
+        ):
             waiter.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
             return None
         wait = self._machine.wait_written if acks == 1 else self._machine.wait
@@ -80,7 +82,7 @@ class WaitingRequests:
         """Record that the leader's log has discarded its unwritten batches."""
         self._dropped_in_epoch = self._machine.leader_epoch
 
-    def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
+    def _was_batch_discarded(self, next_offset: int, leader_epoch: int) -> bool:
         """Whether the batch that ends at `next_offset` was discarded because the disk was full.
 
         Its producer must get an error, because other records will reuse the offsets.

@@ -88,10 +88,10 @@ class LowWatermark:
     def offset(
         self, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
     ) -> int:
-        return min(self.saved, self.offset_of_followers(followers, brokers))
+        return min(self.saved, self.min_follower_log_start_offset(followers, brokers))
 
     @staticmethod
-    def offset_of_followers(
+    def min_follower_log_start_offset(
         followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
     ) -> int:
         """The lowest log start offset of the live followers, or OFFSET_MAX if there are none. It is

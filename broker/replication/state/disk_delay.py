@@ -24,11 +24,11 @@ FAR_SLOWER_FACTOR: Final = 4
 """A disk is "far slower" if its delay is at least this many times another's."""
 LEAVE_ISR_AFTER_MS: Final = 5_000
 """A replica leaves the ISR after its disk has been far slower than the others for this long."""
-HEALTHY_MEMBERS_MIN: Final = 2
+FAST_DISK_ISR_MEMBERS_MIN: Final = 2
 """A replica is removed from the ISR for its slow disk only if at least this many members with fast
 disks remain, and at least `min.insync.replicas`."""
 
-WINDOW_SAMPLES: Final = 6
+DELAY_WINDOW_SAMPLES: Final = 6
 """A disk's delay is the maximum of this many recent samples (1.5 s). An idle disk gets a test write
 only once per second, so the window must be longer than 1 s."""
 SUSTAINED_SLOW_SAMPLES: Final = 16
@@ -46,7 +46,7 @@ that replicas on other brokers take over."""
 _DELAY_MS_MAX: Final = 1 << 20
 
 
-class DiskDelay(NamedTuple):
+class DiskWriteLatency(NamedTuple):
     """How long a disk's writes take. `now_ms` is the current delay, not a point in time."""
 
     now_ms: int = 0
@@ -55,15 +55,16 @@ class DiskDelay(NamedTuple):
     except that a slow disk keeps its peak delay until it has recovered."""
 
 
-NO_DELAY: Final = DiskDelay()
+NO_DELAY: Final = DiskWriteLatency()
 
 
-def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: int) -> bool:
+def is_far_slower(delay_ms: int, others: Iterable[DiskWriteLatency], required_in_sync: int) -> bool:
     """Whether a disk whose writes take `delay_ms` is too slow for the ISR.
 
     `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
     SLOW_WRITE_MS, and enough of the others are at least FAR_SLOWER_FACTOR times faster. Enough
-    means HEALTHY_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is larger.
+    means FAST_DISK_ISR_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is
+    larger.
 
     Because delays are rounded down, each of `others` counts as twice its value, and as at least
     DELAY_STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or
@@ -75,10 +76,10 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     healthy = sum(
         FAR_SLOWER_FACTOR * max(2 * other.now_ms, DELAY_STEP_MS_MIN) <= delay_ms for other in others
     )
-    return healthy >= max(HEALTHY_MEMBERS_MIN, required_in_sync)
+    return healthy >= max(FAST_DISK_ISR_MEMBERS_MIN, required_in_sync)
 
 
-class DelayHistory:
+class WriteLatencyHistory:
     """Tracks how long a disk's writes take, from periodic samples.
 
     Elapsed time is counted in samples, not by the clock. A long pause of the process therefore
@@ -97,7 +98,7 @@ class DelayHistory:
 
     def __init__(self) -> None:
         self.delay = NO_DELAY
-        self._window: deque[int] = deque(maxlen=WINDOW_SAMPLES)
+        self._window: deque[int] = deque(maxlen=DELAY_WINDOW_SAMPLES)
         self._slow_samples = self._fast_samples = self._running_samples = 0
         self._peak_delay_ms = 0
         self._recovery_ms = 0
@@ -140,4 +141,4 @@ class DelayHistory:
                 self._peak_delay_ms = 0
             if self._fast_samples * SAMPLE_MS >= 2 * RECOVERY_MS_MAX:
                 self._recovery_ms = 0
-        self.delay = DiskDelay(current_delay_ms, max(current_delay_ms, self._peak_delay_ms))
+        self.delay = DiskWriteLatency(current_delay_ms, max(current_delay_ms, self._peak_delay_ms))

@@ -37,7 +37,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from broker.replication.state.disk_delay import NO_DELAY, DiskDelay, is_far_slower
+from broker.replication.state.disk_delay import NO_DELAY, DiskWriteLatency, is_far_slower
 from broker.replication.state.isr import (
     UNKNOWN_BROKER_EPOCH,
     IsrChange,
@@ -48,7 +48,7 @@ from broker.replication.state.progress import BrokerView, FollowerProgress
 
 
 @dataclass(frozen=True, slots=True)
-class IsrFacts:
+class IsrDecisionInputs:
     """The leader's inputs to an ISR decision. `members` is the committed ISR."""
 
     node_id: int
@@ -63,7 +63,7 @@ class IsrFacts:
     """The smallest ISR that can commit: min(min.insync.replicas, replication factor)."""
     unreachable: frozenset[int] = frozenset()
     """Brokers that do not respond when this broker tries to replicate from them."""
-    own_disk: DiskDelay = NO_DELAY
+    leader_disk_delay: DiskWriteLatency = NO_DELAY
     slow: int | None = None
     """The ISR member to remove because of its slow disk, if any."""
     silent_brokers: frozenset[int] = frozenset()
@@ -79,7 +79,7 @@ class IsrFacts:
 
 
 def decide_isr_change(
-    facts: IsrFacts,
+    facts: IsrDecisionInputs,
     followers: Mapping[int, FollowerProgress],
     brokers: Mapping[int, BrokerView],
     now_ms: int,
@@ -110,15 +110,15 @@ def decide_isr_change(
         if (
             replica not in members
             and _may_join(facts, replica, follower, brokers.get(replica), now_ms)
-            and not is_too_slow(facts, followers, replica, follower.disk.recent_ms)
+            and not is_disk_too_slow_for_isr(facts, followers, replica, follower.disk.recent_ms)
         ):
             change = _build_isr_change(facts, (*members, replica), followers, brokers)
             return PendingExpand(members, replica, change)
     return None
 
 
-def is_too_slow(
-    facts: IsrFacts, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
+def is_disk_too_slow_for_isr(
+    facts: IsrDecisionInputs, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
 ) -> bool:
     """Whether `replica`, whose writes take `delay_ms`, is too slow for the ISR.
 
@@ -127,7 +127,7 @@ def is_too_slow(
     it has disconnected.
     """
     others = (
-        facts.own_disk if member == facts.node_id else followers[member].disk
+        facts.leader_disk_delay if member == facts.node_id else followers[member].disk
         for member in facts.members
         if member != replica
         and (member == facts.node_id or followers[member].log_end_offset is not None)
@@ -136,7 +136,9 @@ def is_too_slow(
 
 
 def _choose_successor(
-    facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+    facts: IsrDecisionInputs,
+    followers: Mapping[int, FollowerProgress],
+    brokers: Mapping[int, BrokerView],
 ) -> tuple[int, ...]:
     """Choose the replica that takes over from a leader that seems cut off from its followers.
 
@@ -161,7 +163,9 @@ def _choose_successor(
 
 
 def _choose_elr_successor(
-    facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+    facts: IsrDecisionInputs,
+    followers: Mapping[int, FollowerProgress],
+    brokers: Mapping[int, BrokerView],
 ) -> tuple[int, ...]:
     """Choose an eligible leader replica that takes over from a leader with too few followers.
 
@@ -192,7 +196,7 @@ def _choose_elr_successor(
 
 
 def _may_join(
-    facts: IsrFacts,
+    facts: IsrDecisionInputs,
     replica: int,
     follower: FollowerProgress,
     broker: BrokerView | None,
@@ -224,7 +228,7 @@ def _may_join(
 
 
 def _build_isr_change(
-    facts: IsrFacts,
+    facts: IsrDecisionInputs,
     members: tuple[int, ...],
     followers: Mapping[int, FollowerProgress],
     brokers: Mapping[int, BrokerView],

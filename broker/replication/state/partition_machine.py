@@ -27,7 +27,7 @@ from broker.replication.state.disk_delay import (
     LEAVE_ISR_AFTER_MS,
     NO_DELAY,
     SLOW_WRITE_MS,
-    DiskDelay,
+    DiskWriteLatency,
 )
 from broker.replication.state.isr import (
     BecameFollower,
@@ -42,15 +42,19 @@ from broker.replication.state.isr import (
     WaitersFailed,
     WaitersReleased,
 )
-from broker.replication.state.isr_change import IsrFacts, decide_isr_change, is_too_slow
+from broker.replication.state.isr_change import (
+    IsrDecisionInputs,
+    decide_isr_change,
+    is_disk_too_slow_for_isr,
+)
 from broker.replication.state.progress import BrokerView, FollowerProgress, PartitionView
 from broker.replication.state.resignation_pause import NO_PAUSE
 from ottla.core import checked
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.definitions import required_in_sync
+from ottla.core.health.definitions import effective_min_isr
 
-REFUSAL_PAUSE_MS = 500
+ISR_REFUSAL_BACKOFF_MS = 500
 """After the controller refuses an ISR change, the leader proposes no other for this long, so that
 newer broker metadata can arrive."""
 _UNKNOWN_PROGRESS = FollowerProgress()
@@ -174,7 +178,7 @@ class PartitionMachine:
         replicas that a reassignment is adding. The controller counts the same way (SAFETY rule 6).
         """
         maximal = self.isr_state.maximal
-        required = required_in_sync(self, self.min_insync_replicas)
+        required = effective_min_isr(self, self.min_insync_replicas)
         awaited_followers = (
             self.followers.get(replica, _UNKNOWN_PROGRESS)
             for replica in sorted(maximal - {self.node_id})
@@ -225,10 +229,10 @@ class PartitionMachine:
 
     @property
     def low_watermark_of_followers(self) -> int:
-        return self.low_watermark.offset_of_followers(self.followers, self._brokers)
+        return self.low_watermark.min_follower_log_start_offset(self.followers, self._brokers)
 
     @property
-    def pending_change(self) -> IsrChange | None:
+    def pending_isr_change(self) -> IsrChange | None:
         state = self.isr_state
         return None if isinstance(state, CommittedIsr) else state.change
 
@@ -400,7 +404,7 @@ class PartitionMachine:
             follower.forget_position()
         return (HighWatermarkMoved(offset),)
 
-    def on_unwritten_dropped(self) -> Sequence[Effect]:
+    def on_unwritten_batches_dropped(self) -> Sequence[Effect]:
         """Handle a failed write: fail the requests that wait for batches above `log_end_offset`.
 
         The log has dropped those batches. Some may have been queued while this broker still
@@ -414,7 +418,7 @@ class PartitionMachine:
         waiters = (*self._waiters.pop_above(end), *self._write_waiters.pop_above(end))
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
-    def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
+    def on_damage_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
         """Fail the requests that wait for records in or after a damaged range of the log.
 
         The leader has sent a follower a placeholder batch, which covers the offsets [base_offset,
@@ -427,7 +431,9 @@ class PartitionMachine:
         waiters = self._waiters.pop_above(base_offset)
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
-    def on_leader_state(self, high_watermark: int, log_end_offset: int) -> Sequence[Effect]:
+    def on_leader_high_watermark(
+        self, high_watermark: int, log_end_offset: int
+    ) -> Sequence[Effect]:
         """Raise a follower's high watermark to the leader's, but not past its own log end."""
         self.log_end_offset = self.counted_end = log_end_offset
         reachable = min(high_watermark, log_end_offset)
@@ -511,7 +517,7 @@ class PartitionMachine:
             self._release_delete_records_waiters(effects)
         return effects
 
-    def on_full_follower(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
+    def on_follower_disk_full(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
         """Record the log start offset of a follower whose disk is full. DeleteRecords waits for
         this follower too, although it receives no data."""
         follower = self.followers[replica]
@@ -543,7 +549,7 @@ class PartitionMachine:
         self._maybe_change_isr(effects, now_ms)
         return effects
 
-    def on_disk_delay(self, replica: int, delay: DiskDelay) -> None:
+    def on_disk_delay(self, replica: int, delay: DiskWriteLatency) -> None:
         """Record how long the leader's or a follower's disk writes take, for the next ISR check."""
         if replica == self.node_id:
             self._own_disk = delay
@@ -588,7 +594,9 @@ class PartitionMachine:
 
     # ---- the controller's responses
 
-    def on_accepted(self, change: IsrChange, view: PartitionView, now_ms: int) -> Sequence[Effect]:
+    def on_isr_change_accepted(
+        self, change: IsrChange, view: PartitionView, now_ms: int
+    ) -> Sequence[Effect]:
         """Handle the controller's acceptance of an ISR change.
 
         The caller must first pass the resulting metadata, `view`, to `on_metadata`, which normally
@@ -596,7 +604,7 @@ class PartitionMachine:
         epoch then stays the same, so `on_metadata` ignores `view`.
         """
         effects: list[Effect] = []
-        if self.pending_change is change and view.partition_epoch == self.partition_epoch:
+        if self.pending_isr_change is change and view.partition_epoch == self.partition_epoch:
             # The change was a no-op, so the partition epoch is the same.
             self._set_isr(CommittedIsr(view.isr))
             self._after_isr_change(effects, now_ms)
@@ -604,10 +612,10 @@ class PartitionMachine:
 
     def on_refused(self, change: IsrChange, now_ms: int) -> Sequence[Effect]:
         """Drop a change that the controller refused, and pause before the next proposal."""
-        if self.pending_change is not change:
+        if self.pending_isr_change is not change:
             return ()
         self._set_isr(CommittedIsr(self.isr_state.members))
-        self._no_proposal_until_ms = now_ms + REFUSAL_PAUSE_MS
+        self._no_proposal_until_ms = now_ms + ISR_REFUSAL_BACKOFF_MS
         effects: list[Effect] = []
         self._maybe_advance_high_watermark(effects, now_ms)
         return effects
@@ -733,7 +741,9 @@ class PartitionMachine:
             if replica in self.maximal_isr or follower.log_end_offset is None:
                 continue
             delay_ms = follower.disk.recent_ms
-            if delay_ms and is_too_slow(self._isr_facts(), self.followers, replica, delay_ms):
+            if delay_ms and is_disk_too_slow_for_isr(
+                self._isr_decision_inputs(), self.followers, replica, delay_ms
+            ):
                 continue
             if follower.is_keeping_up(now_ms, self.replica_lag_ms_max) and follower.eligible(
                 self._brokers.get(replica)
@@ -753,9 +763,9 @@ class PartitionMachine:
             for replica, follower in self.followers.items()
         ):
             return  # the usual case: all followers are in sync
-        facts = self._isr_facts()
+        facts = self._isr_decision_inputs()
         if is_slow:
-            facts = replace(facts, slow=self._find_slow_member(facts, now_ms))
+            facts = replace(facts, slow=self._find_member_with_slow_disk(facts, now_ms))
         if self._elr and self._silent_brokers and self._resignation_pause.is_over(now_ms):
             electable = tuple(r for r in self._elr if r not in self._full_replicas)
             facts = replace(facts, silent_brokers=self._silent_brokers, electable=electable)
@@ -764,20 +774,20 @@ class PartitionMachine:
             self._set_isr(pending)
             effects.append(ProposeIsr(pending.change))
 
-    def _find_slow_member(self, facts: IsrFacts, now_ms: int) -> int | None:
+    def _find_member_with_slow_disk(self, facts: IsrDecisionInputs, now_ms: int) -> int | None:
         """Return an ISR member whose disk has stayed far slower than the others' for 5 s."""
         before, since_ms = self._slow_since_ms or {}, {}
         for member in facts.members:
             disk = self._own_disk if member == self.node_id else self.followers[member].disk
-            if is_too_slow(facts, self.followers, member, disk.now_ms):
+            if is_disk_too_slow_for_isr(facts, self.followers, member, disk.now_ms):
                 since_ms[member] = before.get(member, now_ms)
         self._slow_since_ms = since_ms or None
         return next(
             (member for member, ms in since_ms.items() if now_ms - ms >= LEAVE_ISR_AFTER_MS), None
         )
 
-    def _isr_facts(self) -> IsrFacts:
-        return IsrFacts(
+    def _isr_decision_inputs(self) -> IsrDecisionInputs:
+        return IsrDecisionInputs(
             self.node_id,
             self.leader_epoch,
             self.partition_epoch,
@@ -786,7 +796,7 @@ class PartitionMachine:
             self.high_watermark,
             self.epoch_start_offset,
             self.replica_lag_ms_max,
-            required_in_sync(self, self.min_insync_replicas),
+            effective_min_isr(self, self.min_insync_replicas),
             self._unreachable,
             self._own_disk,
             is_unreachable_reported=self._is_unreachable_reported,

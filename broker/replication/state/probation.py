@@ -25,7 +25,7 @@ class ProbationOutcome(Enum):
 
 
 @dataclass(slots=True)
-class Probation:
+class LeaderProbation:
     """Keeps a leader elected after a crash from serving until its log is shown to be complete.
 
     A replica stays eligible for election after a process crash, because the page cache keeps its
@@ -62,11 +62,11 @@ class Probation:
     """
 
     leader_epoch: int
-    witnesses: tuple[int, ...]
+    replicas_to_compare: tuple[int, ...]
     began_ms: int
     changed: Callable[[ProbationOutcome, int], None]
     outcome: ProbationOutcome = ProbationOutcome.OPEN
-    dissenters: set[int] = field(default_factory=set)
+    longer_log_follower_ids: set[int] = field(default_factory=set)
 
     def may_serve(self, now_ms: int) -> bool:
         """Whether readers and followers may use the leader's log."""
@@ -83,10 +83,10 @@ class Probation:
         if before in (ProbationOutcome.PASSED, ProbationOutcome.FAILED):
             return
         if dissents:
-            self.dissenters.add(follower_id)
-        if len(self.dissenters) > 1:
+            self.longer_log_follower_ids.add(follower_id)
+        if len(self.longer_log_follower_ids) > 1:
             self.outcome = ProbationOutcome.FAILED
-        elif follower_id in self.witnesses and (is_longer or not dissents):
+        elif follower_id in self.replicas_to_compare and (is_longer or not dissents):
             self.outcome = ProbationOutcome.FAILED if is_longer else ProbationOutcome.PASSED
         elif is_longer:
             self.outcome = ProbationOutcome.DISPUTED

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from broker.replication.state.disk_delay import NO_DELAY, DiskDelay
+from broker.replication.state.disk_delay import NO_DELAY, DiskWriteLatency
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class FollowerProgress:
     """
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
-    disk: DiskDelay = NO_DELAY
+    disk: DiskWriteLatency = NO_DELAY
     """How long the follower's disk writes take."""
 
     def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from broker.generated import replication_pb2
-from broker.replication.state.disk_delay import NO_DELAY, DiskDelay
+from broker.replication.state.disk_delay import NO_DELAY, DiskWriteLatency
 from broker.replication.stream.layout import Buffer as Buffer
 from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
@@ -43,22 +43,22 @@ COMPACTION_LIMITS = int(replication_pb2.COMPACTION_LIMITS)
 DAMAGED = int(replication_pb2.DAMAGED)
 LONG_DATA = int(replication_pb2.LONG_DATA)
 
-HEADER = struct.Struct(">BII")
+FRAME_HEADER_STRUCT = struct.Struct(">BII")
 SUBSCRIBE_BODY = FrameLayout("16siiqqiq", optional="II", trailing=("?qiI",))
 """The fields of Subscribe.
 
-The optional part is DiskDelay. The trailing part is a flag for whether `last_batch` is set,
-followed by LastBatch.
+The optional part is DiskWriteLatency. The trailing part is a flag for whether `last_batch` is set,
+followed by LastBatchIdentity.
 """
 OFFSET_BODY = FrameLayout("q")
-DELAY_BODY = FrameLayout("II")
-CODE_BODY = FrameLayout("h")
+DISK_DELAY_BODY = FrameLayout("II")
+ERROR_CODE_BODY = FrameLayout("h")
 SUBSCRIBED_BODY = FrameLayout("Iqq", optional="qq??", trailing=("q",))
 """The subscription's number, the fields of STATE, LeaderCompactionState (compaction.py), and the
 size of the leader's log if the follower is not in the ISR."""
 COMPACTED_BODY = FrameLayout("qq")
 READERS_BODY = FrameLayout("?")
-LIMITS_BODY = FrameLayout("qqqq")
+COMPACTION_LIMITS_BODY = FrameLayout("qqqq")
 DIVERGING_BODY = FrameLayout("iq")
 STATE_BODY = FrameLayout("qq")
 DAMAGED_BODY = FrameLayout("qqi")
@@ -71,15 +71,15 @@ all their bytes. A frame with these fields is sent as the kind LONG_DATA, in whi
 precede the batches.
 """
 
-_FIELDS_SIZE = struct.Struct(">H")
-_ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format)
-_STATE = struct.Struct(HEADER.format + STATE_BODY.format)
-_DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
+_FIELDS_SIZE_STRUCT = struct.Struct(">H")
+_ACKNOWLEDGE_FRAME_STRUCT = struct.Struct(FRAME_HEADER_STRUCT.format + OFFSET_BODY.format)
+_STATE_FRAME_STRUCT = struct.Struct(FRAME_HEADER_STRUCT.format + STATE_BODY.format)
+_DATA_HEADER_STRUCT = struct.Struct(FRAME_HEADER_STRUCT.format + DATA_PREFIX.format[1:])
 _NO_EPOCH = -1
 """Sent as the leader epoch of a follower's last record if its log is empty."""
 
 
-class LastBatch(NamedTuple):
+class LastBatchIdentity(NamedTuple):
     """Identifies the last batch of a follower's log (last_batch.py)."""
 
     base_offset: int
@@ -100,10 +100,10 @@ class Subscribe:
     """The leader epoch of the last record, or None for an empty log."""
     log_start_offset: int
     """The follower's log start offset as saved on disk."""
-    disk: DiskDelay = NO_DELAY
+    disk: DiskWriteLatency = NO_DELAY
     """How long the follower's disk writes take. Sent only if non-zero, and from metadata.version 27
     on."""
-    last_batch: LastBatch | None = None
+    last_batch: LastBatchIdentity | None = None
     """The follower's last batch.
 
     It is sent after a crash until a leader accepts the log, from metadata.version 29 on.
@@ -111,7 +111,7 @@ class Subscribe:
 
 
 def frame(kind: int, number: int, body: bytes = b"") -> bytes:
-    return HEADER.pack(kind, number, len(body)) + body
+    return FRAME_HEADER_STRUCT.pack(kind, number, len(body)) + body
 
 
 def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> bytes:
@@ -126,7 +126,7 @@ def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> byte
         subscribe.log_start_offset,
         *subscribe.disk,
         subscribe.last_batch is not None,
-        *(subscribe.last_batch or LastBatch(0, 0, 0)),
+        *(subscribe.last_batch or LastBatchIdentity(0, 0, 0)),
         level=level,
     )
     return frame(SUBSCRIBE, request, body)
@@ -143,8 +143,8 @@ def decode_subscribe(body: Buffer) -> Subscribe:
         log_end,
         None if last_epoch == _NO_EPOCH else last_epoch,
         log_start,
-        DiskDelay(*fields[7:9]),
-        LastBatch(*fields[10:13]) if fields[9] else None,
+        DiskWriteLatency(*fields[7:9]),
+        LastBatchIdentity(*fields[10:13]) if fields[9] else None,
     )
 
 
@@ -160,15 +160,17 @@ def encode_data_header(
     appends at offset `position`. `fields` is the result of `DATA_FIELDS.pack`."""
     size += DATA_PREFIX.size
     if not fields:
-        return _DATA_HEADER.pack(DATA, subscription, size, position, high_watermark, deleted_below)
-    fields = _FIELDS_SIZE.pack(len(fields)) + fields
+        return _DATA_HEADER_STRUCT.pack(
+            DATA, subscription, size, position, high_watermark, deleted_below
+        )
+    fields = _FIELDS_SIZE_STRUCT.pack(len(fields)) + fields
     prefix = position, high_watermark, deleted_below
-    return _DATA_HEADER.pack(LONG_DATA, subscription, size + len(fields), *prefix) + fields
+    return _DATA_HEADER_STRUCT.pack(LONG_DATA, subscription, size + len(fields), *prefix) + fields
 
 
-def split_long_data(body: memoryview) -> tuple[tuple[Any, ...], int]:
+def split_long_data_frame(body: memoryview) -> tuple[tuple[Any, ...], int]:
     """Return the DATA_FIELDS of a LONG_DATA frame, and the position of its batches in `body`."""
-    start = DATA_PREFIX.size + _FIELDS_SIZE.size
+    start = DATA_PREFIX.size + _FIELDS_SIZE_STRUCT.size
     end = start + int.from_bytes(body[DATA_PREFIX.size : start])
     if end > len(body):
         raise DecodeError(f"a data frame of {len(body)} bytes whose fields end at byte {end}")
@@ -176,7 +178,7 @@ def split_long_data(body: memoryview) -> tuple[tuple[Any, ...], int]:
 
 
 def encode_acknowledgement(subscription: int, log_end: int) -> bytes:
-    return _ACKNOWLEDGEMENT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
+    return _ACKNOWLEDGE_FRAME_STRUCT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
 
 
 def decode_acknowledged_offset(body: Buffer) -> int:
@@ -187,7 +189,9 @@ def decode_acknowledged_offset(body: Buffer) -> int:
 
 
 def state(subscription: int, high_watermark: int, deleted_below: int) -> bytes:
-    return _STATE.pack(STATE, subscription, STATE_BODY.size, high_watermark, deleted_below)
+    return _STATE_FRAME_STRUCT.pack(
+        STATE, subscription, STATE_BODY.size, high_watermark, deleted_below
+    )
 
 
 def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
@@ -199,12 +203,12 @@ def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
     Raises DecodeError if a header or a body is incomplete.
     """
     rest = memoryview(message)
-    while len(rest) >= HEADER.size:
-        kind, number, size = HEADER.unpack_from(rest)
-        if (end := HEADER.size + size) > len(rest):
-            left = len(rest) - HEADER.size
+    while len(rest) >= FRAME_HEADER_STRUCT.size:
+        kind, number, size = FRAME_HEADER_STRUCT.unpack_from(rest)
+        if (end := FRAME_HEADER_STRUCT.size + size) > len(rest):
+            left = len(rest) - FRAME_HEADER_STRUCT.size
             raise DecodeError(f"a frame of kind {kind} claims {size} bytes; {left} are left")
-        yield kind, number, rest[HEADER.size : end]
+        yield kind, number, rest[FRAME_HEADER_STRUCT.size : end]
         rest = rest[end:]
     if rest:
         position = len(message) - len(rest)

@@ -18,7 +18,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from broker.replication.stream.frames import LastBatch, Subscribe
+from broker.replication.stream.frames import LastBatchIdentity, Subscribe
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import BatchHeader, read_header
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from storage.log.log import Log
 
 
-def last_batch_of(log: Log) -> LastBatch | None:
+def last_batch_of(log: Log) -> LastBatchIdentity | None:
     """Describe the last batch of a follower's log. Returns None unless it is an intact original."""
     # This is the last batch, so no size limit is needed. Without one, the read does not have to
     # look up where the batch ends.
@@ -38,7 +38,7 @@ def last_batch_of(log: Log) -> LastBatch | None:
     )
 
 
-def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
+def last_batch_differs_on_leader(log: Log, subscribe: Subscribe) -> bool:
     """Whether the leader's `log` has an intact batch at the follower's last offset that differs
     from the follower's last batch.
     """
@@ -71,5 +71,5 @@ def _is_untouched_by_compaction(header: BatchHeader) -> bool:
     return has_all_records and header.delete_horizon_ms is None
 
 
-def _to_last_batch(header: BatchHeader) -> LastBatch:
-    return LastBatch(header.base_offset, header.leader_epoch, header.crc)
+def _to_last_batch(header: BatchHeader) -> LastBatchIdentity:
+    return LastBatchIdentity(header.base_offset, header.leader_epoch, header.crc)

@@ -34,7 +34,7 @@ class ReplicaStream(Protocol):
         """Return the next message, or raise StreamClosed."""
         ...
 
-    async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
+    async def read_with_callback(self, receive: Callable[[Message], object]) -> NoReturn:
         """Pass each message to `receive`, until `receive` or `read` raises."""
         while True:
             receive(await self.read())
@@ -49,11 +49,13 @@ class ReplicaStream(Protocol):
         return False
 
 
-Dial: TypeAlias = Callable[[str, int], AbstractAsyncContextManager[ReplicaStream]]
+StreamConnector: TypeAlias = Callable[[str, int], AbstractAsyncContextManager[ReplicaStream]]
 """Opens a stream to (host, port) as a context manager, or raises StreamClosed."""
 
 
-def make_dial(tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSettings) -> Dial:
+def make_stream_connector(
+    tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSettings
+) -> StreamConnector:
     """Return a function that opens each stream on a connection of its own.
 
     `tls()` supplies each connection's TLS context, or None for plaintext.

@@ -18,7 +18,7 @@ EpochEntry: TypeAlias = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Matched:
+class FollowerLogMatches:
     """The follower's log is a prefix of the leader's."""
 
 
@@ -48,7 +48,7 @@ class ResetTo:
     log_start_offset: int
 
 
-LogComparison: TypeAlias = Matched | Diverging | ResetTo
+LogComparison: TypeAlias = FollowerLogMatches | Diverging | ResetTo
 
 
 def end_offset_for(
@@ -81,7 +81,7 @@ def compare_logs(
     describes the follower's log, and the other arguments describe the leader's."""
     if subscribe.last_epoch is None:
         if log_start_offset <= subscribe.log_end_offset <= log_end_offset:
-            return Matched()
+            return FollowerLogMatches()
         return ResetTo(log_start_offset)
     if subscribe.log_end_offset < log_start_offset:
         return ResetTo(log_start_offset)
@@ -90,11 +90,13 @@ def compare_logs(
         return ResetTo(log_start_offset)
     leader_epoch, end_offset = epoch_and_end
     if leader_epoch == subscribe.last_epoch and subscribe.log_end_offset <= end_offset:
-        return Matched()
+        return FollowerLogMatches()
     return Diverging(leader_epoch, end_offset)
 
 
-def has_lost_records(subscribe: Subscribe, deleted_below: int, log_start_offset: int) -> bool:
+def leader_may_have_lost_records(
+    subscribe: Subscribe, deleted_below: int, log_start_offset: int
+) -> bool:
     """Whether the follower may have records that the leader lacks although nobody deleted them.
     These are the offsets [deleted_below, log_start_offset) of the leader."""
     first = max(subscribe.log_start_offset, deleted_below)

@@ -47,9 +47,9 @@ from storage.process.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,
     CONTROLLER_ROLE,
-    SASL_LISTENER,
-    TLS_LISTENER,
-    explicit_setting_names,
+    NEEDS_SASL_LISTENER,
+    NEEDS_TLS_LISTENER,
+    explicit_setting_names_field,
     listener_values,
     section,
 )
@@ -65,8 +65,8 @@ class NodeSettings:
 
     identity: IdentitySettings = section(ANY_ROLE)
     addresses: AddressSettings = section(ANY_ROLE)
-    client_tls: ClientTlsSettings = section(BROKER_ROLE, TLS_LISTENER)
-    sasl: SaslSettings = section(BROKER_ROLE, SASL_LISTENER)
+    client_tls: ClientTlsSettings = section(BROKER_ROLE, NEEDS_TLS_LISTENER)
+    sasl: SaslSettings = section(BROKER_ROLE, NEEDS_SASL_LISTENER)
     node_tls: NodeTlsSettings = section(ANY_ROLE)
     controller: ControllerSettings = section(CONTROLLER_ROLE)
     storage: StorageSettings = section(BROKER_ROLE)
@@ -90,7 +90,7 @@ class NodeSettings:
     web: WebSettings = section(BROKER_ROLE, "http.listener")
     listener_overrides: Mapping[str, Mapping[str, Any]] = listener_values()
     """The values that apply to only one listener, by the listener's name."""
-    given: frozenset[str] = explicit_setting_names()
+    given: frozenset[str] = explicit_setting_names_field()
     """The names of the settings that were set explicitly, and do not just have their defaults."""
     remarks: tuple[str, ...] = ()
     """Warnings about values that the node was given but does not use. `validate` returns them."""
@@ -103,7 +103,7 @@ class NodeSettings:
     def cluster_id(self) -> str:
         return self.identity.cluster_id
 
-    def automatic_topic_size(self) -> tuple[int, int]:
+    def auto_topic_partitions_and_rf(self) -> tuple[int, int]:
         """Return (partition count, replication factor) for an automatically created topic.
 
         As in Kafka, the controller's value applies (-1) unless the broker was given its own.
@@ -114,7 +114,7 @@ class NodeSettings:
             factor if "default.replication.factor" in self.given else -1,
         )
 
-    def own_node(self) -> LocalNode:
+    def local_node_for_tls(self) -> LocalNode:
         """Return the facts that this node's certificate for other nodes must match."""
         return LocalNode(
             self.node_id,

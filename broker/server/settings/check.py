@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
-from broker.api.network.proxy_protocol import TRUSTED_PROXIES
+from broker.api.network.proxy_protocol import TRUSTED_PROXIES_SETTING
 from broker.api.network.settings import ClientListener
 from broker.api.network.socket_buffers import size_warnings
 from broker.api.security.sasl.issuers import check_oauth_settings
@@ -21,8 +21,8 @@ from broker.rpc.tls import check_node_tls
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import check_addresses
 from broker.server.settings.effect import no_effect_warnings
-from broker.server.settings.exposure import exposure_of
-from broker.server.settings.folders import check_archive, check_folders
+from broker.server.settings.exposure import decide_web_access_policy
+from broker.server.settings.folders import check_archive_folder, check_folders
 from ottla.core.configs.topic_configs import topic_configs_fault
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import uuid_from_text
@@ -42,7 +42,7 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
     return warnings
 
 
-def all_faults(settings: NodeSettings) -> list[str]:
+def collect_validation_errors(settings: NodeSettings) -> list[str]:
     """Return the error of each failing check of `validate`. Checks that read files are skipped."""
     faults = []
     for check in _checks(settings, reads_files=False, tries_grpc=False):
@@ -57,7 +57,12 @@ def _checks(
     settings: NodeSettings, *, reads_files: bool, tries_grpc: bool
 ) -> Iterator[Callable[[], list[str] | None]]:
     """Yield the checks. Each check raises ConfigError or returns its warnings."""
-    for check in (_check_cluster_id, _check_topic_defaults, _require_values, _validate_identity):
+    for check in (
+        _check_cluster_id,
+        _check_topic_defaults,
+        _require_non_empty_settings,
+        _validate_identity,
+    ):
         yield partial(check, settings)
     if settings.identity.is_broker:
         yield partial(_require_controllers, settings)
@@ -72,7 +77,7 @@ def _checks(
         yield settings.delegation_tokens.warnings
         yield partial(_check_groups, settings)
         yield partial(_check_group_protocols, settings)
-    yield partial(_check_heartbeats, settings)
+    yield partial(_check_heartbeat_fits_lease, settings)
     yield partial(_validate_internal_listeners, settings, reads_files, tries_grpc)
     yield partial(_validate_http, settings, reads_files)
     yield partial(_check_advertised_internal, settings)
@@ -80,7 +85,7 @@ def _checks(
     yield partial(_ineffective_setting_warnings, settings)
     if reads_files:
         yield partial(check_folders, settings.identity)
-        yield partial(check_archive, settings)
+        yield partial(check_archive_folder, settings)
 
 
 def _ineffective_setting_warnings(settings: NodeSettings) -> list[str]:
@@ -164,7 +169,7 @@ def _check_group_protocols(settings: NodeSettings) -> list[str]:
     ]
 
 
-def _check_heartbeats(settings: NodeSettings) -> None:
+def _check_heartbeat_fits_lease(settings: NodeSettings) -> None:
     if settings.control.heartbeat_ms * 2 > settings.controller.lease_ms:
         raise ConfigError(
             "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms"
@@ -186,7 +191,7 @@ def _validate_http(settings: NodeSettings, reads_files: bool) -> list[str]:
             "groups, and how much is written and read, can be seen there; set http.metrics.token"
         )
     if http is not None and settings.identity.is_broker and reads_files:
-        warnings += exposure_of(settings).warnings
+        warnings += decide_web_access_policy(settings).warnings
     return warnings
 
 
@@ -199,7 +204,7 @@ def _check_advertised_internal(settings: NodeSettings) -> None:
         )
 
 
-def _require_values(settings: NodeSettings) -> None:
+def _require_non_empty_settings(settings: NodeSettings) -> None:
     """Raise ConfigError if a required setting is empty.
 
     This can happen although the setting has a default: an empty environment variable, as from
@@ -236,7 +241,7 @@ def _listeners_by_name(
 def _validate_proxies(settings: NodeSettings) -> list[str]:
     """Warn of listeners that trust every address as a proxy (a network with prefix length 0)."""
     return [
-        f"{TRUSTED_PROXIES}: listener {listener.name} trusts {network}, so every client can claim "
+        f"{TRUSTED_PROXIES_SETTING}: listener {listener.name} trusts {network}, so every client can claim "
         "any address; name only the load balancers"
         for listener in settings.addresses.client_listeners()
         for network in settings.network.proxies.networks(
@@ -363,7 +368,7 @@ def _validate_internal_listeners(
         if reads_files:
             _require_files("internal.ssl", certificate=certificate, key=key, ca=authority)
             warnings += check_node_tls(
-                settings.node_tls, settings.own_node(), tries_grpc=tries_grpc
+                settings.node_tls, settings.local_node_for_tls(), tries_grpc=tries_grpc
             )
         # While a cluster migrates to TLS, the listeners may still accept plaintext.
         if migration == "none":

@@ -16,9 +16,9 @@ from broker.server.settings import NodeSettings
 from broker.settings.declared import declared_settings, values
 from storage.process.setting_fields import (
     LISTENER_PREFIX,
-    OAUTH_LISTENER,
-    SASL_LISTENER,
-    TLS_LISTENER,
+    NEEDS_OAUTH_LISTENER,
+    NEEDS_SASL_LISTENER,
+    NEEDS_TLS_LISTENER,
     SettingSpec,
 )
 
@@ -27,7 +27,7 @@ _FOLDER_SETTINGS: Final = frozenset({"log.dirs", "metadata.log.dir"})
 
 If both are set, the folder of a role that the node lacks therefore causes no warning.
 """
-_NEW_TOPIC_SETTINGS: Final = ("num.partitions", "default.replication.factor")
+_NEW_TOPIC_DEFAULT_SETTINGS: Final = ("num.partitions", "default.replication.factor")
 
 
 def no_effect_warnings(settings: NodeSettings) -> list[str]:
@@ -56,7 +56,7 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
     for name, cause in _ineffective_listener_settings(settings, listeners, by_name):
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
-    size_settings = [name for name in _NEW_TOPIC_SETTINGS if name in settings.given]
+    size_settings = [name for name in _NEW_TOPIC_DEFAULT_SETTINGS if name in settings.given]
     if size_settings and not (identity.is_controller or identity.is_shared_between_roles):
         warnings.append(
             f"{', '.join(size_settings)}: on a broker, this applies only to topics that the broker "
@@ -69,9 +69,11 @@ def _listener_kinds(listeners: Sequence[ClientListener]) -> dict[str, bool]:
     """Return for TLS, SASL and OAuth whether any of the listeners uses it."""
     with_sasl = [listener for listener in listeners if listener.bound.uses_sasl]
     return {
-        TLS_LISTENER: any(listener.bound.uses_tls for listener in listeners),
-        SASL_LISTENER: bool(with_sasl),
-        OAUTH_LISTENER: any("OAUTHBEARER" in listener.sasl.mechanisms for listener in with_sasl),
+        NEEDS_TLS_LISTENER: any(listener.bound.uses_tls for listener in listeners),
+        NEEDS_SASL_LISTENER: bool(with_sasl),
+        NEEDS_OAUTH_LISTENER: any(
+            "OAUTHBEARER" in listener.sasl.mechanisms for listener in with_sasl
+        ),
     }
 
 
@@ -85,7 +87,7 @@ def _lacks_prerequisite(spec: SettingSpec, value: Any, present: Mapping[str, Any
 
 
 def _describe_missing_prerequisite(spec: SettingSpec, present: Mapping[str, Any]) -> str:
-    if spec.needs in (TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER):
+    if spec.needs in (NEEDS_TLS_LISTENER, NEEDS_SASL_LISTENER, NEEDS_OAUTH_LISTENER):
         return f"this needs {spec.needs}"
     if present[spec.needs or ""] is False:
         return f"{spec.needs} is false"

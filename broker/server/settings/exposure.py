@@ -22,7 +22,7 @@ from ottla.protocol.extensions.registry_address import LOGIN, URLS
 
 
 @dataclass(frozen=True, slots=True)
-class Exposure:
+class WebAccessPolicy:
     """The conditions under which the console and the HTTP API are served.
 
     Their users are treated like the clients of one client listener, so HTTP never grants more
@@ -49,21 +49,21 @@ class Exposure:
     """Whether the listener has a certificate. If not, only a proxy can provide the needed TLS."""
 
 
-def exposure_of(settings: NodeSettings) -> Exposure:
+def decide_web_access_policy(settings: NodeSettings) -> WebAccessPolicy:
     """Decide who may reach the console and the HTTP API.
 
     Raises ConfigError if a setting of the console cannot work.
     """
     http, web = settings.addresses.http(), settings.web
     if http is None or not settings.identity.is_broker:
-        return Exposure(closed="only brokers serve the console and the HTTP API")
+        return WebAccessPolicy(closed="only brokers serve the console and the HTTP API")
     if not web.console and not web.api:
-        return Exposure(closed="http.console.enable and http.api.enable are false")
+        return WebAccessPolicy(closed="http.console.enable and http.api.enable are false")
     listener = _choose_client_listener(settings.client_listeners(), web.client_listener)
     name, has_tls = listener.bound.name, listener.bound.uses_tls
     # Called only to raise ConfigError for an invalid base path.
     web.base()
-    _check_advertised(web.advertised_url)
+    _check_advertised_url(web.advertised_url)
     has_sign_on = bool(web.sign_on.issuer)
     warnings = (*_check_proxies(web), *_check_sign_on(settings))
     if _accepts_unsigned_tokens(listener) and _is_reached_by_others(settings, http.host):
@@ -73,13 +73,15 @@ def exposure_of(settings: NodeSettings) -> Exposure:
         )
         # The listener's name is passed on so that HTTPS still uses its certificate. Clients can
         # then connect and read the reason.
-        return Exposure(name, closed=closed, warnings=(f"no console and no HTTP API: {closed}",))
+        return WebAccessPolicy(
+            name, closed=closed, warnings=(f"no console and no HTTP API: {closed}",)
+        )
     if not is_loopback(http.host) and not web.published_on_loopback:
-        if (has_tls or web.trusted_proxies) and (has_sign_on or _authenticates(listener)):
-            return Exposure(
+        if (has_tls or web.trusted_proxies) and (has_sign_on or _listener_authenticates(listener)):
+            return WebAccessPolicy(
                 name, needs_tls=True, needs_login=True, warnings=warnings, has_certificate=has_tls
             )
-        return Exposure(
+        return WebAccessPolicy(
             closed="beyond loopback, the console and the HTTP API need a client listener with TLS "
             "and authentication; add one, or bind http.listener to 127.0.0.1. A proxy in "
             "http.trusted.proxies can provide the TLS"
@@ -96,18 +98,18 @@ def exposure_of(settings: NodeSettings) -> Exposure:
             f"http.published.on.loopback: anyone who reaches {http} can read and write records "
             "without a login",
         )
-    return Exposure(name, needs_tls, needs_login, warnings=warnings)
+    return WebAccessPolicy(name, needs_tls, needs_login, warnings=warnings)
 
 
-class RegistryAddress:
+class SchemaRegistryUrlBuilder:
     """Builds the URLs at which clients find this broker's schema registry."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings
 
     @cached_property
-    def _exposure(self) -> Exposure:
-        return exposure_of(self._settings)
+    def _exposure(self) -> WebAccessPolicy:
+        return decide_web_access_policy(self._settings)
 
     def entries(self) -> dict[str, str]:
         """Return the registry's URLs and whether it needs a login.
@@ -133,7 +135,7 @@ class RegistryAddress:
         return {URLS: ",".join(urls), LOGIN: str(exposure.needs_login).lower()}
 
 
-def _check_advertised(url: str | None) -> None:
+def _check_advertised_url(url: str | None) -> None:
     if url and not re.fullmatch(r"https?://[^\s/,?#@]+(/[^\s,?#]*)?", url.strip()):
         raise ConfigError(
             "http.advertised.url has to be one URL without a user or a query, such as "
@@ -220,7 +222,7 @@ def _choose_client_listener(listeners: list[ClientListener], name: str | None) -
             key=lambda listener: (
                 listener.bound.uses_sasl or _requires_certificate(listener),
                 listener.bound.uses_tls,
-                _authenticates(listener),
+                _listener_authenticates(listener),
             ),
         )
     for listener in listeners:
@@ -248,7 +250,7 @@ def _requires_certificate(listener: ClientListener) -> bool:
     return listener.bound.uses_tls and listener.tls.client_auth == "required"
 
 
-def _authenticates(listener: ClientListener) -> bool:
+def _listener_authenticates(listener: ClientListener) -> bool:
     return listener.bound.uses_sasl or (
         listener.bound.uses_tls and listener.tls.client_auth != "none"
     )

@@ -13,9 +13,9 @@ from broker.ports.addresses import has_placeholder
 from broker.server.settings import NodeSettings
 from broker.settings.node import IdentitySettings
 from ottla.core.errors import ConfigError
-from storage.names import STOP_MARK_FILE, parse_folder
+from storage.names import STOP_MARK_FILE, parse_log_folder_name
 
-_KAFKA_FILES = (
+_KAFKA_MARKER_FILE_NAMES = (
     ".kafka_cleanshutdown",
     "__cluster_metadata-0",
     "bootstrap.checkpoint",
@@ -33,7 +33,7 @@ def check_folders(settings: IdentitySettings) -> list[str]:
     if settings.is_broker:
         folders += [("log.dirs", folder) for folder in settings.log_dirs]
     for name, folder in folders:
-        fault = name_fault(folder)
+        fault = describe_unexpanded_path(folder)
         if fault is not None and not os.path.lexists(folder):
             raise ConfigError(f"{name}: '{folder}' {fault}")
         refuse_kafka_data(name, folder)
@@ -56,7 +56,7 @@ def check_folders(settings: IdentitySettings) -> list[str]:
         ):
             continue
         first = os.path.relpath(inner, outer).split(os.sep)[0]
-        if parse_folder(first) is not None:
+        if parse_log_folder_name(first) is not None:
             raise ConfigError(
                 f"{name}: '{folder}' lies in '{other}' of log.dirs, where '{first}' is the folder "
                 "of a topic's partition: the broker would take it away; choose a folder beside it"
@@ -78,7 +78,7 @@ def refuse_kafka_data(setting: str, folder: str) -> None:
         return any(os.path.exists(os.path.join(folder, name)) for name in names)
 
     # Ottla writes STOP_MARK_FILE in a log directory, and voter.mark in a metadata folder.
-    if contains(*_KAFKA_FILES) and not contains(STOP_MARK_FILE, "voter.mark"):
+    if contains(*_KAFKA_MARKER_FILE_NAMES) and not contains(STOP_MARK_FILE, "voter.mark"):
         raise ConfigError(
             f"{setting}: '{folder}' contains data of Apache Kafka, which Ottla cannot use in "
             f"place; choose an empty folder, and copy the data with 'ottla restore --from-kafka "
@@ -86,7 +86,7 @@ def refuse_kafka_data(setting: str, folder: str) -> None:
         )
 
 
-def check_archive(settings: NodeSettings) -> list[str]:
+def check_archive_folder(settings: NodeSettings) -> list[str]:
     """Check the archive's folder, if it has one. Raises ConfigError for a bad name or place.
 
     A missing folder only causes a warning, because a broker can serve without its archive.
@@ -99,7 +99,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
     # The archive is a bucket, not a folder.
     if not isinstance(folder, str):
         return []
-    fault = name_fault(folder)
+    fault = describe_unexpanded_path(folder)
     if fault is not None and not os.path.lexists(folder):
         raise ConfigError(f"ottla.archive.url: the folder {fault}")
     archive = os.path.realpath(folder)
@@ -118,7 +118,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
     ]
 
 
-def name_fault(folder: str) -> str | None:
+def describe_unexpanded_path(folder: str) -> str | None:
     """Describe what a shell or template failed to replace in a folder's name, or return None."""
     if folder[:1] in ("'", '"') or folder[-1:] in ("'", '"'):
         return "has quotes, which a shell or a compose file has kept; remove them"

@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import Final
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared_settings, text_of, values
+from broker.settings.declared import declared_settings, format_setting_value, values
 from broker.settings.kafka import is_kafka_file, kafka_only_setting_hints
 from broker.settings.loading import (
     LoadedSettings,
-    MisnamedVariables,
+    MisnamedEnvVariablesError,
     ignored_variable_warnings,
     load,
 )
@@ -22,7 +22,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.text.characters import invisible_warning
 from ottla.core.text.text_files import read_text_file
 
-_PATH_SETTINGS: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
+_PATH_SETTING_PATTERN: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
 
 
 def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings[NodeSettings]:
@@ -39,16 +39,16 @@ def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings
         )
     except ConfigError as error:
         if is_kafka_file(text, path):
-            from broker.server.settings.kafka.report import report
+            from broker.server.settings.kafka.report import kafka_file_error_message
 
-            raise ConfigError(report(text, path, socket.gethostname())) from None
-        misnamed = error.corrections if isinstance(error, MisnamedVariables) else {}
+            raise ConfigError(kafka_file_error_message(text, path, socket.gethostname())) from None
+        misnamed = error.corrections if isinstance(error, MisnamedEnvVariablesError) else {}
         others = {name: value for name, value in environment.items() if name not in misnamed}
         hints = [*kafka_only_setting_hints(text, names), *ignored_variable_warnings(others, names)]
         raise ConfigError("; ".join([str(error), *hints])) from None
-    texts = _given_texts(loaded)
-    for name in filter(_PATH_SETTINGS.fullmatch, texts):
-        _check_encodable(name, texts[name])
+    texts = _configured_values_without_secrets(loaded)
+    for name in filter(_PATH_SETTING_PATTERN.fullmatch, texts):
+        _check_paths_encodable(name, texts[name])
     # Warn of values that contain invisible characters.
     invisible = (invisible_warning(name, text) for name, text in texts.items())
     warnings = (*ignored_variable_warnings(environment, names), *filter(None, invisible))
@@ -57,7 +57,7 @@ def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings
     )
 
 
-def _given_texts(loaded: LoadedSettings[NodeSettings]) -> dict[str, str]:
+def _configured_values_without_secrets(loaded: LoadedSettings[NodeSettings]) -> dict[str, str]:
     """Return the values from the file and the environment by name, without secrets."""
     by_name, specs = values(loaded.settings), declared_settings(NodeSettings)
     given = [(name, specs[name], by_name[name]) for name in loaded.sources if name in specs]
@@ -65,10 +65,12 @@ def _given_texts(loaded: LoadedSettings[NodeSettings]) -> dict[str, str]:
         (listener_setting.name, listener_setting.spec, value)
         for listener_setting, value in loaded.listener_overrides.items()
     ]
-    return {name: text_of(value) or "" for name, spec, value in given if not spec.secret}
+    return {
+        name: format_setting_value(value) or "" for name, spec, value in given if not spec.secret
+    }
 
 
-def _check_encodable(name: str, path: str) -> None:
+def _check_paths_encodable(name: str, path: str) -> None:
     try:
         os.fsencode(path)
     except UnicodeEncodeError:

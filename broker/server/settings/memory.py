@@ -15,7 +15,7 @@ from broker.settings.loading import LoadedSettings, override_with_values
 from storage.process.memory import MIB, UNLIMITED, BufferKind, MemoryBudget
 
 LIMIT_SETTING: Final = "ottla.memory.limit.bytes"
-BROKER_BYTES_MIN: Final = 256 * MIB
+BROKER_MEMORY_BYTES_MIN: Final = 256 * MIB
 
 
 class _BufferSetting(NamedTuple):
@@ -35,7 +35,7 @@ _BUFFER_SETTINGS: Final = {
 }
 
 
-def fit_to_memory(
+def fit_buffer_defaults_to_memory(
     loaded: LoadedSettings[NodeSettings], container_bytes: int | None, nodes: int
 ) -> LoadedSettings[NodeSettings]:
     """Return the settings with buffer defaults that fit this node's memory.
@@ -45,7 +45,7 @@ def fit_to_memory(
     """
     memory = replace(loaded.settings.memory, nodes=nodes)
     settings = replace(loaded.settings, memory=memory)
-    limit_bytes = memory.node_bytes(container_bytes)
+    limit_bytes = memory.per_node_limit_bytes(container_bytes)
     if limit_bytes == UNLIMITED or not settings.identity.is_broker:
         return replace(loaded, settings=settings)
     budget, current_values = MemoryBudget(limit_bytes), values(settings)
@@ -71,17 +71,19 @@ def fit_to_memory(
             f"{LIMIT_SETTING} is {limit_bytes // MIB} MiB, but the container has only "
             f"{container_bytes // nodes // MIB} MiB for this node; lower or remove the setting"
         )
-    if limit_bytes < BROKER_BYTES_MIN:
+    if limit_bytes < BROKER_MEMORY_BYTES_MIN:
         warnings.append(
             f"this broker has {limit_bytes // MIB} MiB of memory, which suffices only for light "
-            f"loads; allow it at least {BROKER_BYTES_MIN // MIB} MiB"
+            f"loads; allow it at least {BROKER_MEMORY_BYTES_MIN // MIB} MiB"
         )
     settings = override_with_values(settings, lowered)
     replication = settings.replication
-    credit_bytes = budget.bytes_for(BufferKind.REPLICATION_CREDIT, replication.credit_bytes)
+    credit_bytes = budget.byte_limit_for(BufferKind.REPLICATION_CREDIT, replication.credit_bytes)
     replication = replace(
         replication,
-        tail_bytes=budget.bytes_for(BufferKind.REPLICATION_TAILS, replication.tail_bytes),
+        batch_cache_bytes=budget.byte_limit_for(
+            BufferKind.REPLICATION_TAILS, replication.batch_cache_bytes
+        ),
         # Credit limits the replication bytes in flight. The total is at least twice the limit of
         # one partition, so that one partition cannot use all of it.
         credit_bytes=max(credit_bytes, 2 * replication.partition_credit_bytes),

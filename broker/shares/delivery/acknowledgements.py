@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-TYPES_MAX: Final = 20_000
+ACKNOWLEDGE_TYPES_MAX: Final = 20_000
 """The most acknowledge types for one partition in one request. A member cannot have more records
 than this acquired at once.
 """
@@ -63,8 +63,10 @@ def parse_acknowledgements(
         if len(types) not in (1, end_offset - offset):
             raise _invalid_request("a batch needs one acknowledge type, or one for each offset")
         type_count += len(types)
-        if type_count > TYPES_MAX:
-            raise _invalid_request(f"a partition may have at most {TYPES_MAX} acknowledge types")
+        if type_count > ACKNOWLEDGE_TYPES_MAX:
+            raise _invalid_request(
+                f"a partition may have at most {ACKNOWLEDGE_TYPES_MAX} acknowledge types"
+            )
         for number, equal in paced(groupby(types)):
             if not 0 <= number < len(_TYPES):
                 raise _invalid_request(f"acknowledge type {number} does not exist")

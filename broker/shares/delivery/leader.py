@@ -10,19 +10,19 @@ import asyncio
 from functools import partial
 
 from broker.shares.delivery.acknowledgements import parse_acknowledgements
-from broker.shares.delivery.loaded import LoadedPartitions
+from broker.shares.delivery.loaded import LoadedSharePartitions
 from broker.shares.delivery.machine import not_locked_error
 from broker.shares.delivery.poll import PendingFetch
 from broker.shares.delivery.sessions import (
-    CLOSING_EPOCH,
-    OPENING_EPOCH,
+    CLOSE_SESSION_EPOCH,
+    OPEN_SESSION_EPOCH,
     PartitionResult,
     PartitionResults,
     ShareRequest,
     ShareSession,
     ShareSessions,
 )
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
@@ -34,7 +34,7 @@ class ShareLeader:
     then waits until they are stored, and only then fetches.
     """
 
-    def __init__(self, partitions: LoadedPartitions, sessions_max: int) -> None:
+    def __init__(self, partitions: LoadedSharePartitions, sessions_max: int) -> None:
         self.partitions = partitions
         self.sessions = ShareSessions(sessions_max)
 
@@ -44,7 +44,7 @@ class ShareLeader:
         Raises the errors of the session.
         """
         is_fetch = request.budget is not None
-        if request.session_epoch == OPENING_EPOCH:
+        if request.session_epoch == OPEN_SESSION_EPOCH:
             if not is_fetch:
                 raise ProtocolError(
                     ErrorCode.INVALID_SHARE_SESSION_EPOCH, "only ShareFetch opens a share session"
@@ -70,7 +70,7 @@ class ShareLeader:
         pending_request.start()
         # `start` may have yielded to the event loop. If the connection closed meanwhile, the
         # session is already removed.
-        is_closing = request.session_epoch == CLOSING_EPOCH
+        is_closing = request.session_epoch == CLOSE_SESSION_EPOCH
         if is_closing and session in self.sessions:
             self._close(session)
         return pending_request.future
@@ -93,7 +93,7 @@ class _PendingRequest:
     """One request, until its results are complete."""
 
     def __init__(
-        self, loaded: LoadedPartitions, session: ShareSession, request: ShareRequest
+        self, loaded: LoadedSharePartitions, session: ShareSession, request: ShareRequest
     ) -> None:
         self.future: asyncio.Future[PartitionResults] = asyncio.get_running_loop().create_future()
         self._loaded = loaded
@@ -102,7 +102,11 @@ class _PendingRequest:
         self._pending_writes = 1  # `start` counts as one, so that nothing continues before it ends
         self._poll: PendingFetch | None = None
         budget = request.budget
-        if budget is not None and not budget.is_spent and request.session_epoch != CLOSING_EPOCH:
+        if (
+            budget is not None
+            and not budget.is_spent
+            and request.session_epoch != CLOSE_SESSION_EPOCH
+        ):
             self._poll = PendingFetch(
                 loaded, session, request, budget, self._results, self._on_fetched
             )
@@ -119,9 +123,9 @@ class _PendingRequest:
                     self._acknowledge(key, result)
                 except ProtocolError as error:
                     self._on_stored(result, error)
-        self._finish_one_write()
+        self._count_down_pending_writes()
 
-    def _acknowledge(self, key: ShareKey, result: PartitionResult) -> None:
+    def _acknowledge(self, key: SharePartitionKey, result: PartitionResult) -> None:
         request = self._request
         if request.check_topic is not None:
             request.check_topic(key.topic_id)
@@ -130,7 +134,7 @@ class _PendingRequest:
         ranges = parse_acknowledgements(request.partitions[key], has_renewals=request.has_renewals)
         partition = self._loaded.find(key)
         if not ranges:
-            self._finish_one_write()
+            self._count_down_pending_writes()
         elif partition is None:
             raise not_locked_error(ranges[0].first_offset)
         else:
@@ -138,9 +142,9 @@ class _PendingRequest:
 
     def _on_stored(self, result: PartitionResult, error: ProtocolError | None) -> None:
         result.acknowledge_error = error
-        self._finish_one_write()
+        self._count_down_pending_writes()
 
-    def _finish_one_write(self) -> None:
+    def _count_down_pending_writes(self) -> None:
         self._pending_writes -= 1
         self._fetch_or_respond()
 

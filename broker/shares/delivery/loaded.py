@@ -14,7 +14,7 @@ from broker.shares.delivery.machine import RecordCounts
 from broker.shares.delivery.partition import SharePartition
 from broker.shares.delivery.rules import ShareGroupRules, group_rules
 from broker.shares.delivery.settings import ShareSettings
-from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareStates
+from broker.shares.state.interfaces import DeadLetters, SharePartitionKey, ShareStates
 from controller.metadata.state import GROUP
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -29,7 +29,7 @@ UNUSED_COUNTS_MAX: Final = 1_000
 """
 
 
-class LoadedPartitions:
+class LoadedSharePartitions:
     """The loaded share partitions. Each one unloads itself by calling `forget`."""
 
     def __init__(
@@ -44,7 +44,7 @@ class LoadedPartitions:
         self.states = states
         self.dead_letters = dead_letters
         self.clock = clock
-        self.by_group: dict[str, dict[ShareKey, SharePartition]] = {}
+        self.by_group: dict[str, dict[SharePartitionKey, SharePartition]] = {}
         self.counts: dict[tuple[str, str], RecordCounts] = {}
         """The counts of records, by group id and topic name."""
         self._replicas = replicas
@@ -67,7 +67,7 @@ class LoadedPartitions:
         if delta.acls or delta.accounts or delta.configs or delta.deleted or delta.snapshot:
             self.version += 1
 
-    def find(self, key: ShareKey) -> SharePartition | None:
+    def find(self, key: SharePartitionKey) -> SharePartition | None:
         """Return a share partition, or None if it is not loaded.
 
         Raises ProtocolError unless this broker leads the partition.
@@ -78,7 +78,7 @@ class LoadedPartitions:
         self._replicas.partition_by_id(key.topic_id, key.index).serving.check_leader(-1)
         return None
 
-    def load(self, key: ShareKey) -> SharePartition:
+    def load(self, key: SharePartitionKey) -> SharePartition:
         """Return the share partition, which may still be loading.
 
         Raises ProtocolError unless this broker leads the partition, or if too many are loaded.
@@ -118,7 +118,7 @@ class LoadedPartitions:
             oldest = next(iter(self._unused_counts))
             del self._unused_counts[oldest], self.counts[oldest]
 
-    def counts_of(self, partition: SharePartition) -> RecordCounts:
+    def record_counters_of(self, partition: SharePartition) -> RecordCounts:
         return self.counts.setdefault(_group_and_topic(partition), RecordCounts())
 
     def rules(self, group_id: str) -> ShareGroupRules:

@@ -29,7 +29,13 @@ from typing import Final, NamedTuple, assert_never
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.rules import ShareGroupRules
-from broker.shares.delivery.runs import FINISHED_STATES, OffsetRun, OffsetRuns, Span, choose_spans
+from broker.shares.delivery.runs import (
+    FINISHED_STATES,
+    OffsetSpan,
+    SameStateOffsetRange,
+    SameStateOffsetRanges,
+    choose_spans,
+)
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState, StateBatch
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -88,7 +94,7 @@ class StateWrite(NamedTuple):
     batches: list[StateBatch]
 
 
-class DeadLetter(NamedTuple):
+class DeadLetterRange(NamedTuple):
     """Offsets that are stored as ARCHIVING. Both are inclusive."""
 
     first_offset: int
@@ -97,7 +103,7 @@ class DeadLetter(NamedTuple):
     cause: DeadLetterCause
 
 
-class ShareMachine:
+class ShareDeliveryMachine:
     """Tracks the state and the delivery count of each offset.
 
     Others may read `runs`, but only the machine changes them.
@@ -113,7 +119,7 @@ class ShareMachine:
         counts: RecordCounts,
     ) -> None:
         """Begin with `stored`, which must be sorted, disjoint and not below `start_offset`."""
-        self.runs = OffsetRuns(start_offset)
+        self.runs = SameStateOffsetRanges(start_offset)
         self.counts = counts
         self.has_changes = False
         """Whether anything has changed since the last `begin_write`."""
@@ -150,7 +156,10 @@ class ShareMachine:
         return DeliveryPlan(offset, offset, min(records_max, capacity)) if capacity > 0 else None
 
     def _plan_redelivery(
-        self, first: OffsetRun, following: Iterable[OffsetRun], records_max: int
+        self,
+        first: SameStateOffsetRange,
+        following: Iterable[SameStateOffsetRange],
+        records_max: int,
     ) -> DeliveryPlan:
         """Plan a delivery that begins with `first`, and continues with later available runs and new
         records.
@@ -175,7 +184,7 @@ class ShareMachine:
         self,
         owner: Hashable,
         offer: DeliveryPlan,
-        batches: Iterable[Span],
+        batches: Iterable[OffsetSpan],
         rules: ShareGroupRules,
         now_ms: int,
         *,
@@ -223,7 +232,7 @@ class ShareMachine:
         limit = rules.in_flight_records_max
         return limit - self.in_flight if len(self.runs) < limit else 0
 
-    def _lock(self, run: OffsetRun, owner: Hashable, expires_ms: int) -> AcquiredRange:
+    def _lock(self, run: SameStateOffsetRange, owner: Hashable, expires_ms: int) -> AcquiredRange:
         run.state, run.owner, run.expires_ms = _ACQUIRED, owner, expires_ms
         run.delivery_count += 1
         self.counts.acquired += run.size
@@ -271,7 +280,7 @@ class ShareMachine:
         self, owner: Hashable, acknowledged: Acknowledgement, rules: ShareGroupRules
     ) -> None:
         first_offset, last_offset, outcome = acknowledged
-        if outcome is AcknowledgeType.RENEW and not rules.may_renew:
+        if outcome is AcknowledgeType.RENEW and not rules.allows_lock_renewal:
             raise ProtocolError(
                 ErrorCode.INVALID_RECORD_STATE,
                 "the group forbids renewals: share.renew.acknowledge.enable is false",
@@ -296,7 +305,7 @@ class ShareMachine:
                 self.counts.lock_timeouts += run.size
                 self._release(run, rules)
 
-    def _release(self, run: OffsetRun, rules: ShareGroupRules) -> None:
+    def _release(self, run: SameStateOffsetRange, rules: ShareGroupRules) -> None:
         """Make the records available again, or give them up if they have reached the delivery
         limit.
         """
@@ -306,18 +315,20 @@ class ShareMachine:
             self.counts.past_limit += run.size
             self._archive(run, DeadLetterCause.DELIVERY_LIMIT, rules)
 
-    def _archive(self, run: OffsetRun, cause: DeadLetterCause, rules: ShareGroupRules) -> None:
+    def _archive(
+        self, run: SameStateOffsetRange, cause: DeadLetterCause, rules: ShareGroupRules
+    ) -> None:
         if rules.has_dead_letters:
             self._change_state(run, _ARCHIVING, cause)
         else:
             self._change_state(run, _ARCHIVED)
 
     def _change_state(
-        self, run: OffsetRun, state: DeliveryState, cause: DeadLetterCause | None = None
+        self, run: SameStateOffsetRange, state: DeliveryState, cause: DeadLetterCause | None = None
     ) -> None:
         """Change a run's state, end its lock, and include it in the next write."""
         run.state, run.owner, run.expires_ms, run.cause = state, None, 0, cause
-        run.awaited_write = self._next_write
+        run.awaited_write_number = self._next_write
         self.has_changes = True
 
     # ---- the log, dead letters and the stored state
@@ -328,15 +339,17 @@ class ShareMachine:
             self.has_changes = True
             self._advance_start(log_start_offset)
 
-    def dead_letters(self) -> list[DeadLetter]:
-        """Return the dead letters to write. Each is returned until `on_dead_letter` reports it."""
+    def dead_letters(self) -> list[DeadLetterRange]:
+        """Return the dead letters to write. Each is returned until `on_dead_letter_written` reports
+        it.
+        """
         return [
-            DeadLetter(run.first_offset, run.last_offset, run.delivery_count, run.cause)
+            DeadLetterRange(run.first_offset, run.last_offset, run.delivery_count, run.cause)
             for run in self.runs
-            if run.cause is not None and run.awaited_write is None
+            if run.cause is not None and run.awaited_write_number is None
         ]
 
-    def on_dead_letter(self, written: DeadLetter) -> None:
+    def on_dead_letter_written(self, written: DeadLetterRange) -> None:
         """Archive the offsets whose dead letters have been written."""
         for run in self.runs.split_range(written.first_offset, written.last_offset):
             self.counts.dead_letters += run.size
@@ -348,7 +361,7 @@ class ShareMachine:
         batches = [
             StateBatch(run.first_offset, run.last_offset, run.state, run.delivery_count)
             for run in self.runs
-            if run.awaited_write is not None and run.first_offset >= start_offset
+            if run.awaited_write_number is not None and run.first_offset >= start_offset
         ]
         self.has_changes = False
         self._next_write += 1
@@ -357,8 +370,8 @@ class ShareMachine:
     def on_written(self, write: StateWrite) -> None:
         """Record that the share coordinator has stored `write`."""
         for run in self.runs:
-            if run.awaited_write is not None and run.awaited_write <= write.number:
-                run.awaited_write = None
+            if run.awaited_write_number is not None and run.awaited_write_number <= write.number:
+                run.awaited_write_number = None
         self._advance_start(write.start_offset)
 
     def _first_unfinished(self) -> int:
@@ -378,12 +391,12 @@ class ShareMachine:
             run.size
             for run in self.runs
             if run.state not in FINISHED_STATES
-            or (run.awaited_write is not None and run.delivery_count)
+            or (run.awaited_write_number is not None and run.delivery_count)
         )
 
     # ---- views
 
-    def next_expiry_ms(self) -> int | None:
+    def next_lock_expiry_ms(self) -> int | None:
         return min((run.expires_ms for run in self.runs if run.state is _ACQUIRED), default=None)
 
     def locked_records(self) -> int:
@@ -398,9 +411,9 @@ class ShareMachine:
         return record_counts
 
 
-def _is_available(run: OffsetRun) -> bool:
+def _is_available(run: SameStateOffsetRange) -> bool:
     """Return whether the run can be delivered: it is available, and that state is stored."""
-    return run.state is _AVAILABLE and run.awaited_write is None
+    return run.state is _AVAILABLE and run.awaited_write_number is None
 
 
 def not_locked_error(offset: int) -> ProtocolError:

@@ -21,25 +21,25 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.machine import (
     AcquiredRange,
-    DeadLetter,
+    DeadLetterRange,
     DeliveryPlan,
     RecordCounts,
-    ShareMachine,
+    ShareDeliveryMachine,
     not_locked_error,
 )
 from broker.shares.delivery.reading import (
     ResponseBudget,
+    auto_offset_reset_offset,
     read_batches,
     readable_bytes,
-    readable_end,
-    reset_offset,
+    readable_end_offset,
 )
 from broker.shares.delivery.rules import ShareGroupRules
-from broker.shares.delivery.stored_state import OnStored, StoredState
-from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareState, ShareStates
+from broker.shares.delivery.stored_state import OnStoredCallback, ShareStatePersister
+from broker.shares.state.interfaces import DeadLetters, SharePartitionKey, ShareState, ShareStates
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.lookups import NotDownloaded, run_lookup
+from storage.lookups import DataNotAvailableYet, run_lookup
 from storage.process import memory
 from storage.segments.slices import MemorySlice
 from storage.vfs import NotCached, run_from_page_cache
@@ -59,7 +59,7 @@ DEAD_LETTER_WRITES_MAX: Final = 128
 """The most concurrent calls of `DeadLetters.write` for one share partition."""
 
 
-class Delivery(NamedTuple):
+class AcquiredBatches(NamedTuple):
     """Whole batches, and those of their offsets that the member has locked."""
 
     records: LogSlice
@@ -96,7 +96,7 @@ class PartitionHost(Protocol):
     clock: Clock
 
     def rules(self, group_id: str) -> ShareGroupRules: ...
-    def counts_of(self, partition: SharePartition) -> RecordCounts: ...
+    def record_counters_of(self, partition: SharePartition) -> RecordCounts: ...
     def forget(self, partition: SharePartition) -> None: ...
 
 
@@ -110,11 +110,11 @@ class SharePartition:
     The constructor starts loading the state from the share coordinator.
     """
 
-    def __init__(self, key: ShareKey, replica: Partition, host: PartitionHost) -> None:
+    def __init__(self, key: SharePartitionKey, replica: Partition, host: PartitionHost) -> None:
         self.key = key
         self.replica = replica
         self.leader_epoch = replica.leader_epoch
-        self.stored = StoredState(key, self.leader_epoch, host.states, host.clock)
+        self.stored = ShareStatePersister(key, self.leader_epoch, host.states, host.clock)
         self.waiters: dict[Waiter, None] = {}
         self.subscribers: dict[Subscriber, None] = {}
         """The sessions in which this partition is idle. Each is woken once."""
@@ -138,7 +138,7 @@ class SharePartition:
         self._start_task(self._run_state_sync())
 
     @property
-    def machine(self) -> ShareMachine | None:
+    def machine(self) -> ShareDeliveryMachine | None:
         """The delivery state, or None while it is loading."""
         return self.stored.machine
 
@@ -147,13 +147,13 @@ class SharePartition:
         return self._host.rules(self.key.group_id)
 
     @property
-    def is_archiving(self) -> bool:
+    def is_writing_dead_letters(self) -> bool:
         """Whether dead letters are being written."""
         return self._archiving is not None
 
     # ---- delivering
 
-    def acquire(self, owner: Hashable, budget: ResponseBudget) -> Delivery | None:
+    def acquire(self, owner: Hashable, budget: ResponseBudget) -> AcquiredBatches | None:
         """Lock records for `owner`, and deduct them from `budget`. Raises the errors of the log."""
         machine, rules = self.machine, self.rules
         offer = self._plan_delivery(budget.records, rules)
@@ -167,7 +167,7 @@ class SharePartition:
         acquired = machine.acquire(
             owner, offer, batches.spans, rules, now_ms, is_strict=budget.is_strict
         )
-        self._store_changes(machine)
+        self._request_store_if_changed(machine)
         if not acquired:
             self.is_reading = True
             self._loop.call_soon(self._end_reading)
@@ -184,7 +184,7 @@ class SharePartition:
         budget.is_response_empty = False
         self.replica.traffic.bytes_out += records.size
         self.replica.traffic.records_out += count
-        return Delivery(records, [*batches.split(acquired, budget.range_records)])
+        return AcquiredBatches(records, [*batches.split(acquired, budget.range_records)])
 
     def available_bytes(self, bytes_max: int) -> int:
         """Return the size of the log from the next delivery on, but at most `bytes_max`."""
@@ -212,9 +212,9 @@ class SharePartition:
         if machine is None or self.is_reading or not self.stored.confirmed_round:
             return None
         machine.on_log_start(self.replica.consumer_view.start_offset)
-        self._store_changes(machine)
+        self._request_store_if_changed(machine)
         offer = machine.offer(records_max, rules)
-        return offer if offer and offer.offset < readable_end(self.replica, rules) else None
+        return offer if offer and offer.offset < readable_end_offset(self.replica, rules) else None
 
     def _read(
         self,
@@ -240,7 +240,7 @@ class SharePartition:
                 self._load_into_cache(partial(read, self.replica, offer, replace(budget), rules))
             )
             return None
-        except NotDownloaded:
+        except DataNotAvailableYet:
             # The records are being downloaded from tiered storage, and the replica wakes this share
             # partition afterwards. An error would only make the client retry at once.
             return None
@@ -289,7 +289,7 @@ class SharePartition:
     # ---- ending locks
 
     def acknowledge(
-        self, owner: Hashable, ranges: Sequence[Acknowledgement], on_stored: OnStored
+        self, owner: Hashable, ranges: Sequence[Acknowledgement], on_stored: OnStoredCallback
     ) -> None:
         """Apply acknowledgements, and call `on_stored` once they are stored.
 
@@ -311,7 +311,7 @@ class SharePartition:
     def release_all(self, owner: Hashable) -> None:
         if self.machine is not None:
             self.machine.release_all(owner, self.rules)
-            self._store_changes(self.machine)
+            self._request_store_if_changed(self.machine)
 
     def _schedule_lock_expiry(self, expires_ms: int) -> None:
         if self._lock_timer is not None:
@@ -329,13 +329,13 @@ class SharePartition:
         self._lock_timer = None
         if self.machine is not None:
             self.machine.expire_locks(self.rules, self._host.clock.now_ms())
-            self._store_changes(self.machine)
-            if (expires_ms := self.machine.next_expiry_ms()) is not None:
+            self._request_store_if_changed(self.machine)
+            if (expires_ms := self.machine.next_lock_expiry_ms()) is not None:
                 self._schedule_lock_expiry(expires_ms)
 
     # ---- the stored state, and dead letters
 
-    def _store_changes(self, machine: ShareMachine) -> None:
+    def _request_store_if_changed(self, machine: ShareDeliveryMachine) -> None:
         if machine.has_changes:
             self.stored.request_round()
 
@@ -345,7 +345,7 @@ class SharePartition:
         """
         self.close(await self.stored.run(self))
 
-    async def create_machine(self, state: ShareState) -> ShareMachine:
+    async def create_machine(self, state: ShareState) -> ShareDeliveryMachine:
         """Build the machine from the stored state.
 
         Without a start offset, share.auto.offset.reset applies.
@@ -353,9 +353,16 @@ class SharePartition:
         start_offset = state.start_offset
         if start_offset is None:
             start_offset = await run_lookup(
-                partial(reset_offset, self.replica, self.rules, self._host.clock.timestamp_ms())
+                partial(
+                    auto_offset_reset_offset,
+                    self.replica,
+                    self.rules,
+                    self._host.clock.timestamp_ms(),
+                )
             )
-        return ShareMachine(start_offset, state.batches, self.rules, self._host.counts_of(self))
+        return ShareDeliveryMachine(
+            start_offset, state.batches, self.rules, self._host.record_counters_of(self)
+        )
 
     def on_confirmed(self) -> None:
         """Start the pending dead letters and serve the waiters, because a round has succeeded."""
@@ -374,13 +381,13 @@ class SharePartition:
             self._archiving.cancel()
             self._archiving = None
 
-    async def _archive(self, machine: ShareMachine, letters: list[DeadLetter]) -> None:
+    async def _archive(self, machine: ShareDeliveryMachine, letters: list[DeadLetterRange]) -> None:
         """Write the dead letters, and then store their records as archived."""
         async with asyncio.TaskGroup() as group:
             for letter in letters:
                 group.create_task(self._host.dead_letters.write(self.key, *letter))
         for letter in letters:
-            machine.on_dead_letter(letter)
+            machine.on_dead_letter_written(letter)
         self._archiving = None
         self.stored.request_round()  # The end of that round starts the next dead letters.
 

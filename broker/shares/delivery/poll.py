@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import count
 from typing import Final
 
-from broker.shares.delivery.loaded import LoadedPartitions
+from broker.shares.delivery.loaded import LoadedSharePartitions
 from broker.shares.delivery.partition import SharePartition
 from broker.shares.delivery.reading import ResponseBudget
 from broker.shares.delivery.sessions import (
@@ -29,14 +29,14 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 RECONFIRM_AFTER_FETCH_GAP_MS: Final = 1_000
 """A member that did not fetch for this long may have left and joined its group."""
-CONFIRMATION_VALID_MS_MAX: Final = 30_000
+STATE_CONFIRMATION_TTL_MS: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
 CONFIRMATION_WAIT_MS_MAX: Final = 500
 """How long a fetch that follows a pause of RECONFIRM_AFTER_FETCH_GAP_MS waits until all its
 partitions are confirmed, within its `max_wait_ms`. Otherwise the response would have only the
 partition that is confirmed first.
 """
-EXTRA_WAIT_MS_MAX: Final = 4_000
+UNREADY_PARTITION_WAIT_MS_MAX: Final = 4_000
 """How long after `max_wait_ms` a fetch without records waits for partitions that are not ready."""
 OPENED_PER_TURN: Final = 100
 """How many partitions that are new to the session are opened in one turn of the loop."""
@@ -66,7 +66,7 @@ class PendingFetch:
 
     def __init__(
         self,
-        loaded: LoadedPartitions,
+        loaded: LoadedSharePartitions,
         session: ShareSession,
         request: ShareRequest,
         budget: ResponseBudget,
@@ -95,14 +95,14 @@ class PendingFetch:
         """Choose the partitions to read, and how recent the confirmation of their state must be."""
         session, access_version = self._session, (self._loaded.version, self._request.identity)
         follows_pause = self._began_ms - session.fetched_ms >= RECONFIRM_AFTER_FETCH_GAP_MS
-        age_ms_max = RECONFIRM_AFTER_FETCH_GAP_MS if follows_pause else CONFIRMATION_VALID_MS_MAX
+        age_ms_max = RECONFIRM_AFTER_FETCH_GAP_MS if follows_pause else STATE_CONFIRMATION_TTL_MS
         if follows_pause:
             self._confirmation_wait_ms = min(CONFIRMATION_WAIT_MS_MAX, self._request.max_wait_ms)
         is_confirmation_due = session.confirmed_ms <= self._began_ms - age_ms_max
         if is_confirmation_due:
             # Also confirm the partitions that are only halfway to being due. Otherwise they would
             # become due one by one, and each would cause a pass over all partitions.
-            age_ms_max = min(age_ms_max, CONFIRMATION_VALID_MS_MAX // 2)
+            age_ms_max = min(age_ms_max, STATE_CONFIRMATION_TTL_MS // 2)
         if is_all := is_confirmation_due or access_version != session.access_version:
             session.access_version, session.confirmed_ms = access_version, self._began_ms
         self.rank, session.add_to_fetch = next(_arrival_order_counter), self._watch
@@ -174,7 +174,7 @@ class PendingFetch:
                 self._end_confirmation_wait()
             return
         self._poll_partition(partition)
-        self._acquire_if_enough()
+        self._acquire_if_min_bytes_reached()
         if self._has_results:
             self.finish()
 
@@ -242,7 +242,7 @@ class PendingFetch:
         """
         part, remaining = remaining[:POLLED_PER_TURN], remaining[POLLED_PER_TURN:]
         self._poll_each(part)
-        self._acquire_if_enough()
+        self._acquire_if_min_bytes_reached()
         if self._is_done:
             return
         if self._has_records or not remaining:
@@ -302,7 +302,7 @@ class PendingFetch:
         partition.waiters.pop(self, None)
         entry.make_idle(partition)
 
-    def _acquire_if_enough(self) -> None:
+    def _acquire_if_min_bytes_reached(self) -> None:
         """Stop measuring and acquire records, once `min_bytes` are available or there is
         a result.
         """
@@ -329,7 +329,7 @@ class PendingFetch:
             unconfirmed or any(partition.is_reading for partition in self._open_partitions)
         ):
             self.finish()
-        elif self._extra_wait_ms < EXTRA_WAIT_MS_MAX:
+        elif self._extra_wait_ms < UNREADY_PARTITION_WAIT_MS_MAX:
             delay_ms = min(self._extra_wait_ms + 2, 250)
             self._extra_wait_ms += delay_ms
             self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._on_timeout)

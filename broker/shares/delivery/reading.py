@@ -21,16 +21,16 @@ from ottla.core.configs.group_configs import reset_duration_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
 from storage.errors import DamagedBatch
-from storage.segments.checking import CheckedSlice, SliceCheck, needs_check
+from storage.segments.checking import CheckedSlice, SliceCrcChecker, needs_crc_check
 from storage.segments.scan import SMALL_READ_BYTES
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from broker.shares.delivery.rules import ShareGroupRules
-    from broker.shares.delivery.runs import Span
+    from broker.shares.delivery.runs import OffsetSpan
     from storage.segments.slices import LogSlice
 
-BATCHES_MAX: Final = 1_000
+RESPONSE_BATCHES_MAX: Final = 1_000
 """The most batch headers that one response may read. Reading them takes about 2 ms."""
 DAMAGE_CHECK_BYTES_MAX: Final = 2 * 1024 * 1024
 """The most bytes of old batches that are checked for one response, because the check blocks the
@@ -55,7 +55,7 @@ class ResponseBudget:
     Once a range of acquired records reaches this size, it is closed at the end of the current
     batch.
     """
-    batches: int = BATCHES_MAX
+    batches: int = RESPONSE_BATCHES_MAX
     checked_bytes: int = DAMAGE_CHECK_BYTES_MAX
     """The bytes of old batches that may still be checked for damage."""
     is_response_empty: bool = True
@@ -72,11 +72,11 @@ class Batches:
     """The first batches of a slice. `positions` has the start of each, and the end of the last."""
 
     source: LogSlice
-    spans: list[Span]
+    spans: list[OffsetSpan]
     """For each batch: its base offset, its last offset, and whether it has records for consumers.
     """
     positions: list[int]
-    check: SliceCheck | None
+    check: SliceCrcChecker | None
 
     def slice_containing(self, first_offset: int, last_offset: int) -> LogSlice:
         """Return the whole batches that contain these offsets (inclusive)."""
@@ -105,7 +105,7 @@ class Batches:
             yield AcquiredRange(begin, last_offset, delivery_count)
 
 
-def readable_end(replica: Partition, rules: ShareGroupRules) -> int:
+def readable_end_offset(replica: Partition, rules: ShareGroupRules) -> int:
     """Return the offset below which the group may read (exclusive)."""
     return (
         replica.consumer_view.last_stable_offset if rules.committed_only else replica.high_watermark
@@ -121,7 +121,11 @@ def readable_bytes(
     )
     if log_slice is None:
         return 0
-    return log_slice.size if log_slice.end_offset >= readable_end(replica, rules) else budget.size
+    return (
+        log_slice.size
+        if log_slice.end_offset >= readable_end_offset(replica, rules)
+        else budget.size
+    )
 
 
 def read_batches(
@@ -141,10 +145,10 @@ def read_batches(
     )
     if source is None:
         return None
-    spans: list[Span] = []
+    spans: list[OffsetSpan] = []
     positions = [source.position]
     in_transactions: list[tuple[int, int]] = []  # (index in `spans`, producer id)
-    records, is_old = 0, needs_check(source)
+    records, is_old = 0, needs_crc_check(source)
     try:
         for position, header in source.headers():
             last_offset = header.base_offset + header.last_offset_delta
@@ -171,8 +175,8 @@ def read_batches(
     return Batches(source, spans, positions, check)
 
 
-def _verify_batches(replica: Partition, source: LogSlice, size: int) -> SliceCheck:
-    check = SliceCheck(source, size)
+def _verify_batches(replica: Partition, source: LogSlice, size: int) -> SliceCrcChecker:
+    check = SliceCrcChecker(source, size)
     try:
         while not check.is_done:
             if check.check_cached_piece() is None:
@@ -182,7 +186,9 @@ def _verify_batches(replica: Partition, source: LogSlice, size: int) -> SliceChe
     return check
 
 
-def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[int, int]]) -> None:
+def _mark_aborted(
+    replica: Partition, spans: list[OffsetSpan], candidates: list[tuple[int, int]]
+) -> None:
     """Mark the batches of aborted transactions as not for consumers.
 
     `candidates` are the transactional batches, as (index in `spans`, producer id).
@@ -198,7 +204,7 @@ def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[
             spans[index] = (base_offset, last_offset, False)
 
 
-def reset_offset(replica: Partition, rules: ShareGroupRules, timestamp_ms: int) -> int:
+def auto_offset_reset_offset(replica: Partition, rules: ShareGroupRules, timestamp_ms: int) -> int:
     """Return where a group without a start offset begins, by share.auto.offset.reset.
 
     Raises OFFSET_NOT_AVAILABLE if the high watermark of a new leader may still be too low

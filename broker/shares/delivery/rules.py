@@ -24,7 +24,7 @@ class ShareGroupRules:
     delivery_count_limit: int = 5
     """The most deliveries of a record (inclusive)."""
     in_flight_records_max: int = 2_000
-    may_renew: bool = True
+    allows_lock_renewal: bool = True
     has_dead_letters: bool = False
     committed_only: bool = False
     auto_offset_reset: str = "latest"
@@ -76,7 +76,7 @@ def group_rules(
             broker.record_locks_min,
             broker.record_locks_max,
         ),
-        may_renew=overrides.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
+        allows_lock_renewal=overrides.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
         has_dead_letters=has_dead_letters,
         committed_only=overrides.get(names.SHARE_ISOLATION_LEVEL) == "read_committed",
         auto_offset_reset=overrides.get(names.SHARE_AUTO_OFFSET_RESET, "latest"),

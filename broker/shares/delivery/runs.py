@@ -22,12 +22,12 @@ _get_last_offset: Final = attrgetter("last_offset")
 OVERSHOOT_RECORDS_MAX: Final = 10_000
 """How far a delivery may exceed its limits to end with a whole batch. It is the largest batch that
 librdkafka produces by default."""
-Span: TypeAlias = tuple[int, int, bool]
+OffsetSpan: TypeAlias = tuple[int, int, bool]
 """A range as (first offset, last offset, whether it is for consumers). Both ends are inclusive."""
 
 
 @dataclass(slots=True)
-class OffsetRun:
+class SameStateOffsetRange:
     """Consecutive offsets that are in the same state. Both offsets are inclusive."""
 
     first_offset: int
@@ -37,7 +37,7 @@ class OffsetRun:
     owner: Hashable = None
     """The member that has the lock. None unless the state is ACQUIRED."""
     expires_ms: int = 0
-    awaited_write: int | None = None
+    awaited_write_number: int | None = None
     """The number of the first write that contains this state. None once the state is stored."""
     cause: DeadLetterCause | None = None
     """Why the records are given up. It is None unless the state is ARCHIVING."""
@@ -51,45 +51,45 @@ class OffsetRun:
     def size(self) -> int:
         return self.last_offset - self.first_offset + 1
 
-    def has_same_state(self, other: OffsetRun) -> bool:
+    def has_same_state(self, other: SameStateOffsetRange) -> bool:
         return (
             self.state is other.state
             and self.delivery_count == other.delivery_count
             and self.expires_ms == other.expires_ms
-            and self.awaited_write == other.awaited_write
+            and self.awaited_write_number == other.awaited_write_number
             and self.owner == other.owner
             and self.cause is other.cause
         )
 
 
-class OffsetRuns:
+class SameStateOffsetRanges:
     """Runs that cover [`start_offset`, `end_offset`) in order, without holes or overlaps."""
 
     __slots__ = ("_runs", "end_offset", "start_offset")
 
     def __init__(self, start_offset: int) -> None:
-        self._runs: list[OffsetRun] = []
+        self._runs: list[SameStateOffsetRange] = []
         self.start_offset = self.end_offset = start_offset
 
-    def __iter__(self) -> Iterator[OffsetRun]:
+    def __iter__(self) -> Iterator[SameStateOffsetRange]:
         return iter(self._runs)
 
     def __len__(self) -> int:
         return len(self._runs)
 
-    def extend_to(self, last_offset: int) -> OffsetRun:
+    def extend_to(self, last_offset: int) -> SameStateOffsetRange:
         """Append and return a run of available offsets that were never delivered."""
-        run = OffsetRun(self.end_offset, last_offset)
+        run = SameStateOffsetRange(self.end_offset, last_offset)
         self._runs.append(run)
         self.end_offset = last_offset + 1
         return run
 
-    def overlapping(self, first_offset: int, last_offset: int) -> list[OffsetRun]:
+    def overlapping(self, first_offset: int, last_offset: int) -> list[SameStateOffsetRange]:
         runs = self._runs
         begin = bisect_left(runs, first_offset, key=_get_last_offset)
         return runs[begin : bisect_right(runs, last_offset, begin, key=_get_first_offset)]
 
-    def split_range(self, first_offset: int, last_offset: int) -> list[OffsetRun]:
+    def split_range(self, first_offset: int, last_offset: int) -> list[SameStateOffsetRange]:
         """Split the runs at both ends of a range, and return those inside it."""
         begin = self._split(first_offset)
         return self._runs[begin : self._split(last_offset + 1)]
@@ -116,14 +116,14 @@ class OffsetRuns:
         if position == len(runs) or runs[position].first_offset >= offset:
             return position
         run = runs[position]
-        upper = OffsetRun(
+        upper = SameStateOffsetRange(
             offset,
             run.last_offset,
             run.state,
             run.delivery_count,
             run.owner,
             run.expires_ms,
-            run.awaited_write,
+            run.awaited_write_number,
             run.cause,
             run.size_when_suspected_poison,
         )
@@ -133,7 +133,7 @@ class OffsetRuns:
 
 
 def choose_spans(
-    batches: Iterable[Span],
+    batches: Iterable[OffsetSpan],
     offset: int,
     *,
     records_max: int,
@@ -141,14 +141,14 @@ def choose_spans(
     new_offset: int,
     new_records_max: int,
     is_strict: bool,
-) -> list[Span]:
+) -> list[OffsetSpan]:
     """Return spans without holes from `offset` on. Offsets between batches are not for consumers.
 
     The spans end after `records_max` offsets for consumers at or above `counted_offset`, or after
     `new_records_max` of them at or above `new_offset`. Unless `is_strict`, they continue to the end
     of that batch.
     """
-    spans: list[Span] = []
+    spans: list[OffsetSpan] = []
     overshoot = 0 if is_strict else OVERSHOOT_RECORDS_MAX
     for base_offset, last_offset, is_deliverable in batches:
         if last_offset < offset:
@@ -171,7 +171,9 @@ def choose_spans(
     return spans
 
 
-def _append(spans: list[Span], first_offset: int, last_offset: int, is_deliverable: bool) -> None:
+def _append(
+    spans: list[OffsetSpan], first_offset: int, last_offset: int, is_deliverable: bool
+) -> None:
     if spans and spans[-1][2] == is_deliverable:
         first_offset = spans.pop()[0]
     spans.append((first_offset, last_offset, is_deliverable))

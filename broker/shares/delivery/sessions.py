@@ -15,15 +15,15 @@ from typing import Final, NamedTuple, TypeAlias
 
 from broker.ports import fair_share
 from broker.shares.delivery.acknowledgements import AcknowledgementBatch
-from broker.shares.delivery.partition import Delivery, SharePartition
+from broker.shares.delivery.partition import AcquiredBatches, SharePartition
 from broker.shares.delivery.reading import ResponseBudget
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.memory import BufferKind, budget
 
-OPENING_EPOCH: Final = 0
-CLOSING_EPOCH: Final = -1
+OPEN_SESSION_EPOCH: Final = 0
+CLOSE_SESSION_EPOCH: Final = -1
 _MEMORY_BYTES_PER_PARTITION: Final = 400
 _EPOCH_MAX: Final = 2**31 - 1
 
@@ -52,7 +52,7 @@ class SessionPartition:
     `wake`.
     """
 
-    key: ShareKey
+    key: SharePartitionKey
     session: ShareSession = field(repr=False)
     rank: int
     """The place in the session's order. A partition with a lower rank is served first."""
@@ -99,7 +99,7 @@ class ShareSession:
     owner: str = ""
     """The user or client address whose limits this session counts against."""
     next_session_epoch: int = 1
-    partitions: dict[ShareKey, SessionPartition] = field(default_factory=dict)
+    partitions: dict[SharePartitionKey, SessionPartition] = field(default_factory=dict)
     changed: dict[SessionPartition, None] = field(default_factory=dict)
     """The partitions that are not idle, as an ordered set."""
     ranks: Iterator[int] = field(default_factory=count)
@@ -164,8 +164,8 @@ class ShareSessions:
         member: Member,
         connection_id: str,
         session_epoch: int,
-        added: Collection[ShareKey] = (),
-        forgotten: Collection[ShareKey] = (),
+        added: Collection[SharePartitionKey] = (),
+        forgotten: Collection[SharePartitionKey] = (),
         owner: str = "",
     ) -> ShareSession:
         """Apply a request to its session. After the closing epoch, the caller calls `remove`.
@@ -174,7 +174,7 @@ class ShareSessions:
         """
         session = self._sessions.get(member)
         if session is None:
-            if session_epoch != OPENING_EPOCH:
+            if session_epoch != OPEN_SESSION_EPOCH:
                 raise ProtocolError(ErrorCode.SHARE_SESSION_NOT_FOUND)
             if len(self._sessions) >= self._sessions_max:
                 raise ProtocolError(
@@ -183,14 +183,14 @@ class ShareSessions:
                     "group.share.max.share.sessions",
                 )
             session = ShareSession(member, connection_id, owner)
-        elif session_epoch == CLOSING_EPOCH:
+        elif session_epoch == CLOSE_SESSION_EPOCH:
             return session
-        elif session_epoch not in (OPENING_EPOCH, session.next_session_epoch):
+        elif session_epoch not in (OPEN_SESSION_EPOCH, session.next_session_epoch):
             raise ProtocolError(
                 ErrorCode.INVALID_SHARE_SESSION_EPOCH,
                 f"expected share session epoch {session.next_session_epoch}, not {session_epoch}",
             )
-        partitions = {} if session_epoch == OPENING_EPOCH else session.partitions
+        partitions = {} if session_epoch == OPEN_SESSION_EPOCH else session.partitions
         group_id = session.member.group_id  # one copy for all keys: it may have 32 KiB
         keys = [key._replace(group_id=group_id) for key in added if key not in partitions]
         new = {key: SessionPartition(key, session, next(session.ranks)) for key in keys}
@@ -201,7 +201,7 @@ class ShareSessions:
         self._set_partitions(session, partitions)
         session.next_session_epoch = session_epoch % _EPOCH_MAX + 1
         if session.connection_id != connection_id:
-            self._unbind(session)
+            self._detach_from_connection(session)
             session.connection_id = connection_id
         if member not in self._holders:
             self._holders.add(member, owner)
@@ -212,10 +212,10 @@ class ShareSessions:
         del self._sessions[session.member]
         self._holders.discard(session.member)
         self._set_partitions(session, {})
-        self._unbind(session)
+        self._detach_from_connection(session)
 
     def _set_partitions(
-        self, session: ShareSession, partitions: dict[ShareKey, SessionPartition]
+        self, session: ShareSession, partitions: dict[SharePartitionKey, SessionPartition]
     ) -> None:
         """Replace the session's partitions.
 
@@ -240,7 +240,7 @@ class ShareSessions:
         session.partitions = partitions
         self._partitions.add(session.owner, added)
 
-    def _unbind(self, session: ShareSession) -> None:
+    def _detach_from_connection(self, session: ShareSession) -> None:
         """Remove the session from the sessions of its connection."""
         connection_sessions = self._by_connection[session.connection_id]
         del connection_sessions[session.member]
@@ -255,15 +255,17 @@ class ShareRequest:
     member: Member
     connection_id: str
     session_epoch: int
-    partitions: Mapping[ShareKey, Sequence[AcknowledgementBatch]] = field(default_factory=dict)
+    partitions: Mapping[SharePartitionKey, Sequence[AcknowledgementBatch]] = field(
+        default_factory=dict
+    )
     """The partitions with their acknowledgements. A fetch also adds them to its session."""
     has_renewals: bool = False
     check_topic: Callable[[Uuid], None] | None = None
     """Raises ProtocolError if the client may not read a topic."""
-    check_leader: Callable[[ShareKey], None] | None = None
+    check_leader: Callable[[SharePartitionKey], None] | None = None
     """Raises ProtocolError if this broker may have been replaced as the partition's leader."""
     budget: ResponseBudget | None = None
-    forgotten: Collection[ShareKey] = ()
+    forgotten: Collection[SharePartitionKey] = ()
     min_bytes: int = 1
     max_wait_ms: int = 0
     owner: str = ""
@@ -277,9 +279,9 @@ class ShareRequest:
 class PartitionResult:
     """What the response reports about one partition."""
 
-    delivery: Delivery | None = None
+    delivery: AcquiredBatches | None = None
     fetch_error: ProtocolError | None = None
     acknowledge_error: ProtocolError | None = None
 
 
-PartitionResults: TypeAlias = dict[ShareKey, PartitionResult]
+PartitionResults: TypeAlias = dict[SharePartitionKey, PartitionResult]

@@ -1,8 +1,8 @@
 """Loads a share partition's state from the share coordinator, and stores its changes there.
 
 A *share partition* is one partition as one share group (KIP-932) consumes it. Its leader keeps the
-delivery state in memory, in a `ShareMachine` (the *machine*). The share coordinator keeps the
-durable copy.
+delivery state in memory, in a `ShareDeliveryMachine` (the *machine*). The share coordinator keeps
+the durable copy.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ import logging
 from collections.abc import Callable
 from typing import Final, Protocol, TypeAlias
 
-from broker.shares.delivery.machine import ShareMachine
-from broker.shares.state.interfaces import ShareKey, ShareState, ShareStates
+from broker.shares.delivery.machine import ShareDeliveryMachine
+from broker.shares.state.interfaces import SharePartitionKey, ShareState, ShareStates
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
 
 RETRY_MS: Final = 100
-_TEMPORARY_CODES: Final = frozenset(
+_RETRIABLE_ERROR_CODES: Final = frozenset(
     {
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
         ErrorCode.OFFSET_NOT_AVAILABLE,
@@ -28,19 +28,19 @@ _TEMPORARY_CODES: Final = frozenset(
     }
 )
 
-OnStored: TypeAlias = Callable[[ProtocolError | None], None]
+OnStoredCallback: TypeAlias = Callable[[ProtocolError | None], None]
 """Receives None once a change is stored. After an error, the change may be stored or not."""
 
 
 class StateListener(Protocol):
-    """The methods of the share partition that `StoredState` calls."""
+    """The methods of the share partition that `ShareStatePersister` calls."""
 
-    async def create_machine(self, state: ShareState) -> ShareMachine: ...
+    async def create_machine(self, state: ShareState) -> ShareDeliveryMachine: ...
     def on_confirmed(self) -> None: ...
     def on_discarded(self) -> None: ...
 
 
-class StoredState:
+class ShareStatePersister:
     """Keeps a machine and its stored state in step.
 
     Reads and writes are numbered *rounds*, and one round is in flight at a time. A write contains
@@ -48,8 +48,10 @@ class StoredState:
     began.
     """
 
-    def __init__(self, key: ShareKey, leader_epoch: int, states: ShareStates, clock: Clock) -> None:
-        self.machine: ShareMachine | None = None
+    def __init__(
+        self, key: SharePartitionKey, leader_epoch: int, states: ShareStates, clock: Clock
+    ) -> None:
+        self.machine: ShareDeliveryMachine | None = None
         self.confirmed_round = 0
         """The last round that succeeded. 0 until the machine's start offset is stored."""
         self.confirmed_ms = clock.now_ms()
@@ -60,8 +62,8 @@ class StoredState:
         self._state_epoch = 0
         self._round = 0
         self._round_requested = asyncio.Event()
-        self._in_this_round: list[OnStored] = []
-        self._in_next_round: list[OnStored] = []
+        self._in_this_round: list[OnStoredCallback] = []
+        self._in_next_round: list[OnStoredCallback] = []
 
     @property
     def is_settled(self) -> bool:
@@ -70,7 +72,7 @@ class StoredState:
             self.confirmed_round == self._round and not self._round_requested.is_set()
         )
 
-    def request_round(self, on_stored: OnStored | None = None) -> int:
+    def request_round(self, on_stored: OnStoredCallback | None = None) -> int:
         """Request another round, and return its number. `on_stored` needs a loaded machine."""
         if on_stored is not None:
             self._in_next_round.append(on_stored)
@@ -101,7 +103,7 @@ class StoredState:
                     self.machine, self.confirmed_round = None, 0
                     user.on_discarded()
                     self.fail_waiting(_to_client_error(error))
-                elif error.code in _TEMPORARY_CODES:
+                elif error.code in _RETRIABLE_ERROR_CODES:
                     self.fail_waiting(error)
                     await asyncio.sleep(RETRY_MS / 1000)
                 else:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from enum import Enum
 
-from broker.coordinators.groups.modern.group import ModernGroup
+from broker.coordinators.groups.modern.group import ServerAssignedGroup
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
     MemberRecord,
@@ -20,9 +20,9 @@ from broker.coordinators.groups.requests import CommitRequest
 from broker.shares.groups.records import (
     SHARE,
     CurrentAssignment,
+    StatePartitionMetadataRecord,
     StoredMember,
     StoredTopics,
-    TopicsRecord,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -35,7 +35,7 @@ class ShareGroupState(Enum):
     STABLE = "Stable"
 
 
-class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment]):
+class ShareGroup(ServerAssignedGroup[StoredMember, tuple[Uuid, int], CurrentAssignment]):
     """One share group. It has no committed offsets, and never expires."""
 
     __slots__ = ("topics", "view_version", "waiting_since_ms", "work_due_ms")
@@ -60,7 +60,7 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         super().replay(record)
-        if isinstance(record, TopicsRecord):
+        if isinstance(record, StatePartitionMetadataRecord):
             self.topics = record.value or {}
             self.view_version = None
         elif isinstance(record, MemberRecord) and not self.members:
@@ -78,12 +78,16 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
     def stored_topics(self) -> list[tuple[str, Uuid]]:
         return [(topic.name, topic_id) for topic_id, topic in self.topics.items()]
 
-    def forget_topics(self, deleted: Container[Uuid]) -> list[TopicsRecord]:
+    def forget_topics(self, deleted: Container[Uuid]) -> list[StatePartitionMetadataRecord]:
         """Return the record that removes the deleted topics from `topics`, if it has any
         of them.
         """
         kept = {i: topic for i, topic in self.topics.items() if i not in deleted}
-        return [] if len(kept) == len(self.topics) else [TopicsRecord(self.group_id, kept)]
+        return (
+            []
+            if len(kept) == len(self.topics)
+            else [StatePartitionMetadataRecord(self.group_id, kept)]
+        )
 
     # ---- committed offsets
 
@@ -115,7 +119,7 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
         return super().is_gone and not self.topics
 
     def _kind_specific_tombstones(self) -> list[ModernRecord]:
-        return [self.target_epoch_record(None), TopicsRecord(self.group_id, None)]
+        return [self.target_epoch_record(None), StatePartitionMetadataRecord(self.group_id, None)]
 
 
 def subscribed_names(members: Iterable[StoredMember]) -> frozenset[str]:

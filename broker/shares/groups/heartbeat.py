@@ -17,23 +17,23 @@ from zlib import crc32
 
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
-    JOIN_EPOCH,
+    JOIN_MEMBER_EPOCH,
     pregroup_by_topic,
     yield_before_join_or_leave,
 )
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
-    StoredEpoch,
+    StoredGroupEpoch,
     TopicPartitions,
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from broker.shares.groups.assignor import assign
 from broker.shares.groups.group import ShareGroup, subscribed_names
 from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
-from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_planned_topics
+from broker.shares.groups.state_plans import REINITIALIZE_INTERVAL_MS, with_planned_topics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
@@ -46,7 +46,7 @@ def decide_heartbeat(
     group: ShareGroup,
     request: ShareHeartbeat,
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> ShareHeartbeatResult:
     """Respond to a member that joins or stays.
@@ -72,7 +72,7 @@ def decide_heartbeat(
         metadata_hash = crc32(repr(topics).encode()) + 1
         if is_changed or metadata_hash != group.stored.metadata_hash:
             group_epoch += 1
-            turn.append(group.epoch_record(StoredEpoch(group_epoch, metadata_hash)))
+            turn.append(group.epoch_record(StoredGroupEpoch(group_epoch, metadata_hash)))
     if member != previous_member:
         turn.append(group.member_record(member_id, member))
     targets = group.targets
@@ -86,7 +86,7 @@ def decide_heartbeat(
         current = CurrentAssignment(
             target_epoch, former.member_epoch, targets.get(member_id, NO_PARTITIONS)
         )
-        turn.append(group.current_record(member_id, current))
+        turn.append(group.current_assignment_record(member_id, current))
     group.sessions[member_id] = now_ms + settings.share_session_timeout_ms
     # Omit the assignment only if the member is known to have it. A client that lost a response
     # sends its topics again, or its previous epoch.
@@ -103,11 +103,13 @@ def decide_heartbeat(
         target_epoch,
         interval_ms,
         None if member_has_assignment else current.assigned,
-        is_work_due=group.work_due_ms <= now_ms,
+        needs_state_planning=group.work_due_ms <= now_ms,
     )
 
 
-def remove_members(group: ShareGroup, member_ids: Iterable[str], turn: Turn[Record]) -> None:
+def remove_members(
+    group: ShareGroup, member_ids: Iterable[str], turn: DecisionEffects[Record]
+) -> None:
     """Remove members. The next heartbeat of any other member computes a new target."""
     yield_before_join_or_leave()
     turn.records += [group.next_epoch_record(), *group.member_tombstones(member_ids)]
@@ -116,11 +118,15 @@ def remove_members(group: ShareGroup, member_ids: Iterable[str], turn: Turn[Reco
 def _check_member(group: ShareGroup, request: ShareHeartbeat, settings: GroupSettings) -> None:
     if request.member_id in group.members:
         current = group.current(request.member_id)
-        if request.member_epoch not in (JOIN_EPOCH, current.member_epoch, current.previous_epoch):
+        if request.member_epoch not in (
+            JOIN_MEMBER_EPOCH,
+            current.member_epoch,
+            current.previous_epoch,
+        ):
             raise ProtocolError(
                 ErrorCode.FENCED_MEMBER_EPOCH, f"the member is in epoch {current.member_epoch}"
             )
-    elif request.member_epoch != JOIN_EPOCH:
+    elif request.member_epoch != JOIN_MEMBER_EPOCH:
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
     elif len(group.members) >= settings.share_max_size:
         raise ProtocolError(
@@ -170,14 +176,14 @@ def _assignable_topics(
     for name in sorted(view.topics.keys() & names):
         topic_id, count = view.topics[name]
         stored = group.topics.get(topic_id)
-        initialized_count = 0 if stored is None else stored.initialized_count
+        initialized_count = 0 if stored is None else stored.initialized_partition_count
         is_waiting |= initialized_count < count
         if initialized_count:
             topics[name] = topic_id, initialized_count
     if is_waiting and group.waiting_since_ms is None:
         group.waiting_since_ms = group.work_due_ms = now_ms
     elif not is_waiting and group.waiting_since_ms is not None:
-        group.waiting_since_ms, group.work_due_ms = None, now_ms + CHECK_INTERVAL_MS
+        group.waiting_since_ms, group.work_due_ms = None, now_ms + REINITIALIZE_INTERVAL_MS
     group.view_version = view.version
     return topics
 
@@ -186,14 +192,14 @@ def _append_targets(
     group: ShareGroup,
     members: Mapping[str, StoredMember],
     topics: Mapping[str, tuple[Uuid, int]],
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
 ) -> dict[str, TopicPartitions]:
     """Compute all members' targets, and append a record for each target that has changed."""
     targets = assign({m: member.topics for m, member in members.items()}, topics, group.targets)
     for member_id, target in targets.items():
         if target != group.targets.get(member_id):
             targets[member_id] = pregroup_by_topic(target)
-            turn.append(group.target_record(member_id, targets[member_id]))
+            turn.append(group.target_assignment_record(member_id, targets[member_id]))
     return targets
 
 

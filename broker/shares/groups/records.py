@@ -14,13 +14,13 @@ from typing import Final, TypeAlias
 
 from broker.coordinators.groups.modern.records import (
     CurrentAssignmentRecord,
-    EpochRecord,
+    GroupEpochRecord,
+    GroupRecordCodec,
     MemberRecord,
     MemberState,
     ModernRecord,
-    Schema,
-    Schemas,
-    StoredEpoch,
+    RecordSchema,
+    StoredGroupEpoch,
     TargetAssignmentRecord,
     TargetEpochRecord,
     TopicPartitions,
@@ -89,23 +89,25 @@ class CurrentAssignment:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredTopic:
+class TopicStateInitialization:
     """Which partitions of a topic have a state at the share coordinator."""
 
     name: str
-    initialized_count: int = 0
+    initialized_partition_count: int = 0
     """The partitions below this index have a state, and may be assigned."""
-    planned_count: int = 0
-    """Only the partitions below this index may have a state. At least `initialized_count`."""
+    planned_partition_count: int = 0
+    """Only the partitions below this index may have a state. At least
+    `initialized_partition_count`.
+    """
     is_deleting: bool = False
-    """Whether the states are being deleted. `initialized_count` is then 0."""
+    """Whether the states are being deleted. `initialized_partition_count` is then 0."""
 
 
-StoredTopics: TypeAlias = Mapping[Uuid, StoredTopic]
+StoredTopics: TypeAlias = Mapping[Uuid, TopicStateInitialization]
 
 
 @dataclass(frozen=True, slots=True)
-class TopicsRecord(ModernRecord):
+class StatePartitionMetadataRecord(ModernRecord):
     """The topics that have states for a group (Kafka's ShareGroupStatePartitionMetadata)."""
 
     group_id: str
@@ -113,36 +115,37 @@ class TopicsRecord(ModernRecord):
     kind: str = SHARE
 
 
-def _write_topics(topics: StoredTopics) -> ShareGroupStatePartitionMetadataValue:
+def _encode_state_topics(topics: StoredTopics) -> ShareGroupStatePartitionMetadataValue:
     initializing, initialized, deleting = [], [], []
     for topic_id, topic in topics.items():
-        if indexes := list(range(topic.initialized_count, topic.planned_count)):
+        if indexes := list(range(topic.initialized_partition_count, topic.planned_partition_count)):
             initializing.append(TopicPartitionsInfo(topic_id, topic.name, indexes))
-        if indexes := list(range(topic.initialized_count)):
+        if indexes := list(range(topic.initialized_partition_count)):
             initialized.append(TopicPartitionsInfo(topic_id, topic.name, indexes))
         if topic.is_deleting:
             deleting.append(TopicInfo(topic_id, topic.name))
     return ShareGroupStatePartitionMetadataValue(initializing, initialized, deleting)
 
 
-def _read_topics(value: ShareGroupStatePartitionMetadataValue) -> StoredTopics:
+def _decode_state_topics(value: ShareGroupStatePartitionMetadataValue) -> StoredTopics:
     topics = {
-        t.topic_id: StoredTopic(t.topic_name, is_deleting=True) for t in value.deleting_topics
+        t.topic_id: TopicStateInitialization(t.topic_name, is_deleting=True)
+        for t in value.deleting_topics
     }
     for listed in value.initialized_topics:
         count = len(listed.partitions)
-        topics[listed.topic_id] = StoredTopic(listed.topic_name, count, count)
+        topics[listed.topic_id] = TopicStateInitialization(listed.topic_name, count, count)
     for listed in value.initializing_topics:
-        topic = topics.get(listed.topic_id, StoredTopic(listed.topic_name))
-        count = topic.initialized_count + len(listed.partitions)
-        topics[listed.topic_id] = replace(topic, planned_count=count)
+        topic = topics.get(listed.topic_id, TopicStateInitialization(listed.topic_name))
+        count = topic.initialized_partition_count + len(listed.partitions)
+        topics[listed.topic_id] = replace(topic, planned_partition_count=count)
     return topics
 
 
-FORMAT: Final = Schemas(
+FORMAT: Final = GroupRecordCodec(
     SHARE,
     {
-        10: Schema(
+        10: RecordSchema(
             MemberRecord,
             ShareGroupMemberMetadataKey,
             ShareGroupMemberMetadataValue,
@@ -156,21 +159,21 @@ FORMAT: Final = Schemas(
                 tuple(value.subscribed_topic_names),
             ),
         ),
-        11: Schema(
-            EpochRecord,
+        11: RecordSchema(
+            GroupEpochRecord,
             ShareGroupMetadataKey,
             ShareGroupMetadataValue,
             lambda stored: ShareGroupMetadataValue(stored.group_epoch, stored.metadata_hash),
-            lambda value: StoredEpoch(value.epoch, value.metadata_hash),
+            lambda value: StoredGroupEpoch(value.epoch, value.metadata_hash),
         ),
-        12: Schema(
+        12: RecordSchema(
             TargetEpochRecord,
             ShareGroupTargetAssignmentMetadataKey,
             ShareGroupTargetAssignmentMetadataValue,
             ShareGroupTargetAssignmentMetadataValue,
             lambda value: value.assignment_epoch,
         ),
-        13: Schema(
+        13: RecordSchema(
             TargetAssignmentRecord,
             ShareGroupTargetAssignmentMemberKey,
             ShareGroupTargetAssignmentMemberValue,
@@ -179,7 +182,7 @@ FORMAT: Final = Schemas(
             ),
             lambda value: flatten_partitions(value.topic_partitions),
         ),
-        14: Schema(
+        14: RecordSchema(
             CurrentAssignmentRecord,
             ShareGroupCurrentMemberAssignmentKey,
             ShareGroupCurrentMemberAssignmentValue,
@@ -195,12 +198,12 @@ FORMAT: Final = Schemas(
                 flatten_partitions(value.assigned_partitions),
             ),
         ),
-        15: Schema(
-            TopicsRecord,
+        15: RecordSchema(
+            StatePartitionMetadataRecord,
             ShareGroupStatePartitionMetadataKey,
             ShareGroupStatePartitionMetadataValue,
-            _write_topics,
-            _read_topics,
+            _encode_state_topics,
+            _decode_state_topics,
         ),
     },
 )

@@ -1,8 +1,9 @@
 """The requests to the group coordinator that only share groups support, and their results.
 
 For each partition that a share group consumes, the share coordinator stores a delivery *state*.
-States are created and deleted in three steps. A `Plan...` request returns the needed `StateWork`,
-the caller performs that work at the share coordinator, and `FinishStateWork` records it as done.
+States are created and deleted in three steps. A `Plan...` request returns the needed
+`ShareStateChanges`, the caller performs that work at the share coordinator, and
+`FinishShareStateChanges` records it as done.
 """
 
 from __future__ import annotations
@@ -11,15 +12,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from broker.coordinators.groups.kind import KindRequest
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, LEAVE_EPOCH
+from broker.coordinators.groups.kind import KindSpecificRequest
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH, LEAVE_MEMBER_EPOCH
 from broker.coordinators.groups.modern.records import TopicPartitions
 from broker.coordinators.groups.stored import all_fit_in_record
 from broker.shares.groups.records import CurrentAssignment, StoredMember, StoredTopics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
-MEMBER_TOPICS_MAX: Final = 10_000
+TOPICS_PER_MEMBER_MAX: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +30,12 @@ class ShareHeartbeatResult:
     heartbeat_interval_ms: int
     assignment: TopicPartitions | None
     """The member's partitions, or None if the member knows them."""
-    is_work_due: bool = False
-    """Whether the caller must send `PlanStateWork`."""
+    needs_state_planning: bool = False
+    """Whether the caller must send `PlanShareStateChanges`."""
 
 
 @dataclass(frozen=True, slots=True)
-class ShareHeartbeat(KindRequest[ShareHeartbeatResult]):
+class ShareHeartbeat(KindSpecificRequest[ShareHeartbeatResult]):
     group_id: str
     member_id: str
     member_epoch: int
@@ -51,12 +52,12 @@ class ShareHeartbeat(KindRequest[ShareHeartbeatResult]):
         topics = self.topics or ()
         if not all(name.strip() for name in names):
             fault = "group id, member id and rack id must not be empty"
-        elif self.member_epoch < LEAVE_EPOCH:
+        elif self.member_epoch < LEAVE_MEMBER_EPOCH:
             fault = f"the member epoch must be at least -1, not {self.member_epoch}"
-        elif self.member_epoch == JOIN_EPOCH and not topics:
+        elif self.member_epoch == JOIN_MEMBER_EPOCH and not topics:
             fault = "a member must join with at least one topic"
-        elif len(topics) > MEMBER_TOPICS_MAX:
-            fault = f"a member may subscribe to at most {MEMBER_TOPICS_MAX} topics"
+        elif len(topics) > TOPICS_PER_MEMBER_MAX:
+            fault = f"a member may subscribe to at most {TOPICS_PER_MEMBER_MAX} topics"
         elif not all_fit_in_record([*names, self.client_id, *topics]):
             fault = "a name is longer than 32767 bytes"
         else:
@@ -74,7 +75,7 @@ class ShareGroupDescription:
 
 
 @dataclass(frozen=True, slots=True)
-class DescribeShareGroup(KindRequest[ShareGroupDescription]):
+class DescribeShareGroup(KindSpecificRequest[ShareGroupDescription]):
     """A request to describe a share group.
 
     It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.
@@ -84,7 +85,7 @@ class DescribeShareGroup(KindRequest[ShareGroupDescription]):
 
 
 @dataclass(frozen=True, slots=True)
-class ListTopics(KindRequest[StoredTopics]):
+class ListShareGroupTopics(KindSpecificRequest[StoredTopics]):
     """A request for a group's stored topics.
 
     The result is empty if the group does not exist or is of another kind.
@@ -94,7 +95,7 @@ class ListTopics(KindRequest[StoredTopics]):
 
 
 @dataclass(frozen=True, slots=True)
-class StateWork:
+class ShareStateChanges:
     """What the share coordinator must do for a group. All of it is safe to repeat."""
 
     deletions: Mapping[Uuid, range] = field(default_factory=dict)
@@ -109,14 +110,14 @@ class StateWork:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanStateWork(KindRequest[StateWork]):
+class PlanShareStateChanges(KindSpecificRequest[ShareStateChanges]):
     """Plan the next step towards a state for every subscribed partition."""
 
     group_id: str
 
 
 @dataclass(frozen=True, slots=True)
-class PlanReset(KindRequest[StateWork]):
+class PlanOffsetReset(KindSpecificRequest[ShareStateChanges]):
     """Prepare new start offsets in `topics`. Creates the group if it does not exist.
 
     Raises NON_EMPTY_GROUP, or GROUP_ID_NOT_FOUND if the group is of another kind.
@@ -127,7 +128,7 @@ class PlanReset(KindRequest[StateWork]):
 
 
 @dataclass(frozen=True, slots=True)
-class PlanDeletion(KindRequest[StateWork]):
+class PlanStateDeletion(KindSpecificRequest[ShareStateChanges]):
     """Mark the states of topics as deleted. Raises NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND."""
 
     group_id: str
@@ -136,8 +137,8 @@ class PlanDeletion(KindRequest[StateWork]):
 
 
 @dataclass(frozen=True, slots=True)
-class FinishStateWork(KindRequest[None]):
+class FinishShareStateChanges(KindSpecificRequest[None]):
     """Record that the share coordinator has committed all of `work`."""
 
     group_id: str
-    work: StateWork
+    work: ShareStateChanges

@@ -14,19 +14,19 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, Protocol, TypeVar
 
-from broker.coordinators.groups.kind import KindRequest, TopicsView
-from broker.coordinators.groups.modern.group import JOIN_EPOCH
+from broker.coordinators.groups.kind import KindSpecificRequest, TopicsView
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH
 from broker.shares.groups.requests import (
-    FinishStateWork,
-    ListTopics,
-    PlanDeletion,
-    PlanReset,
-    PlanStateWork,
+    FinishShareStateChanges,
+    ListShareGroupTopics,
+    PlanOffsetReset,
+    PlanShareStateChanges,
+    PlanStateDeletion,
     ShareHeartbeat,
     ShareHeartbeatResult,
-    StateWork,
+    ShareStateChanges,
 )
-from broker.shares.state.interfaces import ShareKey, ShareState, ShareStates
+from broker.shares.state.interfaces import SharePartitionKey, ShareState, ShareStates
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced, run_coroutine
@@ -39,11 +39,11 @@ FIRST_STATE_EPOCH: Final = 0
 """The state epoch of a first initialization. It is below the epoch of every reset, so a repeated or
 delayed initialization replaces no state.
 """
-CALLS_MAX: Final = 100
+IN_FLIGHT_CALLS_MAX: Final = 100
 """The most calls to the share coordinator that one request or job has in flight."""
 
 
-class GroupJobs:
+class PerGroupJobQueue:
     """Runs at most one job for each share group, so that the calls of two jobs never interleave."""
 
     def __init__(self) -> None:
@@ -91,10 +91,10 @@ class GroupJobs:
         return task
 
 
-class Groups(Protocol):
+class GroupCoordinatorLike(Protocol):
     """The part of GroupCoordinator that this module needs."""
 
-    def ask(self, request: KindRequest[ResultT]) -> asyncio.Future[ResultT]: ...
+    def ask(self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]: ...
 
     def topics_view(self) -> TopicsView: ...
 
@@ -109,10 +109,10 @@ class ShareGroups:
     All methods may raise the errors of both coordinators.
     """
 
-    def __init__(self, groups: Groups, states: ShareStates) -> None:
+    def __init__(self, groups: GroupCoordinatorLike, states: ShareStates) -> None:
         self._groups = groups
         self._states = states
-        self.jobs = GroupJobs()
+        self.jobs = PerGroupJobQueue()
         self._closed_to_joins: set[str] = set()
         """The groups whose states a tool is changing.
 
@@ -123,7 +123,7 @@ class ShareGroups:
 
     def heartbeat(self, request: ShareHeartbeat) -> asyncio.Future[ShareHeartbeatResult]:
         """Decide a heartbeat at once. The response does not wait for the share coordinator."""
-        if request.member_epoch == JOIN_EPOCH and request.group_id in self._closed_to_joins:
+        if request.member_epoch == JOIN_MEMBER_EPOCH and request.group_id in self._closed_to_joins:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the offsets of the group are being changed"
             )
@@ -132,12 +132,18 @@ class ShareGroups:
         return future
 
     def _on_heartbeat(self, group_id: str, future: asyncio.Future[ShareHeartbeatResult]) -> None:
-        if not future.cancelled() and future.exception() is None and future.result().is_work_due:
+        if (
+            not future.cancelled()
+            and future.exception() is None
+            and future.result().needs_state_planning
+        ):
             self.jobs.start_if_idle(group_id, partial(self._initialize_states, group_id))
 
     async def _initialize_states(self, group_id: str) -> None:
         try:
-            await self._execute_work(group_id, await self._groups.ask(PlanStateWork(group_id)))
+            await self._execute_state_changes(
+                group_id, await self._groups.ask(PlanShareStateChanges(group_id))
+            )
         except ProtocolError as error:
             logger.warning(
                 "share group %s cannot initialize its partitions yet: %s", group_id, error
@@ -147,13 +153,13 @@ class ShareGroups:
 
     async def read_states(
         self, group_id: str, is_wanted: Callable[[str, int], bool]
-    ) -> dict[ShareKey, ShareState]:
+    ) -> dict[SharePartitionKey, ShareState]:
         """Return the group's states. `is_wanted` selects them by topic name and partition."""
-        topics = await self._groups.ask(ListTopics(group_id))
+        topics = await self._groups.ask(ListShareGroupTopics(group_id))
         keys = (
-            ShareKey(group_id, topic_id, index)
+            SharePartitionKey(group_id, topic_id, index)
             for topic_id, topic in topics.items()
-            for index in paced(range(topic.initialized_count))
+            for index in paced(range(topic.initialized_partition_count))
             if is_wanted(topic.name, index)
         )
         states = await _call_for_each_key(
@@ -161,20 +167,24 @@ class ShareGroups:
         )
         return {key: state for key, state in states.items() if state is not None}
 
-    async def reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
+    async def reset(
+        self, group_id: str, start_offsets: Mapping[SharePartitionKey, int | None]
+    ) -> None:
         """Replace states with empty ones. With None, share.auto.offset.reset decides again.
 
-        Raises the errors of `PlanReset`. After an error, some partitions may have been reset.
+        Raises the errors of `PlanOffsetReset`. After an error, some partitions may have been reset.
         """
         await self._run_admin_job(group_id, partial(self._reset, group_id, start_offsets))
 
-    async def _reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
+    async def _reset(
+        self, group_id: str, start_offsets: Mapping[SharePartitionKey, int | None]
+    ) -> None:
         names = self._groups.topics_view().names
         topics = frozenset(names[key.topic_id] for key in start_offsets if key.topic_id in names)
-        work = StateWork()
+        work = ShareStateChanges()
         while work.reset_epoch is None:  # twice if a deletion is unfinished
-            work = await self._groups.ask(PlanReset(group_id, topics))
-            await self._execute_work(group_id, work)
+            work = await self._groups.ask(PlanOffsetReset(group_id, topics))
+            await self._execute_state_changes(group_id, work)
         # A delayed reset of a deleted group with the same id may have left a higher state epoch.
         stored = await _call_for_each_key(self._states.read_summary, start_offsets)
         state_epoch = max([work.reset_epoch, *(s.state_epoch + 1 for s in stored.values() if s)])
@@ -185,7 +195,7 @@ class ShareGroups:
     async def delete_offsets(self, group_id: str, topic_ids: frozenset[Uuid]) -> set[Uuid]:
         """Delete the states of topics, and return the topics that had some.
 
-        Raises the errors of `PlanDeletion`.
+        Raises the errors of `PlanStateDeletion`.
         """
         return await self._run_admin_job(
             group_id, partial(self._delete_states, group_id, topic_ids)
@@ -201,8 +211,8 @@ class ShareGroups:
         await self._run_admin_job(group_id, job)
 
     async def _delete_states(self, group_id: str, topic_ids: frozenset[Uuid] | None) -> set[Uuid]:
-        work = await self._groups.ask(PlanDeletion(group_id, topic_ids))
-        await self._execute_work(group_id, work)
+        work = await self._groups.ask(PlanStateDeletion(group_id, topic_ids))
+        await self._execute_state_changes(group_id, work)
         return set(work.deletions)
 
     async def _run_admin_job(
@@ -221,33 +231,35 @@ class ShareGroups:
 
     # ---- the share coordinator
 
-    async def _execute_work(self, group_id: str, work: StateWork) -> None:
+    async def _execute_state_changes(self, group_id: str, work: ShareStateChanges) -> None:
         """Delete and initialize the planned states, and then record the work as done."""
 
-        def initialize(key: ShareKey) -> asyncio.Future[None]:
+        def initialize(key: SharePartitionKey) -> asyncio.Future[None]:
             _, start_offset = work.initializations[key.topic_id]
             return self._states.initialize(key, FIRST_STATE_EPOCH, start_offset)
 
-        def keys(topics: Mapping[Uuid, range]) -> Iterable[ShareKey]:
-            return (ShareKey(group_id, t, i) for t, indexes in topics.items() for i in indexes)
+        def keys(topics: Mapping[Uuid, range]) -> Iterable[SharePartitionKey]:
+            return (
+                SharePartitionKey(group_id, t, i) for t, indexes in topics.items() for i in indexes
+            )
 
         needed = {topic_id: indexes for topic_id, (indexes, _) in work.initializations.items()}
         await _call_for_each_key(
             self._states.delete, keys(work.deletions), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
         await _call_for_each_key(initialize, keys(needed), ErrorCode.FENCED_STATE_EPOCH)
-        await self._groups.ask(FinishStateWork(group_id, work))
+        await self._groups.ask(FinishShareStateChanges(group_id, work))
 
 
 async def _call_for_each_key(
-    method: Callable[[ShareKey], asyncio.Future[ResultT]],
-    keys: Iterable[ShareKey],
+    method: Callable[[SharePartitionKey], asyncio.Future[ResultT]],
+    keys: Iterable[SharePartitionKey],
     harmless: ErrorCode | None = None,
-) -> dict[ShareKey, ResultT]:
+) -> dict[SharePartitionKey, ResultT]:
     """Call `method` for each key. Raises any error but `harmless`, once no call is in flight."""
     results = {}
     remaining = iter(keys)
-    while chunk := list(islice(remaining, CALLS_MAX)):
+    while chunk := list(islice(remaining, IN_FLIGHT_CALLS_MAX)):
         outcomes = await asyncio.gather(*map(method, chunk), return_exceptions=True)
         for key, outcome in zip(chunk, outcomes, strict=True):
             if not isinstance(outcome, BaseException):

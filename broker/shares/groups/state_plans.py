@@ -24,27 +24,31 @@ from broker.coordinators.groups.modern.records import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from broker.shares.groups.group import ShareGroup
-from broker.shares.groups.records import StoredTopic, StoredTopics, TopicsRecord
-from broker.shares.groups.requests import StateWork
+from broker.shares.groups.records import (
+    StatePartitionMetadataRecord,
+    StoredTopics,
+    TopicStateInitialization,
+)
+from broker.shares.groups.requests import ShareStateChanges
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
 RETRY_MS_MAX: Final = 2_000
-CHECK_INTERVAL_MS: Final = 60_000
+REINITIALIZE_INTERVAL_MS: Final = 60_000
 """How often a group with members initializes all its partitions again. That changes nothing unless
 a state is missing, for example after a delayed deletion from a former coordinator."""
 
 
-def plan_work(
-    group: ShareGroup, view: TopicsView, turn: Turn[Record], settings: GroupSettings
-) -> StateWork:
+def plan_state_changes(
+    group: ShareGroup, view: TopicsView, turn: DecisionEffects[Record], settings: GroupSettings
+) -> ShareStateChanges:
     """Plan the next step for the subscribed topics. Unfinished deletions come first."""
     now_ms = turn.moment.now_ms
     if group.waiting_since_ms is None:
-        group.work_due_ms = now_ms + CHECK_INTERVAL_MS
+        group.work_due_ms = now_ms + REINITIALIZE_INTERVAL_MS
     else:
         group.work_due_ms = now_ms + min(now_ms - group.waiting_since_ms, RETRY_MS_MAX)
     if _deletions(group.topics):
@@ -52,16 +56,16 @@ def plan_work(
     names = group.topics_in_use()
     topics = with_planned_topics(group.topics, names, view, settings)
     _append_plan(group, group.group_epoch, topics, turn)
-    return StateWork(initializations=_initializations(topics, names, view))
+    return ShareStateChanges(initializations=_initializations(topics, names, view))
 
 
 def plan_reset(
     group: ShareGroup,
     names: frozenset[str],
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
-) -> StateWork:
+) -> ShareStateChanges:
     """Plan a state for all partitions of the topics `names`.
 
     If deletions are unfinished, plan only those.
@@ -71,26 +75,34 @@ def plan_reset(
     topics = with_planned_topics(group.topics, names, view, settings, is_reset=True)
     reset_epoch = group.group_epoch + 1
     _append_plan(group, reset_epoch, topics, turn)
-    return StateWork(initializations=_initializations(topics, names, view), reset_epoch=reset_epoch)
+    return ShareStateChanges(
+        initializations=_initializations(topics, names, view), reset_epoch=reset_epoch
+    )
 
 
-def plan_deletion(group: ShareGroup, topic_ids: Iterable[Uuid], turn: Turn[Record]) -> StateWork:
+def plan_deletion(
+    group: ShareGroup, topic_ids: Iterable[Uuid], turn: DecisionEffects[Record]
+) -> ShareStateChanges:
     """Plan to delete the states of `topic_ids`, together with the unfinished deletions."""
     topics = dict(group.topics)
     for topic_id in paced(topics.keys() & topic_ids):
-        topics[topic_id] = replace(topics[topic_id], initialized_count=0, is_deleting=True)
+        topics[topic_id] = replace(
+            topics[topic_id], initialized_partition_count=0, is_deleting=True
+        )
     _append_plan(group, group.group_epoch, topics, turn)
-    return StateWork(deletions=_deletions(topics))
+    return ShareStateChanges(deletions=_deletions(topics))
 
 
-def finish_work(group: ShareGroup, work: StateWork, turn: Turn[Record]) -> None:
+def record_finished_changes(
+    group: ShareGroup, work: ShareStateChanges, turn: DecisionEffects[Record]
+) -> None:
     """Record finished work. Topics that were deleted in the meantime stay forgotten."""
     topics = {i: topic for i, topic in group.topics.items() if i not in work.deletions}
     for topic_id, (indexes, _) in paced(work.initializations.items()):
         if topic_id in topics:
-            topics[topic_id] = replace(topics[topic_id], initialized_count=indexes.stop)
+            topics[topic_id] = replace(topics[topic_id], initialized_partition_count=indexes.stop)
     if topics != group.topics:
-        turn.append(TopicsRecord(group.group_id, topics))
+        turn.append(StatePartitionMetadataRecord(group.group_id, topics))
 
 
 def with_planned_topics(
@@ -105,12 +117,14 @@ def with_planned_topics(
     topics = dict(stored)
     for name in paced(sorted(view.topics.keys() & names)):
         topic_id, count = view.topics[name]
-        topic = topics.get(topic_id, StoredTopic(name))
+        topic = topics.get(topic_id, TopicStateInitialization(name))
         # Partitions that are added during the first initialization wait for their own plan, since
         # they have another start offset.
-        if is_reset or topic.initialized_count == topic.planned_count:
-            topics[topic_id] = replace(topic, planned_count=max(count, topic.planned_count))
-    count = sum(topic.planned_count for topic in topics.values())
+        if is_reset or topic.initialized_partition_count == topic.planned_partition_count:
+            topics[topic_id] = replace(
+                topic, planned_partition_count=max(count, topic.planned_partition_count)
+            )
+    count = sum(topic.planned_partition_count for topic in topics.values())
     names_bytes = sum(RECORD_BYTES_PER_TOPIC + len(topic.name) for topic in topics.values())
     # A topic may be in two lists of the record. Half of a record is reserved for its key.
     if count * RECORD_BYTES_PER_PARTITION + 2 * names_bytes > settings.record_bytes_max // 2:
@@ -131,20 +145,25 @@ def _initializations(
     that is added later starts at 0, since producers may find it before the group does.
     """
     return {
-        topic_id: (range(topic.planned_count), 0 if topic.initialized_count else None)
+        topic_id: (
+            range(topic.planned_partition_count),
+            0 if topic.initialized_partition_count else None,
+        )
         for topic_id, topic in topics.items()
         if view.names.get(topic_id) in names
     }
 
 
 def _deletions(topics: StoredTopics) -> dict[Uuid, range]:
-    return {i: range(topic.planned_count) for i, topic in topics.items() if topic.is_deleting}
+    return {
+        i: range(topic.planned_partition_count) for i, topic in topics.items() if topic.is_deleting
+    }
 
 
 def _append_plan(
-    group: ShareGroup, group_epoch: int, topics: StoredTopics, turn: Turn[Record]
+    group: ShareGroup, group_epoch: int, topics: StoredTopics, turn: DecisionEffects[Record]
 ) -> None:
     """Append the group's epoch record, and its list of topics if that has changed."""
     turn.append(group.epoch_record(replace(group.stored, group_epoch=group_epoch)))
     if topics != group.topics:
-        turn.append(TopicsRecord(group.group_id, topics))
+        turn.append(StatePartitionMetadataRecord(group.group_id, topics))

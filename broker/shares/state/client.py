@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from broker.shares.state import wire
 from broker.shares.state.interfaces import state_partition
 from broker.shares.state.operations import (
-    OPERATIONS_MAX,
+    OPERATIONS_PER_REQUEST_MAX,
     Operation,
     OperationSubmitter,
     Outcome,
@@ -25,7 +25,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
-    from broker.rpc.links import Transport
+    from broker.rpc.links import InterBrokerTransport
     from broker.shares.state.share_coordinator import ShareCoordinator
     from ottla.core.clock import Clock
 
@@ -68,7 +68,7 @@ class ShareStateClient(OperationSubmitter):
     """
 
     def __init__(
-        self, node_id: int, local: ShareCoordinator, transport: Transport, clock: Clock
+        self, node_id: int, local: ShareCoordinator, transport: InterBrokerTransport, clock: Clock
     ) -> None:
         self._node_id = node_id
         self._local = local
@@ -122,7 +122,7 @@ class ShareStateClient(OperationSubmitter):
                         # never suspends.
                         await asyncio.sleep(0)
                 else:
-                    await asyncio.sleep(backoff.next_seconds())
+                    await asyncio.sleep(backoff.next_delay_seconds())
         except Exception:
             logger.exception("a request to the share coordinator failed")
             for queued in queue:
@@ -167,7 +167,7 @@ class ShareStateClient(OperationSubmitter):
             raise
         retried, reason = [], None
         for queued, outcome in zip(sent, outcomes, strict=True):
-            if isinstance(outcome, ProtocolError) and self._is_retried(queued.operation, outcome):
+            if isinstance(outcome, ProtocolError) and self._is_retriable(queued.operation, outcome):
                 retried.append(queued)
                 reason = outcome
             else:
@@ -175,7 +175,7 @@ class ShareStateClient(OperationSubmitter):
         queue.extendleft(reversed(retried))
         return reason
 
-    def _is_retried(self, operation: Operation, error: ProtocolError) -> bool:
+    def _is_retriable(self, operation: Operation, error: ProtocolError) -> bool:
         if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return self._local.exists(operation.key)  # the metadata of one of the brokers lags
         return error.code in _RETRIED_CODES
@@ -208,7 +208,7 @@ def _pop_operations(queue: deque[_QueuedOperation]) -> list[_QueuedOperation]:
     """Remove the operations of one request from the queue. Cancelled ones are dropped."""
     taken: list[_QueuedOperation] = []
     batch_count = 0
-    while queue and len(taken) < OPERATIONS_MAX:
+    while queue and len(taken) < OPERATIONS_PER_REQUEST_MAX:
         batch_count += len(queue[0].operation.batches)
         if taken and batch_count > REQUEST_BATCHES_MAX:
             break

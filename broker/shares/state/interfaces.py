@@ -26,7 +26,7 @@ from ottla.core.hashing import coordinator_partition
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 
 
-class ShareKey(NamedTuple):
+class SharePartitionKey(NamedTuple):
     """Identifies a share partition."""
 
     group_id: str
@@ -103,7 +103,7 @@ class ShareStates(Protocol):
     """
 
     def initialize(
-        self, key: ShareKey, state_epoch: int, start_offset: int | None
+        self, key: SharePartitionKey, state_epoch: int, start_offset: int | None
     ) -> asyncio.Future[None]:
         """Replace the state with an empty one. The partition's leader has to read it again.
 
@@ -112,7 +112,7 @@ class ShareStates(Protocol):
         """
         ...
 
-    def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
+    def read(self, key: SharePartitionKey, leader_epoch: int) -> asyncio.Future[ShareState]:
         """Return the state, and fence all earlier leaders of the partition.
 
         Fails with FENCED_LEADER_EPOCH if a later leader has read the state, and with
@@ -122,7 +122,7 @@ class ShareStates(Protocol):
 
     def write(
         self,
-        key: ShareKey,
+        key: SharePartitionKey,
         state_epoch: int,
         leader_epoch: int,
         start_offset: int | None,
@@ -138,11 +138,11 @@ class ShareStates(Protocol):
         """
         ...
 
-    def read_summary(self, key: ShareKey) -> asyncio.Future[ShareState | None]:
+    def read_summary(self, key: SharePartitionKey) -> asyncio.Future[ShareState | None]:
         """Return the state without fencing any leader; None if it is not initialized."""
         ...
 
-    def delete(self, key: ShareKey) -> asyncio.Future[None]:
+    def delete(self, key: SharePartitionKey) -> asyncio.Future[None]:
         """Delete the state, if there is one."""
         ...
 
@@ -167,7 +167,7 @@ class DeadLetters(Protocol):
 
     async def write(
         self,
-        key: ShareKey,
+        key: SharePartitionKey,
         first_offset: int,
         last_offset: int,
         delivery_count: int,
@@ -183,13 +183,13 @@ class DeadLetters(Protocol):
 
 
 @lru_cache(maxsize=2_048)  # the hash is a loop over characters, and each write needs it
-def state_partition(key: ShareKey, partition_count: int) -> int:
+def state_partition(key: SharePartitionKey, partition_count: int) -> int:
     """Return the partition of __share_group_state that stores the state of `key`."""
     text = f"{key.group_id}:{uuid_text(key.topic_id)}:{key.index}"
     return coordinator_partition(text, partition_count)
 
 
-def parse_key(text: str) -> ShareKey:
+def parse_key(text: str) -> SharePartitionKey:
     """Parse a key of FindCoordinator. Raises INVALID_REQUEST if it has another form.
 
     The key is `group id:topic id:partition`, as in Kafka. The group id may contain colons.
@@ -197,7 +197,7 @@ def parse_key(text: str) -> ShareKey:
     try:
         group_id, topic_id, index = text.rsplit(":", 2)
         if group_id.strip():
-            return ShareKey(group_id, uuid_from_text(topic_id), parse_int(index))
+            return SharePartitionKey(group_id, uuid_from_text(topic_id), parse_int(index))
     except ValueError:
         pass
     raise ProtocolError(

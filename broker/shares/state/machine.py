@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, assert_never
 
-from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
 from broker.shares.state import records
-from broker.shares.state.interfaces import ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import SharePartitionKey, ShareState, StateBatch
 from broker.shares.state.merging import merge
 from broker.shares.state.operations import Operation, OperationKind, Outcome
 from broker.shares.state.records import Record, Snapshot, Tombstone, Update
@@ -31,30 +31,34 @@ _REWRITE_COST_PER_KEY: Final = 10
 _READ_KINDS: Final = (OperationKind.READ, OperationKind.READ_SUMMARY)
 
 
-class ShareStateMachine:
+class ShareCoordinatorMachine:
     """A `Coordinator` without deadlines. `exists` returns whether a key's partition exists."""
 
     __slots__ = ("_exists", "_snapshot_epochs", "_update_counts", "_updates_max", "states")
 
-    def __init__(self, updates_per_snapshot: int, exists: Callable[[ShareKey], bool]) -> None:
+    def __init__(
+        self, updates_per_snapshot: int, exists: Callable[[SharePartitionKey], bool]
+    ) -> None:
         self._updates_max = updates_per_snapshot
         self._exists = exists
-        self.states: dict[ShareKey, ShareState] = {}
-        self._snapshot_epochs: dict[ShareKey, int] = {}
-        self._update_counts: dict[ShareKey, int] = {}
+        self.states: dict[SharePartitionKey, ShareState] = {}
+        self._snapshot_epochs: dict[SharePartitionKey, int] = {}
+        self._update_counts: dict[SharePartitionKey, int] = {}
 
     # ---- decisions
 
-    def execute(self, operations: Sequence[Operation], turn: Turn[Record]) -> list[Outcome]:
+    def execute(
+        self, operations: Sequence[Operation], turn: DecisionEffects[Record]
+    ) -> list[Outcome]:
         """Decide the operations in order. All changes of one key become one record.
 
         Every successful operation except READ_SUMMARY appends a record, even if it changes nothing.
         A coordinator that was replaced without knowing it cannot commit that record, so it never
         responds with an outdated state.
         """
-        changed: dict[ShareKey, ShareState | None] = {}
-        written: dict[ShareKey, list[StateBatch]] = {}
-        replaced: set[ShareKey] = set()
+        changed: dict[SharePartitionKey, ShareState | None] = {}
+        written: dict[SharePartitionKey, list[StateBatch]] = {}
+        replaced: set[SharePartitionKey] = set()
         outcomes: list[Outcome] = []
         for operation in paced(operations):
             key = operation.key
@@ -82,7 +86,7 @@ class ShareStateMachine:
                 turn.append(self._update(key, state, written[key]))
         return outcomes
 
-    def rewrite(self, keys: list[ShareKey], turn: Turn[Record]) -> None:
+    def rewrite(self, keys: list[SharePartitionKey], turn: DecisionEffects[Record]) -> None:
         """Pop keys from `keys` until the cost limit is reached, and append a record that supersedes
         all earlier records of each.
 
@@ -107,11 +111,15 @@ class ShareStateMachine:
                 "the share coordinator does not know the partition",
             )
 
-    def _snapshot(self, key: ShareKey, state: ShareState, moment: DecisionTime) -> Snapshot:
+    def _snapshot(
+        self, key: SharePartitionKey, state: ShareState, moment: DecisionTime
+    ) -> Snapshot:
         snapshot_epoch = (self._snapshot_epochs.get(key, -1) + 1) % 2**31
         return Snapshot(key, snapshot_epoch, state, moment.timestamp_ms)
 
-    def _update(self, key: ShareKey, state: ShareState, written: list[StateBatch]) -> Update:
+    def _update(
+        self, key: SharePartitionKey, state: ShareState, written: list[StateBatch]
+    ) -> Update:
         lowest_offset = state.start_offset or 0
         return Update(
             key,
@@ -158,11 +166,11 @@ class ShareStateMachine:
     def loaded(self, moment: DecisionTime) -> None:
         """Do nothing, because there are no deadlines to start."""
 
-    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Do nothing, because no request waits for a later decision."""
 
     def next_deadline(self) -> int | None:
         return None
 
-    def on_deadline(self, turn: Turn[Record]) -> None:
+    def on_deadline(self, turn: DecisionEffects[Record]) -> None:
         """Do nothing, because nothing is ever due."""

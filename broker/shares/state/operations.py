@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from ottla.core.errors import ProtocolError
 
-OPERATIONS_MAX: Final = 200
+OPERATIONS_PER_REQUEST_MAX: Final = 200
 """The most operations in one request to a coordinator, which decides them in one step."""
-BATCHES_MAX: Final = 40_000
+STATE_BATCHES_MAX: Final = 40_000
 """The most state batches of one share partition. A leader never has this many records in flight,
 and a snapshot with this many batches still fits in 1 MB.
 """
@@ -36,7 +36,7 @@ class OperationKind(IntEnum):
 
 class Operation(NamedTuple):
     kind: OperationKind
-    key: ShareKey
+    key: SharePartitionKey
     state_epoch: int = 0
     leader_epoch: int = 0
     start_offset: int | None = None
@@ -68,18 +68,18 @@ class OperationSubmitter(ABC):
         """Return a future of the operation's outcome."""
 
     def initialize(
-        self, key: ShareKey, state_epoch: int, start_offset: int | None
+        self, key: SharePartitionKey, state_epoch: int, start_offset: int | None
     ) -> asyncio.Future[None]:
         return self.submit(
             Operation(OperationKind.INITIALIZE, key, state_epoch, start_offset=start_offset)
         )
 
-    def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
+    def read(self, key: SharePartitionKey, leader_epoch: int) -> asyncio.Future[ShareState]:
         return self.submit(Operation(OperationKind.READ, key, leader_epoch=leader_epoch))
 
     def write(
         self,
-        key: ShareKey,
+        key: SharePartitionKey,
         state_epoch: int,
         leader_epoch: int,
         start_offset: int | None,
@@ -91,10 +91,10 @@ class OperationSubmitter(ABC):
             )
         )
 
-    def read_summary(self, key: ShareKey) -> asyncio.Future[ShareState | None]:
+    def read_summary(self, key: SharePartitionKey) -> asyncio.Future[ShareState | None]:
         return self.submit(Operation(OperationKind.READ_SUMMARY, key))
 
-    def delete(self, key: ShareKey) -> asyncio.Future[None]:
+    def delete(self, key: SharePartitionKey) -> asyncio.Future[None]:
         return self.submit(Operation(OperationKind.DELETE, key))
 
 

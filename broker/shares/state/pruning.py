@@ -13,18 +13,18 @@ from broker.replication.leader.record_deletion import delete_before
 from ottla.core.errors import ProtocolError
 
 if TYPE_CHECKING:
-    from broker.coordinators.runtime.machine import RequestTicket, Turn
+    from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
     from broker.coordinators.runtime.runtime import CoordinatorRuntime
     from broker.replication.partition import Partition
-    from broker.shares.state.interfaces import ShareKey
-    from broker.shares.state.machine import ShareStateMachine
+    from broker.shares.state.interfaces import SharePartitionKey
+    from broker.shares.state.machine import ShareCoordinatorMachine
     from broker.shares.state.records import Record
 
 PRUNE_SECONDS_MAX: Final = 60.0
 
 
 async def prune(
-    runtime: CoordinatorRuntime[ShareStateMachine], index: int, partition: Partition
+    runtime: CoordinatorRuntime[ShareCoordinatorMachine], index: int, partition: Partition
 ) -> None:
     """Delete the records that later snapshots replace.
 
@@ -43,9 +43,11 @@ async def prune(
     """
     leader_epoch = partition.leader_epoch
     end_offset = partition.log_end_offset
-    keys: list[ShareKey]
+    keys: list[SharePartitionKey]
 
-    def rewrite(machine: ShareStateMachine, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def rewrite(
+        machine: ShareCoordinatorMachine, ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
         machine.rewrite(keys, turn)
         turn.respond(ticket, None)
 

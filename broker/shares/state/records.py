@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages.share_snapshot_key import ShareSnapshotKey
 from ottla.protocol.messages.share_snapshot_value import ShareSnapshotValue
@@ -20,15 +20,15 @@ from ottla.protocol.messages.share_update_key import ShareUpdateKey
 from ottla.protocol.messages.share_update_value import ShareUpdateValue
 from ottla.protocol.messages.share_update_value import StateBatch as UpdateBatch
 
-_SNAPSHOT: Final = 0
-_UPDATE: Final = 1
+_SNAPSHOT_KEY_TYPE: Final = 0
+_UPDATE_KEY_TYPE: Final = 1
 _VALUE_VERSION: Final = 0
 
 
 class Snapshot(NamedTuple):
     """A record that replaces the state, so that all earlier records of the key are outdated."""
 
-    key: ShareKey
+    key: SharePartitionKey
     snapshot_epoch: int
     state: ShareState
     timestamp_ms: int
@@ -37,7 +37,7 @@ class Snapshot(NamedTuple):
 class Update(NamedTuple):
     """A record that is merged into the state. It changes no epoch."""
 
-    key: ShareKey
+    key: SharePartitionKey
     snapshot_epoch: int
     leader_epoch: int | None
     start_offset: int | None
@@ -46,7 +46,7 @@ class Update(NamedTuple):
 
 
 class Tombstone(NamedTuple):
-    key: ShareKey
+    key: SharePartitionKey
 
 
 Record: TypeAlias = Snapshot | Update | Tombstone
@@ -55,7 +55,9 @@ Record: TypeAlias = Snapshot | Update | Tombstone
 def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Return key and value."""
     if isinstance(record, Update):
-        key = VERSION_STRUCT.pack(_UPDATE) + ShareUpdateKey(*record.key).encode(_UPDATE)
+        key = VERSION_STRUCT.pack(_UPDATE_KEY_TYPE) + ShareUpdateKey(*record.key).encode(
+            _UPDATE_KEY_TYPE
+        )
         update = ShareUpdateValue(
             snapshot_epoch=record.snapshot_epoch,
             leader_epoch=_none_to_minus_one(record.leader_epoch),
@@ -64,7 +66,9 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
             state_batches=[UpdateBatch(*batch) for batch in record.batches],
         )
         return key, VERSION_STRUCT.pack(_VALUE_VERSION) + update.encode(_VALUE_VERSION)
-    key = VERSION_STRUCT.pack(_SNAPSHOT) + ShareSnapshotKey(*record.key).encode(_SNAPSHOT)
+    key = VERSION_STRUCT.pack(_SNAPSHOT_KEY_TYPE) + ShareSnapshotKey(*record.key).encode(
+        _SNAPSHOT_KEY_TYPE
+    )
     if isinstance(record, Tombstone):
         return key, None
     state = record.state
@@ -88,15 +92,15 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     know.
     """
     kind = read_version(key)
-    if kind not in (_SNAPSHOT, _UPDATE):
+    if kind not in (_SNAPSHOT_KEY_TYPE, _UPDATE_KEY_TYPE):
         return None
     fields = ShareSnapshotKey.decode(
-        key, _SNAPSHOT, VERSION_STRUCT.size
+        key, _SNAPSHOT_KEY_TYPE, VERSION_STRUCT.size
     )  # both keys have this layout
-    share_key = ShareKey(fields.group_id, fields.topic_id, fields.partition)
+    share_key = SharePartitionKey(fields.group_id, fields.topic_id, fields.partition)
     if value is None:
-        return Tombstone(share_key) if kind == _SNAPSHOT else None
-    if kind == _UPDATE:
+        return Tombstone(share_key) if kind == _SNAPSHOT_KEY_TYPE else None
+    if kind == _UPDATE_KEY_TYPE:
         update = ShareUpdateValue.decode(value, read_version(value), VERSION_STRUCT.size)
         return Update(
             share_key,

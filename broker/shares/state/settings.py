@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ottla.core.configs.config_spec import INT_MAX
-from storage.process.setting_fields import explicit_setting_names, setting
+from storage.process.setting_fields import explicit_setting_names_field, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,10 +66,10 @@ class ShareStateSettings:
     """The most outdated records of a partition. With more, it is pruned at once, because a new
     leader has to replay all of them.
     """
-    given: frozenset[str] = explicit_setting_names()
+    given: frozenset[str] = explicit_setting_names_field()
 
     @property
-    def chosen_topic_settings(self) -> dict[str, str]:
+    def explicit_topic_settings(self) -> dict[str, str]:
         """The topic's min.insync.replicas, if the operator has set it.
 
         That value applies to a new topic with any number of replicas.

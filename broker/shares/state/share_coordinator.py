@@ -56,7 +56,7 @@ class StateTopic(InternalTopic):
             min_isr=settings.topic_min_isr,
             settings={
                 "segment.bytes": str(settings.topic_segment_bytes),
-                **settings.chosen_topic_settings,
+                **settings.explicit_topic_settings,
             },
         )
 
@@ -96,8 +96,8 @@ if TYPE_CHECKING:
     from broker.coordinators.runtime.topic_settings import MetadataSource
     from broker.replication.interfaces import LeadershipChange
     from broker.replication.manager import ReplicaManager
-    from broker.shares.state.interfaces import ShareKey
-    from broker.shares.state.machine import ShareStateMachine
+    from broker.shares.state.interfaces import SharePartitionKey
+    from broker.shares.state.machine import ShareCoordinatorMachine
     from broker.shares.state.operations import Operation, Outcome
     from broker.shares.state.settings import ShareStateSettings
     from ottla.core.clock import Clock
@@ -124,7 +124,7 @@ class ShareCoordinator:
         self._metadata = metadata
         self._clock = clock
         self.topic = StateTopic(settings, replication_factor, metadata, controller)
-        self.runtime: CoordinatorRuntime[ShareStateMachine] = CoordinatorRuntime(
+        self.runtime: CoordinatorRuntime[ShareCoordinatorMachine] = CoordinatorRuntime(
             SHARE_STATE_TOPIC,
             self._make_machine,
             lambda index: replicas.partition(SHARE_STATE_TOPIC, index),
@@ -145,11 +145,11 @@ class ShareCoordinator:
             return None
         return topic.partitions[state_partition(share_key, len(topic.partitions))]
 
-    def exists(self, key: ShareKey) -> bool:
+    def exists(self, key: SharePartitionKey) -> bool:
         """Whether this broker's metadata has the partition of `key`."""
         return self._metadata.state.partition(key.topic_id, key.index) is not None
 
-    def _is_needed(self, key: ShareKey) -> bool:
+    def _exists_or_can_be_undeleted(self, key: SharePartitionKey) -> bool:
         """Whether the partition of `key` exists or can be undeleted."""
         return self.exists(key) or key.topic_id in self._metadata.state.deleted_partitions
 
@@ -214,7 +214,7 @@ class ShareCoordinator:
 
         If the interval has passed (`is_due`), any outdated record or unneeded state suffices.
         """
-        machine = self.runtime.machine_at(index)
+        machine = self.runtime.active_state_machine(index)
         try:
             partition = self._replicas.partition(SHARE_STATE_TOPIC, index)
             record_count = partition.log_end_offset - partition.log_start_offset
@@ -224,7 +224,7 @@ class ShareCoordinator:
             return False
         outdated = record_count - len(machine.states)
         if is_due:
-            return outdated > 0 or not all(map(self._is_needed, machine.states))
+            return outdated > 0 or not all(map(self._exists_or_can_be_undeleted, machine.states))
         return outdated > max(self.settings.outdated_records_max, len(machine.states))
 
     async def _prune(self, index: int, *, is_due: bool) -> None:
@@ -245,11 +245,13 @@ class ShareCoordinator:
         finally:
             self._pruning.discard(index)
 
-    def _make_machine(self, _index: int) -> ShareStateMachine:
+    def _make_machine(self, _index: int) -> ShareCoordinatorMachine:
         # Imported late, so that a cluster without share groups does not load their codecs.
-        from broker.shares.state.machine import ShareStateMachine
+        from broker.shares.state.machine import ShareCoordinatorMachine
 
-        return ShareStateMachine(self.settings.updates_per_snapshot, self._is_needed)
+        return ShareCoordinatorMachine(
+            self.settings.updates_per_snapshot, self._exists_or_can_be_undeleted
+        )
 
     def _on_leadership(self, change: LeadershipChange) -> None:
         if change.topic == SHARE_STATE_TOPIC:

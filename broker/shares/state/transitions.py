@@ -12,7 +12,7 @@ from typing import assert_never
 
 from broker.shares.state.interfaces import ShareState
 from broker.shares.state.merging import merge
-from broker.shares.state.operations import BATCHES_MAX, Operation, OperationKind
+from broker.shares.state.operations import STATE_BATCHES_MAX, Operation, OperationKind
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -64,9 +64,9 @@ def _write(state: ShareState | None, operation: Operation) -> ShareState:
             ErrorCode.FENCED_STATE_EPOCH, "the share partition was reset after its leader read it"
         )
     merged = merge(state, operation.start_offset, operation.batches)
-    if len(merged.batches) > BATCHES_MAX:
+    if len(merged.batches) > STATE_BATCHES_MAX:
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, f"a share partition has at most {BATCHES_MAX} batches"
+            ErrorCode.INVALID_REQUEST, f"a share partition has at most {STATE_BATCHES_MAX} batches"
         )
     return merged
 

@@ -12,11 +12,11 @@ from itertools import chain
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
 from broker.generated import shares_pb2 as pb
-from broker.rpc.links import error_of
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.rpc.links import protocol_error_from_reply
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from broker.shares.state.operations import (
-    BATCHES_MAX,
-    OPERATIONS_MAX,
+    OPERATIONS_PER_REQUEST_MAX,
+    STATE_BATCHES_MAX,
     Operation,
     OperationKind,
     Outcome,
@@ -46,15 +46,15 @@ def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
     """Decode what `encode_request` returned. Raises INVALID_REQUEST if damaged or too large."""
     try:
         request = pb.StateRequest.FromString(data)
-        if len(request.operations) > OPERATIONS_MAX:
-            raise ValueError(f"more than {OPERATIONS_MAX} operations")
+        if len(request.operations) > OPERATIONS_PER_REQUEST_MAX:
+            raise ValueError(f"more than {OPERATIONS_PER_REQUEST_MAX} operations")
         number_count = sum(len(operation.batches) for operation in request.operations)
-        if number_count > len(StateBatch._fields) * BATCHES_MAX:  # one number for each field
-            raise ValueError(f"more than {BATCHES_MAX} batches")
+        if number_count > len(StateBatch._fields) * STATE_BATCHES_MAX:  # one number for each field
+            raise ValueError(f"more than {STATE_BATCHES_MAX} batches")
         operations = [
             Operation(
                 OperationKind(message.kind),
-                ShareKey(message.group_id, message.topic_id, message.partition),
+                SharePartitionKey(message.group_id, message.topic_id, message.partition),
                 message.state_epoch,
                 message.leader_epoch,
                 message.start_offset if message.HasField("start_offset") else None,
@@ -103,7 +103,7 @@ def decode_response(data: bytes, count: int) -> list[Outcome]:
 
 def _decode_outcome(message: pb.Outcome) -> Outcome:
     if message.error_code:
-        return error_of(message.error_code, message.error_message)
+        return protocol_error_from_reply(message.error_code, message.error_message)
     if not message.HasField("state"):
         return None
     state = message.state

@@ -16,16 +16,21 @@ import msgspec
 
 from broker.http.routes import OPENAPI_PATH
 from broker.http.site.messages import Settings
-from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.api import consuming, groups, openapi, polling, producing, topics
 from broker.web.api.models import NAME_CHARACTERS_MAX
-from broker.web.api.operation import EVENT_STREAM, JSON, Call, Operation
+from broker.web.api.operation import (
+    EVENT_STREAM_MEDIA_TYPE,
+    JSON_MEDIA_TYPE,
+    Operation,
+    ValidatedApiRequest,
+)
 from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router, problem_response
-from broker.web.records.writing import Writer
+from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequestPool
 from ottla.tools.search import Schemas
 
-READERS_MAX: Final = 128
+READ_REQUESTS_PER_USER_MAX: Final = 128
 """The most requests of one user that read records at once. Each keeps a batch in memory, and a
 response from each broker.
 """
@@ -39,7 +44,7 @@ OPERATIONS: Final = (
     *topics.OPERATIONS,
     *groups.OPERATIONS,
 )
-JSON_OBJECTS_MAX: Final = 100_000
+JSON_OBJECTS_PER_BODY_MAX: Final = 100_000
 """The most JSON objects in a body, estimated by counting opening braces.
 
 msgspec decodes all objects of a list before it checks the list's length, so that check alone would
@@ -49,13 +54,15 @@ _BOM: Final = b"\xef\xbb\xbf"
 
 
 class Api:
-    def __init__(self, settings: Settings, writer: Writer) -> None:
+    def __init__(self, settings: Settings, writer: IdempotentRecordWriter) -> None:
         self._settings = settings
         self._writer = writer
         self._schemas = Schemas(settings.schemas_topic)
         self._user_pool = UserRequestPool(CLIENT_ID)
         readers_that_fit = settings.readers_bytes_max // MEMORY_PER_READER_BYTES
-        self._reader_limit = ConcurrencyLimit(min(READERS_MAX, readers_that_fit), "readers")
+        self._reader_limit = ConcurrencyLimit(
+            min(READ_REQUESTS_PER_USER_MAX, readers_that_fit), "readers"
+        )
         by_path: dict[str, dict[str, Operation]] = {}
         for operation in OPERATIONS:
             by_path.setdefault(operation.path, {})[operation.method] = operation
@@ -68,7 +75,7 @@ class Api:
             else:
                 self._serve_operation(exchange)
         except EXPECTED_ERRORS as error:
-            exchange.respond(problem_response(problem_of(error)))
+            exchange.respond(problem_response(problem_from_exception(error)))
 
     def _openapi_response(self, method: str) -> Response:
         if method not in ("GET", "HEAD"):
@@ -77,10 +84,10 @@ class Api:
         schemes = ["basic"] * settings.accepts_passwords + ["bearer"] * settings.accepts_tokens
         if settings.needs_login and not schemes:
             schemes = ["mutualTLS"]
-        document = openapi.document(OPERATIONS, schemes)
+        document = openapi.build_openapi_document(OPERATIONS, schemes)
         if settings.base_path:
             document["servers"] = [{"url": settings.base_path}]
-        return Response(msgspec.json.encode(document), JSON)
+        return Response(msgspec.json.encode(document), JSON_MEDIA_TYPE)
 
     def _serve_operation(self, exchange: Exchange) -> None:
         request = exchange.request
@@ -106,13 +113,15 @@ class Api:
             else contextlib.nullcontext()
         )
         with slot, self._user_pool.borrow(exchange) as user:
-            call = Call(user, self._writer, self._schemas, path, request.headers, query, body)
+            call = ValidatedApiRequest(
+                user, self._writer, self._schemas, path, request.headers, query, body
+            )
             result = operation.handler(call)
-            if operation.media_type == EVENT_STREAM:
+            if operation.media_type == EVENT_STREAM_MEDIA_TYPE:
                 exchange.respond(
                     Response(
                         _stream_with_error_event(result),
-                        EVENT_STREAM,
+                        EVENT_STREAM_MEDIA_TYPE,
                         200,
                         {"x-accel-buffering": "no"},
                     )
@@ -121,7 +130,9 @@ class Api:
         if result is None:
             exchange.respond(Response(status=operation.status))
         else:
-            exchange.respond(Response(msgspec.json.encode(result) + b"\n", JSON, operation.status))
+            exchange.respond(
+                Response(msgspec.json.encode(result) + b"\n", JSON_MEDIA_TYPE, operation.status)
+            )
 
 
 def _stream_with_error_event(stream: Iterator[bytes]) -> Iterator[bytes]:
@@ -129,7 +140,7 @@ def _stream_with_error_event(stream: Iterator[bytes]) -> Iterator[bytes]:
     try:
         yield from stream
     except EXPECTED_ERRORS as error:
-        yield b"event: problem\ndata: %b\n" % problem_of(error).json()
+        yield b"event: problem\ndata: %b\n" % problem_from_exception(error).json()
 
 
 def _decode_path_name(kind: str, encoded: str) -> str:
@@ -178,8 +189,10 @@ def _decode_body(kind: type, data: bytes) -> Any:
         return data
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
         raise Problem(400, "the body is UTF-16; save it as UTF-8")
-    if data.count(b"{") > JSON_OBJECTS_MAX:
-        raise Problem(413, f"the body has more than {JSON_OBJECTS_MAX} braces; send less at a time")
+    if data.count(b"{") > JSON_OBJECTS_PER_BODY_MAX:
+        raise Problem(
+            413, f"the body has more than {JSON_OBJECTS_PER_BODY_MAX} braces; send less at a time"
+        )
     data = data.removeprefix(_BOM)
     try:
         try:

@@ -14,8 +14,8 @@ import msgspec
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType, field
 
 from broker.web.api.models import Format, Isolation, Limit, Record, Request, StoredHeader, Wait
-from broker.web.api.operation import EVENT_STREAM, Call, Operation
-from broker.web.records.reading import Reader, decoder_for
+from broker.web.api.operation import EVENT_STREAM_MEDIA_TYPE, Operation, ValidatedApiRequest
+from broker.web.records.reading import UserTopicReader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import ISOLATION_LEVELS
 from ottla.core.text.positions import cursor_text, parse_partitions
@@ -23,7 +23,7 @@ from ottla.record.json_format import bytes_field
 from ottla.tools.search import Decoder, Filter, Shown
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 
-PARTITIONS_MAX: Final = 256
+PARTITIONS_PER_READ_MAX: Final = 256
 """The most partitions that one request reads.
 
 The cursor has an offset for each partition, and must fit into a request's URL or headers.
@@ -135,16 +135,18 @@ class Records(Struct):
 class _FilteredReader:
     """Reads and filters the records for one request."""
 
-    def __init__(self, call: Call[Any, None], start: str) -> None:
+    def __init__(self, call: ValidatedApiRequest[Any, None], start: str) -> None:
         self._query: RecordQuery = call.query
         query, topic = self._query, call.path["topic"]
-        self.reader = reader = Reader(call.user, topic, ISOLATION_LEVELS[query.isolation])
+        self.reader = reader = UserTopicReader(call.user, topic, ISOLATION_LEVELS[query.isolation])
         self._position = reader.position(start)
         decoder = decoder_for(call.user, call.schemas, topic)
         self.filter = Filter(
             decoder, query.key, query.text, query.path, query.equals, expressions=[query.filter]
         )
-        indexes = parse_partitions(query.partition, topic, len(reader.partitions), PARTITIONS_MAX)
+        indexes = parse_partitions(
+            query.partition, topic, len(reader.partitions), PARTITIONS_PER_READ_MAX
+        )
         ranges = reader.ranges(indexes)
         reader.assign(reader.positions(self._position, ranges))
         self._ends = {index: offsets.stop for index, offsets in ranges.items()}
@@ -176,7 +178,7 @@ class _FilteredReader:
         return [note for note in notes if note]
 
 
-def read(call: Call[ReadQuery, None]) -> Records:
+def read(call: ValidatedApiRequest[ReadQuery, None]) -> Records:
     filtered_reader = _FilteredReader(call, call.query.start)
     records = filtered_reader.read_records(call.query.limit, call.query.wait)
     # `left` is the number of offsets that the search has not reached yet.
@@ -199,7 +201,7 @@ def _encode_events(records: list[Record], cursor: dict[int, int]) -> list[bytes]
     return events
 
 
-def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
+def stream_records_as_events(call: ValidatedApiRequest[FollowQuery, None]) -> Iterator[bytes]:
     query, user = call.query, call.user
     filtered_reader = _FilteredReader(call, call.headers.get("last-event-id") or query.start)
     reader = filtered_reader.reader
@@ -221,7 +223,9 @@ def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
             partition_count = len(user.topic(reader.topic).partitions)
             # Partitions that were added to the topic meanwhile are read from offset 0.
             if not query.partition.strip() and partition_count > len(cursor):
-                all_indexes = parse_partitions("", reader.topic, partition_count, PARTITIONS_MAX)
+                all_indexes = parse_partitions(
+                    "", reader.topic, partition_count, PARTITIONS_PER_READ_MAX
+                )
                 reader.assign(dict.fromkeys(all_indexes, 0) | reader.cursor())
             cursor = reader.cursor()
             events = _encode_events(
@@ -258,11 +262,11 @@ OPERATIONS: Final = (
         "GET",
         "/v1/topics/{topic}/events",
         "Follow a topic as server-sent events",
-        follow,
+        stream_records_as_events,
         "The data of each event is a Record, and its id is the cursor behind it. If the stream "
         "fails, its last event is named `problem` and has ProblemDetails.",
         query=FollowQuery,
-        media_type=EVENT_STREAM,
+        media_type=EVENT_STREAM_MEDIA_TYPE,
         headers={"Last-Event-ID": "A cursor, which replaces `from`. EventSource sends it."},
         reads_records=True,
     ),

@@ -12,8 +12,8 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 
 from broker.web.api.models import After, Index, Limit, Name, Request
-from broker.web.api.operation import Call, Operation
-from broker.web.groups import GroupView
+from broker.web.api.operation import Operation, ValidatedApiRequest
+from broker.web.groups import GroupWithOffsets
 from ottla.client.inspection.group_progress import Cause, Progress, total_lag
 
 
@@ -109,7 +109,7 @@ class ResetPlan(Struct):
     ]
 
 
-def list_groups(call: Call[ListGroupsQuery, None]) -> Groups:
+def list_groups(call: ValidatedApiRequest[ListGroupsQuery, None]) -> Groups:
     query = call.query
     remaining_groups = [
         group for group in call.user.admin.list_groups() if group.group_id > query.after
@@ -120,8 +120,8 @@ def list_groups(call: Call[ListGroupsQuery, None]) -> Groups:
     return Groups(summaries, summaries[-1].group if len(remaining_groups) > query.limit else None)
 
 
-def describe(call: Call[None, None]) -> Group:
-    view = GroupView(call.user, call.path["group"])
+def describe(call: ValidatedApiRequest[None, None]) -> Group:
+    view = GroupWithOffsets(call.user, call.path["group"])
     group, rows = view.group, view.progress()
     return Group(
         group.group_id,
@@ -138,12 +138,12 @@ def _group_offset(row: Progress) -> GroupOffset:
     return GroupOffset(*row.key, row.offset, row.log_end, row.lag, row.members, *oldest, row.cause)
 
 
-def delete(call: Call[None, None]) -> None:
+def delete(call: ValidatedApiRequest[None, None]) -> None:
     call.user.admin.delete_groups([call.path["group"]])
 
 
-def reset(call: Call[None, Reset]) -> ResetPlan:
-    view = GroupView(call.user, call.path["group"])
+def reset(call: ValidatedApiRequest[None, Reset]) -> ResetPlan:
+    view = GroupWithOffsets(call.user, call.path["group"])
     plan, note, warning = view.plan_reset(call.body.to, call.body.topic, str(call.body.partition))
     if call.body.execute:
         view.set_offsets({(step.topic, step.partition): step.new_offset for step in plan})

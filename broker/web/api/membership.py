@@ -40,7 +40,7 @@ from ottla.protocol.messages.share_group_describe_response import ShareGroupDesc
 REBALANCE_TIMEOUT_MS: Final = 60_000
 _JOIN_EPOCH: Final = 0
 _LEAVE_EPOCH: Final = -1
-_HEARTBEATS_MAX: Final = 4
+_HEARTBEATS_PER_JOIN_MAX: Final = 4
 """The most heartbeats in one attempt to join. A rebalance needs one to learn of the change, one to
 give up partitions, and one to receive others.
 """
@@ -71,7 +71,7 @@ def refuse_share_group(user: UserRequest, group_id: str) -> None:
             )
 
 
-class Membership:
+class HttpGroupMember:
     """A member of a consumer group (KIP-848) whose requests may reach any broker.
 
     The broker that serves an HTTP request keeps no state for the member. Each request asks the
@@ -118,7 +118,7 @@ class Membership:
         member_epoch = _JOIN_EPOCH if member is None else member.member_epoch
         assignment = [] if member is None else member.assignment.topic_partitions
         owned = {entry.topic_id: sorted(entry.partitions) for entry in assignment}
-        for _ in range(_HEARTBEATS_MAX):
+        for _ in range(_HEARTBEATS_PER_JOIN_MAX):
             response = self._heartbeat(
                 ConsumerGroupHeartbeatRequest(
                     self._link.group_id,

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from broker.web.api.models import NAME_CHARACTERS_MAX, ProblemDetails, Record
-from broker.web.api.operation import EVENT_STREAM, JSON, Operation
+from broker.web.api.operation import EVENT_STREAM_MEDIA_TYPE, JSON_MEDIA_TYPE, Operation
 from ottla import __version__
 
 _SCHEMA_REF_TEMPLATE: Final = "#/components/schemas/{name}"
@@ -29,7 +29,9 @@ _STATUS_DESCRIPTIONS: Final = {
 _PATH_PARAMETER_EXAMPLES: Final = {"topic": "orders", "group": "billing", "member": "worker-1"}
 
 
-def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[str, Any]:
+def build_openapi_document(
+    operations: Sequence[Operation], schemes: Sequence[str]
+) -> dict[str, Any]:
     """Return the OpenAPI document.
 
     `schemes` are the ways to log in that the broker requires: basic, bearer or mutualTLS.
@@ -49,7 +51,7 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
     for operation in operations:
         if operation.query is not None:
             schemas.pop(operation.query.__name__, None)
-    problem = {"application/problem+json": {"schema": _reference(ProblemDetails)}}
+    problem = {"application/problem+json": {"schema": _schema_ref(ProblemDetails)}}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -75,10 +77,10 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
 
 def _operation(operation: Operation, schemas: dict[str, Any]) -> dict[str, Any]:
     success: dict[str, Any] = {"description": "Done."}
-    if operation.media_type == EVENT_STREAM:
-        success["content"] = {EVENT_STREAM: {}}
+    if operation.media_type == EVENT_STREAM_MEDIA_TYPE:
+        success["content"] = {EVENT_STREAM_MEDIA_TYPE: {}}
     elif operation.response is not None:
-        success["content"] = {JSON: {"schema": _reference(operation.response)}}
+        success["content"] = {JSON_MEDIA_TYPE: {"schema": _schema_ref(operation.response)}}
     problems = {
         str(s): {"$ref": f"#/components/responses/Problem{s}"} for s in _STATUS_DESCRIPTIONS
     }
@@ -94,13 +96,13 @@ def _operation(operation: Operation, schemas: dict[str, Any]) -> dict[str, Any]:
         binary = {"schema": {"type": "string", "format": "binary"}}
         entry["requestBody"] = {
             "content": {
-                JSON: {"schema": {}},
+                JSON_MEDIA_TYPE: {"schema": {}},
                 "text/plain": {"schema": {"type": "string"}},
                 "application/octet-stream": binary,
             }
         }
     elif operation.body is not None:
-        content = {JSON: {"schema": _reference(operation.body)}}
+        content = {JSON_MEDIA_TYPE: {"schema": _schema_ref(operation.body)}}
         entry["requestBody"] = {"required": True, "content": content}
     return entry
 
@@ -134,5 +136,5 @@ def _parameters(operation: Operation, schemas: dict[str, Any]) -> list[dict[str,
     return parameters
 
 
-def _reference(kind: type) -> dict[str, str]:
+def _schema_ref(kind: type) -> dict[str, str]:
     return {"$ref": _SCHEMA_REF_TEMPLATE.format(name=kind.__name__)}

@@ -6,24 +6,24 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeVar
 
-from broker.web.records.writing import Writer
+from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequest
 from ottla.tools.search import Schemas
 
 Q = TypeVar("Q")
 B = TypeVar("B")
 
-JSON: Final = "application/json"
-EVENT_STREAM: Final = "text/event-stream"
+JSON_MEDIA_TYPE: Final = "application/json"
+EVENT_STREAM_MEDIA_TYPE: Final = "text/event-stream"
 
 
 @dataclass(frozen=True, slots=True)
-class Call(Generic[Q, B]):
+class ValidatedApiRequest(Generic[Q, B]):
     """A checked request. `path` has the decoded parameters of the path."""
 
     user: UserRequest
     """Kafka clients that act with the rights of the request's user."""
-    writer: Writer
+    writer: IdempotentRecordWriter
     schemas: Schemas
     path: Mapping[str, str]
     headers: Mapping[str, str]
@@ -32,7 +32,7 @@ class Call(Generic[Q, B]):
     body: B
 
 
-Handler = Callable[[Call[Any, Any]], Any]
+Handler = Callable[[ValidatedApiRequest[Any, Any]], Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Operation:
 
     `query`, `body` and `response` are msgspec types. If `body` is `bytes`, any content is accepted.
     The handler returns a value of `response`, None for status 204, or an iterator for
-    `EVENT_STREAM`.
+    `EVENT_STREAM_MEDIA_TYPE`.
     """
 
     name: str
@@ -54,9 +54,11 @@ class Operation:
     body: type | None = None
     response: type | None = None
     status: int = 200
-    media_type: str = JSON
+    media_type: str = JSON_MEDIA_TYPE
     headers: Mapping[str, str] = field(default_factory=dict)
     """Optional request headers, with their meaning."""
     body_bytes_max: int = 512 * 1024
     reads_records: bool = False
-    """Whether requests count against `READERS_MAX` in app.py, the limit on concurrent readers."""
+    """Whether requests count against `READ_REQUESTS_PER_USER_MAX` in app.py, the limit on
+    concurrent readers.
+    """

@@ -11,8 +11,8 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta, Struct, field
 
 from broker.http.site.problems import Problem
-from broker.web.api.consuming import PARTITIONS_MAX, Partitions, to_api_record
-from broker.web.api.membership import Membership, refuse_share_group
+from broker.web.api.consuming import PARTITIONS_PER_READ_MAX, Partitions, to_api_record
+from broker.web.api.membership import HttpGroupMember, refuse_share_group
 from broker.web.api.models import (
     Format,
     Index,
@@ -24,8 +24,8 @@ from broker.web.api.models import (
     Request,
     Wait,
 )
-from broker.web.api.operation import Call, Operation
-from broker.web.records.reading import Reader
+from broker.web.api.operation import Operation, ValidatedApiRequest
+from broker.web.records.reading import UserTopicReader
 from broker.web.user_request import UserRequest
 from ottla.client.connections.coordinator import GroupCoordinatorLink
 from ottla.client.consuming.groups import read_committed_offsets
@@ -88,10 +88,10 @@ class Polled(Struct):
     commit: Commit
 
 
-def poll(call: Call[None, Poll]) -> Polled:
+def poll(call: ValidatedApiRequest[None, Poll]) -> Polled:
     user, body, group_id = call.user, call.body, call.path["group"]
     user.require(Right.READ, ResourceType.GROUP, group_id)
-    reader = Reader(user, body.topic, ISOLATION_LEVELS[body.isolation])
+    reader = UserTopicReader(user, body.topic, ISOLATION_LEVELS[body.isolation])
     indexes = _partitions_to_read(user, group_id, body, len(reader.partitions))
     if not indexes:
         user.pause(min(body.wait, _UNASSIGNED_WAIT_SECONDS))
@@ -123,7 +123,7 @@ def poll(call: Call[None, Poll]) -> Polled:
     return Polled(api_records, Commit(offsets, body.member))
 
 
-def commit(call: Call[None, Commit]) -> None:
+def commit(call: ValidatedApiRequest[None, Commit]) -> None:
     user, group_id = call.user, call.path["group"]
     user.require(Right.READ, ResourceType.GROUP, group_id)
     offsets = {
@@ -134,15 +134,15 @@ def commit(call: Call[None, Commit]) -> None:
     _commit(user, group_id, call.body.member, offsets)
 
 
-def leave(call: Call[None, None]) -> None:
-    Membership(call.user, call.path["group"], call.path["member"]).leave()
+def leave(call: ValidatedApiRequest[None, None]) -> None:
+    HttpGroupMember(call.user, call.path["group"], call.path["member"]).leave()
 
 
 def _commit(
     user: UserRequest, group_id: str, member: str | None, offsets: dict[tuple[str, int], int]
 ) -> None:
     if offsets and member is not None:
-        Membership(user, group_id, member).commit(offsets)
+        HttpGroupMember(user, group_id, member).commit(offsets)
     elif offsets:
         try:
             user.admin.set_offsets(group_id, offsets)
@@ -154,12 +154,16 @@ def _commit(
 
 def _partitions_to_read(user: UserRequest, group_id: str, body: Poll, count: int) -> list[int]:
     if body.member is None:
-        return positions.parse_partitions(body.partition, body.topic, count, PARTITIONS_MAX)
+        return positions.parse_partitions(
+            body.partition, body.topic, count, PARTITIONS_PER_READ_MAX
+        )
     if body.partition:
         raise Problem(422, "the group chooses the partitions of a member; leave out 'partition'")
-    indexes = Membership(user, group_id, body.member).assigned(body.topic)
-    if len(indexes) > PARTITIONS_MAX:
-        raise Problem(422, f"a member reads at most {PARTITIONS_MAX} partitions; add members")
+    indexes = HttpGroupMember(user, group_id, body.member).assigned(body.topic)
+    if len(indexes) > PARTITIONS_PER_READ_MAX:
+        raise Problem(
+            422, f"a member reads at most {PARTITIONS_PER_READ_MAX} partitions; add members"
+        )
     return indexes
 
 

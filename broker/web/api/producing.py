@@ -26,15 +26,15 @@ from broker.web.api.models import (
     Request,
     mutually_exclusive,
 )
-from broker.web.api.operation import Call, Operation
+from broker.web.api.operation import Operation, ValidatedApiRequest
 from broker.web.records.schemas import encode, encoder_for
 from broker.web.records.writing import NewRecord
 from ottla.schemas.encoder import Encoder
 
 HEADERS_MAX: Final = 100
-IDEMPOTENCY_KEY: Final = "Idempotency-Key"
+IDEMPOTENCY_KEY_HEADER: Final = "Idempotency-Key"
 _IDEMPOTENCY_HEADER_DOCS: Final = {
-    IDEMPOTENCY_KEY: "Any text that is unique for these records. If the same user sends the same "
+    IDEMPOTENCY_KEY_HEADER: "Any text that is unique for these records. If the same user sends the same "
     "key and records again, to any broker, they are stored only once."
 }
 _BATCH_USAGE_HINT: Final = (
@@ -110,7 +110,7 @@ class Places(Struct):
     records: list[Place]
 
 
-def produce_one(call: Call[ProduceQuery, bytes]) -> Place:
+def produce_one(call: ValidatedApiRequest[ProduceQuery, bytes]) -> Place:
     query = call.query
     if not query.raw and (
         _has_rest_proxy_content_type(call) or _looks_like_batch_request(call.body)
@@ -132,12 +132,12 @@ def produce_one(call: Call[ProduceQuery, bytes]) -> Place:
         tuple(headers),
         None if query.partition is UNSET else query.partition,
     )
-    key = call.headers.get(IDEMPOTENCY_KEY.lower()) or None
+    key = call.headers.get(IDEMPOTENCY_KEY_HEADER.lower()) or None
     (place,) = call.writer.write(call.user, call.path["topic"], [record], key)
     return Place(*place)
 
 
-def produce_many(call: Call[None, Batch]) -> Places:
+def produce_many(call: ValidatedApiRequest[None, Batch]) -> Places:
     if _has_rest_proxy_content_type(call):  # its base64 values would be stored undecoded
         raise Problem(
             422, f"the content type is that of Confluent's REST Proxy; {_BATCH_USAGE_HINT}"
@@ -158,13 +158,13 @@ def produce_many(call: Call[None, Batch]) -> Places:
             encode(key_encoder, key, f"{where}.key"),
         )
         records.append(NewRecord(value, key, headers, item.partition, item.timestamp))
-    idempotency_key = call.headers.get(IDEMPOTENCY_KEY.lower()) or None
+    idempotency_key = call.headers.get(IDEMPOTENCY_KEY_HEADER.lower()) or None
     places = call.writer.write(call.user, call.path["topic"], records, idempotency_key)
     return Places([Place(*place) for place in places])
 
 
 def _encoders(
-    call: Call[Any, Any], options: ProduceQuery | Batch
+    call: ValidatedApiRequest[Any, Any], options: ProduceQuery | Batch
 ) -> tuple[Encoder | None, Encoder | None]:
     """Return the encoders for keys and for values. An encoder is None if no subject is named for
     it.
@@ -204,7 +204,7 @@ class _RestProxyV2Body(Request):
     value_schema_id: Raw | UnsetType = UNSET
 
 
-def _has_rest_proxy_content_type(call: Call[Any, Any]) -> bool:
+def _has_rest_proxy_content_type(call: ValidatedApiRequest[Any, Any]) -> bool:
     return call.headers.get("content-type", "").lower().startswith("application/vnd.kafka.")
 
 

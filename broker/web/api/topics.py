@@ -13,10 +13,10 @@ from msgspec import Meta, Struct, field
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.api.models import INT32_MAX, After, Limit, Name, Request
-from broker.web.api.operation import Call, Operation
+from broker.web.api.operation import Operation, ValidatedApiRequest
 from broker.web.user_request import UserRequest
 
-SETTINGS_MAX: Final = 100
+SETTINGS_PER_REQUEST_MAX: Final = 100
 
 Count = Annotated[int, Meta(ge=1, le=INT32_MAX)]
 Value = Annotated[str, Meta(max_length=30_000)]
@@ -39,7 +39,7 @@ class NewTopic(Request):
     name: Annotated[Name, Meta(examples=["orders"])]
     partitions: Count | None = None
     replication_factor: Annotated[int, Meta(ge=1, le=32_767)] | None = None
-    settings: Annotated[dict[Name, Value], Meta(max_length=SETTINGS_MAX)] = field(
+    settings: Annotated[dict[Name, Value], Meta(max_length=SETTINGS_PER_REQUEST_MAX)] = field(
         default_factory=dict
     )
 
@@ -48,8 +48,8 @@ class TopicChange(Request):
     """Settings change first, then partitions are added. A null restores a setting's default."""
 
     partitions: Annotated[Count | None, Meta(description="The new total.")] = None
-    settings: Annotated[dict[Name, Value | None], Meta(max_length=SETTINGS_MAX)] = field(
-        default_factory=dict
+    settings: Annotated[dict[Name, Value | None], Meta(max_length=SETTINGS_PER_REQUEST_MAX)] = (
+        field(default_factory=dict)
     )
 
 
@@ -92,7 +92,7 @@ class Topic(Struct):
     ]
 
 
-def list_topics(call: Call[ListTopicsQuery, None]) -> Topics:
+def list_topics(call: ValidatedApiRequest[ListTopicsQuery, None]) -> Topics:
     query = call.query
     remaining_topics = (topic for topic in call.user.topics() if topic.name > query.after)
     first_topics = heapq.nsmallest(query.limit + 1, remaining_topics, key=lambda topic: topic.name)
@@ -103,7 +103,7 @@ def list_topics(call: Call[ListTopicsQuery, None]) -> Topics:
     return Topics(summaries, summaries[-1].name if len(first_topics) > query.limit else None)
 
 
-def create(call: Call[None, NewTopic]) -> TopicSummary:
+def create(call: ValidatedApiRequest[None, NewTopic]) -> TopicSummary:
     new = call.body
     created = topics.create_topic(
         call.user, new.name, new.partitions, new.replication_factor, new.settings
@@ -113,11 +113,11 @@ def create(call: Call[None, NewTopic]) -> TopicSummary:
     )
 
 
-def describe(call: Call[None, None]) -> Topic:
+def describe(call: ValidatedApiRequest[None, None]) -> Topic:
     return _describe_topic(call.user, call.path["topic"])
 
 
-def change(call: Call[None, TopicChange]) -> Topic:
+def change(call: ValidatedApiRequest[None, TopicChange]) -> Topic:
     name = call.path["topic"]
     if call.body.settings:
         topics.change_settings(call.user, name, call.body.settings)
@@ -126,7 +126,7 @@ def change(call: Call[None, TopicChange]) -> Topic:
     return _describe_topic(call.user, name)
 
 
-def delete(call: Call[DeleteTopicQuery, None]) -> None:
+def delete(call: ValidatedApiRequest[DeleteTopicQuery, None]) -> None:
     name = call.path["topic"]
     if call.query.confirm not in ("", name):
         raise Problem(422, f"`confirm` must be the name of the topic: {name}")
@@ -148,7 +148,7 @@ def _describe_topic(user: UserRequest, name: str) -> Topic:
             partition.leader_id,
             partition.replicas,
             partition.isr,
-            *(facts.bounds_of(name, partition.index) or (None, None)),
+            *(facts.offset_range_of(name, partition.index) or (None, None)),
         )
         for partition in topic.partitions
     ]

@@ -13,7 +13,7 @@ from typing import Final
 
 from broker.http.site.messages import DescribeAccess
 from broker.http.site.problems import Problem
-from broker.web.console.page import Page, PageRequest, Redirect, View, link
+from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
 from ottla.client.quotas import QuotaEntity
 from ottla.core.security import acl_words
 from ottla.core.security.acls import (
@@ -29,7 +29,7 @@ from ottla.core.security.authorization import host_fault
 _CLUSTER_RESOURCE: Final = ResourceType.CLUSTER
 
 
-def show_quotas(request: PageRequest) -> View:
+def show_quotas(request: PageRequest) -> TemplateView:
     request.user.require(Operation.DESCRIBE_CONFIGS, _CLUSTER_RESOURCE)
     rows = [
         (str(entity), name, limit)
@@ -39,7 +39,7 @@ def show_quotas(request: PageRequest) -> View:
     page = request.paginate(
         rows, sortable={"For": lambda r: r[0], "Quota": lambda r: r[1], "#Limit": lambda r: r[2]}
     )
-    return View("quotas.html", {"page": page})
+    return TemplateView("quotas.html", {"page": page})
 
 
 @dataclass(slots=True)
@@ -51,7 +51,7 @@ class _UserRow:
     is_cut_off: bool = False
 
 
-def show_users(request: PageRequest) -> View:
+def show_users(request: PageRequest) -> TemplateView:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     user.require(Operation.DESCRIBE, _CLUSTER_RESOURCE)
     rows = {
@@ -70,13 +70,13 @@ def show_users(request: PageRequest) -> View:
         if any(search_text in name.lower() for name in (row.name, *row.groups))
     ]
     page = request.paginate(matching, sortable={"User": attrgetter("name")})
-    return View(
+    return TemplateView(
         "users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER_RESOURCE)}
     )
 
 
 def add_user(request: PageRequest) -> Redirect:
-    name = _entered_user(request, "name")
+    name = _user_name_from_form(request, "name")
     if request.user.admin.describe_users([name]):
         raise Problem(409, f"user '{name}' exists already; 'Edit' in its row changes the password")
     request.user.admin.set_password(name, _new_password(request))
@@ -84,12 +84,12 @@ def add_user(request: PageRequest) -> Redirect:
 
 
 def change_password(request: PageRequest) -> Redirect:
-    request.user.admin.set_password(_edited_user(request), _new_password(request))
+    request.user.admin.set_password(_user_name_from_query(request), _new_password(request))
     return Redirect(request.link(edit=None, done="changed"))
 
 
 def remove_user(request: PageRequest) -> Redirect:
-    name = _edited_user(request)
+    name = _user_name_from_query(request)
     if request.user.principal == f"User:{name}":
         raise Problem(422, f"you are logged in as '{name}'; log in as another user to remove it")
     request.user.admin.delete_user(name)
@@ -100,7 +100,7 @@ def add_user_to_group(request: PageRequest) -> Redirect:
     """Add a user to a group. The user needs no password: it may log in with a certificate or a
     token.
     """
-    name = _entered_user(request, "member")
+    name = _user_name_from_form(request, "member")
     group = request.form.get("group", "").strip()
     request.user.admin.alter_user_groups(name, add=[group])
     return Redirect(link("/users", q=name, done="changed"))
@@ -118,14 +118,14 @@ def remove_user_from_group(request: PageRequest) -> Redirect:
     return Redirect(request.link(edit=None, done="changed"))
 
 
-def _entered_user(request: PageRequest, field_name: str) -> str:
+def _user_name_from_form(request: PageRequest, field_name: str) -> str:
     name = request.form.get(field_name, "").strip()
     if not name or name.startswith("User:"):
         raise Problem(422, "enter the name with which the user logs in, without 'User:'")
     return name
 
 
-def _edited_user(request: PageRequest) -> str:
+def _user_name_from_query(request: PageRequest) -> str:
     """Return the name of the user that is being edited.
 
     The name is in the query, because a browser changes line ends in the fields of a form.
@@ -143,7 +143,7 @@ def _new_password(request: PageRequest) -> str:
     return password
 
 
-def show_rights(request: PageRequest) -> View:
+def show_acls(request: PageRequest) -> TemplateView:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     rules = user.node.call(DescribeAccess())
     acls = () if rules.allows_all else user.admin.describe_acls()
@@ -164,10 +164,10 @@ def show_rights(request: PageRequest) -> View:
     )
     may_change = not rules.allows_all and user.may(Operation.ALTER, _CLUSTER_RESOURCE)
     values = {"page": page, "rules": rules, "may_change": may_change, "id_of": _acl_id}
-    return View("rights.html", values)
+    return TemplateView("rights.html", values)
 
 
-def add_rights(request: PageRequest) -> Redirect:
+def create_acls(request: PageRequest) -> Redirect:
     """Create the ACLs that the form describes. Its fields mean the same as in `ottla acl`."""
     form = {name: text.strip() for name, text in request.form.items()}
     operations, host = form.get("operation", ""), form.get("host") or WILDCARD
@@ -198,7 +198,7 @@ def add_rights(request: PageRequest) -> Redirect:
     return Redirect(link("/rights", q=principal, done="changed"))
 
 
-def remove_right(request: PageRequest) -> Redirect:
+def delete_acl(request: PageRequest) -> Redirect:
     admin = request.user.admin
     matching = [acl for acl in admin.describe_acls() if _acl_id(acl) == request.query.get("edit")]
     if not matching:
@@ -213,8 +213,8 @@ def _acl_id(entry: Acl) -> str:
 
 
 PAGES: Final = (
-    Page("/quotas", "quotas", show_quotas),
-    Page(
+    PageDeclaration("/quotas", "quotas", show_quotas),
+    PageDeclaration(
         "/users",
         "users",
         show_users,
@@ -226,5 +226,5 @@ PAGES: Final = (
             "leave": remove_user_from_group,
         },
     ),
-    Page("/rights", "rights", show_rights, {"add": add_rights, "remove": remove_right}),
+    PageDeclaration("/rights", "rights", show_acls, {"add": create_acls, "remove": delete_acl}),
 )

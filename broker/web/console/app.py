@@ -22,7 +22,7 @@ from broker.http.site.messages import (
     Request,
     Settings,
 )
-from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.console import (
     access,
     audit,
@@ -43,22 +43,22 @@ from broker.web.console.page import (
     FORM_BYTES_MAX,
     ConsoleServices,
     Download,
-    Page,
+    PageDeclaration,
     PageRequest,
+    PageResult,
     Redirect,
-    Result,
-    View,
+    TemplateView,
     link,
     set_base_path,
 )
 from broker.web.console.rendering import Renderer
 from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router
 from broker.web.records.schemas import Schemas
-from broker.web.records.writing import Writer
+from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequestPool
 from ottla.core.system.installed_files import list_package_folder, read_package_file
 
-CONCURRENT_PAGES_MAX: Final = 16
+CONCURRENT_PAGES_PER_USER_MAX: Final = 16
 """The most pages that are rendered for one user at once."""
 CLIENT_ID: Final = "ottla-console"
 FORM_FIELDS_MAX: Final = 50
@@ -87,7 +87,10 @@ _INVALID_FORM_TOKEN_MESSAGE: Final = (
 
 class Console:
     def __init__(
-        self, settings: Settings, writer: Writer, serve_registry: Callable[[Exchange], None]
+        self,
+        settings: Settings,
+        writer: IdempotentRecordWriter,
+        serve_registry: Callable[[Exchange], None],
     ) -> None:
         set_base_path(settings.base_path)
         self._settings = settings
@@ -95,7 +98,7 @@ class Console:
             settings, Schemas(settings.schemas_topic), writer, serve_registry
         )
         self._user_pool = UserRequestPool(CLIENT_ID)
-        self._page_limit = ConcurrencyLimit(CONCURRENT_PAGES_MAX, "pages")
+        self._page_limit = ConcurrencyLimit(CONCURRENT_PAGES_PER_USER_MAX, "pages")
         self._renderer = Renderer()
         self._router = Router((link(page.path), page) for page in PAGES)
         static = Path(__file__).parent / "static"
@@ -125,8 +128,8 @@ class Console:
             else:
                 self._serve_page(exchange)
         except EXPECTED_ERRORS as error:
-            problem = problem_of(error)
-            view = View("problem.html", {"title": HTTPStatus(problem.status).phrase})
+            problem = problem_from_exception(error)
+            view = TemplateView("problem.html", {"title": HTTPStatus(problem.status).phrase})
             exchange.respond(self._html(request, view, "", problem))
 
     def _serve_page(self, exchange: Exchange) -> None:
@@ -146,9 +149,11 @@ class Console:
             page_request = PageRequest(user, self._shared, request.path, path, query, form)
             exchange.respond(self._respond(request, route[0], page_request))
 
-    def _respond(self, request: Request, page: Page, page_request: PageRequest) -> Response:
+    def _respond(
+        self, request: Request, page: PageDeclaration, page_request: PageRequest
+    ) -> Response:
         """Run the action of a posted form. If there is none or it fails, show the page."""
-        result: Result | None = None
+        result: PageResult | None = None
         problem = None
         if request.method == "POST":
             action = page.actions.get(page_request.form.get("action", ""))
@@ -157,19 +162,19 @@ class Console:
             try:
                 result = action(page_request)
             except EXPECTED_ERRORS as error:
-                problem = problem_of(error)
+                problem = problem_from_exception(error)
         match result or page.show(page_request):
             case Redirect(url):
                 return _redirect(url)
             case Download(data, file_name):
                 headers = {"content-disposition": f'attachment; filename="{file_name}"'}
                 return Response(data, "application/octet-stream", headers=headers)
-            case View(template, values):
+            case TemplateView(template, values):
                 values = {"request": page_request, "form": page_request.form, **values}
-                return self._html(request, View(template, values), page.section, problem)
+                return self._html(request, TemplateView(template, values), page.section, problem)
 
     def _html(
-        self, request: Request, view: View, section: str, problem: Problem | None = None
+        self, request: Request, view: TemplateView, section: str, problem: Problem | None = None
     ) -> Response:
         values: dict[str, Any] = {
             "section": section,
@@ -216,7 +221,7 @@ class Console:
                 return _redirect(target)
             problem = error
         values = {"logins": self._settings, "user": form.get("user", ""), "target": target}
-        return self._html(request, View("login.html", values), "", problem)
+        return self._html(request, TemplateView("login.html", values), "", problem)
 
 
 def _safe_redirect_target(url: str) -> str:

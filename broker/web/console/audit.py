@@ -9,12 +9,12 @@ import msgspec
 
 from broker.http.site.messages import ReadAuditFile
 from broker.web.console.listing import RECORDS_PER_PAGE, RecordListing
-from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.records.json_values import PARSED_BYTES_MAX, parse
 from ottla.core.security.acls import Operation, ResourceType
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     user, settings = request.user, request.shared.settings
     lines: list[bytes] = []
     onward_url = None
@@ -34,7 +34,9 @@ def show(request: PageRequest) -> View:
             )
         ]
     entries = [_parse_entry(line) for line in lines]
-    return View("audit.html", {"settings": settings, "entries": entries, "onward_url": onward_url})
+    return TemplateView(
+        "audit.html", {"settings": settings, "entries": entries, "onward_url": onward_url}
+    )
 
 
 def _parse_entry(line: bytes) -> dict[str, Any]:
@@ -51,4 +53,4 @@ def _parse_entry(line: bytes) -> dict[str, Any]:
     }
 
 
-PAGES: Final = (Page("/audit", "audit", show),)
+PAGES: Final = (PageDeclaration("/audit", "audit", show),)

@@ -6,14 +6,14 @@ from typing import Final
 
 from broker.http.site.messages import DescribeHealth
 from broker.http.site.problems import Problem
-from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.quorum import describe_quorum
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.reassignment.progress import Copying, copied
 from ottla.core.security.acls import Operation, ResourceType
 
 
-def show_brokers(request: PageRequest) -> View:
+def show_brokers(request: PageRequest) -> TemplateView:
     user = request.user
     health = user.node.call(DescribeHealth())
     page = request.paginate(
@@ -36,10 +36,10 @@ def show_brokers(request: PageRequest) -> View:
         "quorum": describe_quorum(user) if may_describe and has_leader else None,
         "may_see_settings": user.may(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),
     }
-    return View("brokers.html", values)
+    return TemplateView("brokers.html", values)
 
 
-def show_settings(request: PageRequest) -> View:
+def show_settings(request: PageRequest) -> TemplateView:
     """Show the settings that a broker reports. It leaves out the values of secrets."""
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     user.require(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER)
@@ -58,10 +58,10 @@ def show_settings(request: PageRequest) -> View:
         (entry for entry in reported if search_text in entry.name.lower()),
         key=lambda entry: entry.is_default,
     )
-    return View("broker.html", {"broker_id": broker_id, "entries": entries})
+    return TemplateView("broker.html", {"broker_id": broker_id, "entries": entries})
 
 
-def show_reassignments(request: PageRequest) -> View:
+def show_reassignments(request: PageRequest) -> TemplateView:
     user = request.user
     user.require(Operation.DESCRIBE, ResourceType.CLUSTER)
     moves = user.admin.list_reassignments()
@@ -69,7 +69,7 @@ def show_reassignments(request: PageRequest) -> View:
         *user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*{m.topic for m in moves}])
     }
     page = request.paginate([move for move in moves if move.topic in visible_topics])
-    sizes = user.logs_of((move.topic, move.index) for move in page.rows).sizes
+    sizes = user.log_offsets_and_sizes_of((move.topic, move.index) for move in page.rows).sizes
     rows = []
     for move in page.rows:
         original = tuple(broker for broker in move.replicas if broker not in move.adding)
@@ -79,11 +79,11 @@ def show_reassignments(request: PageRequest) -> View:
         rows.append(
             {"move": move, "original": original, "there": copied_bytes, "whole": total_bytes}
         )
-    return View("reassignments.html", {"page": page, "rows": rows})
+    return TemplateView("reassignments.html", {"page": page, "rows": rows})
 
 
 PAGES: Final = (
-    Page("/brokers", "brokers", show_brokers),
-    Page("/brokers/{broker}", "brokers", show_settings),
-    Page("/reassignments", "reassignments", show_reassignments),
+    PageDeclaration("/brokers", "brokers", show_brokers),
+    PageDeclaration("/brokers/{broker}", "brokers", show_settings),
+    PageDeclaration("/reassignments", "reassignments", show_reassignments),
 )

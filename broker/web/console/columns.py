@@ -15,7 +15,7 @@ from ottla.tools.search.json_text import parse
 
 COLUMNS_MAX: Final = 8
 SUGGESTED_COLUMNS_MAX: Final = 30
-_SAMPLED_VALUES: Final = 10
+_VALUES_SAMPLED_FOR_COLUMNS: Final = 10
 _PATH_CHARACTERS_MAX: Final = 60
 
 
@@ -29,7 +29,9 @@ def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
 
 def suggest_columns(values: Iterable[Shown]) -> list[str]:
     """Return the paths that occur in the first values, outer fields first."""
-    sampled = islice((parse(value.source) for value in values if value.is_json), _SAMPLED_VALUES)
+    sampled = islice(
+        (parse(value.source) for value in values if value.is_json), _VALUES_SAMPLED_FOR_COLUMNS
+    )
     paths = (
         path for value in sampled for path in islice(_leaf_paths(value), SUGGESTED_COLUMNS_MAX)
     )

@@ -13,10 +13,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.http.site.messages import THIS_BROKER_ADDRESS
-from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.http.site.messages import PLACEHOLDER_BOOTSTRAP_ADDRESS
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.console.listing import FILTER_PARAMETERS, RecordListing
-from broker.web.console.page import Page, PageRequest, View, link
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView, link
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
@@ -29,10 +29,10 @@ TOPICS_PER_PAGE: Final = 20
 COUNTED_LETTERS_MAX: Final = 100
 LETTERS_PER_RETRY_MAX: Final = 1_000
 """The most letters in one retry."""
-_PARTITION_AND_OFFSET: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
+_PARTITION_OFFSET_PATTERN: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
 
 
-def show_topics(request: PageRequest) -> View:
+def show_topics(request: PageRequest) -> TemplateView:
     user = request.user
     names = [topic.name for topic in user.topics() if source_topic(topic.name)]
     names = user.permitted(Operation.READ, ResourceType.TOPIC, names)
@@ -59,10 +59,10 @@ def show_topics(request: PageRequest) -> View:
                 "failure": None if latest is None else read_failure(latest.headers),
             }
         )
-    return View("dead_letters.html", {"page": page, "rows": rows})
+    return TemplateView("dead_letters.html", {"page": page, "rows": rows})
 
 
-def show_letters(request: PageRequest) -> View:
+def show_dead_letters(request: PageRequest) -> TemplateView:
     name = request.path["topic"]
     listing = RecordListing(request, name)
     unretried = _UnretriedLetters(request, listing)
@@ -92,18 +92,18 @@ def show_letters(request: PageRequest) -> View:
         "may_retry": request.user.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, group)
         and request.user.may(Operation.READ, ResourceType.GROUP, group),
     }
-    return View("letters.html", values)
+    return TemplateView("letters.html", values)
 
 
-def show_plan(request: PageRequest) -> View:
+def show_retry_plan(request: PageRequest) -> TemplateView:
     return _retry(request, execute=False)
 
 
-def execute_retry(request: PageRequest) -> View:
+def execute_retry(request: PageRequest) -> TemplateView:
     return _retry(request, execute=True)
 
 
-def _retry(request: PageRequest, *, execute: bool) -> View:
+def _retry(request: PageRequest, *, execute: bool) -> TemplateView:
     """Plan the retry that the query selects, carry it out if `execute`, and show the report."""
     name = request.user.topic(request.path["topic"]).name
     chosen_offsets, conditions = _selected_offsets(request.query), _filter_parameters(request)
@@ -125,10 +125,12 @@ def _retry(request: PageRequest, *, execute: bool) -> View:
     ]
     values |= {"places": places, "conditions": conditions}
     try:
-        retry(THIS_BROKER_ADDRESS, request.user.options, selection, report, execute=execute)
+        retry(
+            PLACEHOLDER_BOOTSTRAP_ADDRESS, request.user.options, selection, report, execute=execute
+        )
     except EXPECTED_ERRORS as error:  # the report still lists the letters already retried
-        values["problem"] = problem_of(error)
-    return View("retry.html", {**values, "letters_max": LETTERS_PER_RETRY_MAX})
+        values["problem"] = problem_from_exception(error)
+    return TemplateView("retry.html", {**values, "letters_max": LETTERS_PER_RETRY_MAX})
 
 
 def _filter_parameters(request: PageRequest) -> dict[str, str]:
@@ -153,9 +155,9 @@ def _selected_offsets(query: Mapping[str, str]) -> dict[int, set[int]] | None:
     offsets_by_partition: dict[int, set[int]] = {}
     for place in (
         *filter(None, query["letters"].split(",")),
-        *filter(_PARTITION_AND_OFFSET.fullmatch, query),
+        *filter(_PARTITION_OFFSET_PATTERN.fullmatch, query),
     ):
-        place_match = _PARTITION_AND_OFFSET.fullmatch(place.strip())
+        place_match = _PARTITION_OFFSET_PATTERN.fullmatch(place.strip())
         if place_match is None:
             raise Problem(422, f"'{place[:40]}' is no letter; write partition:offset, such as 0:17")
         offsets_by_partition.setdefault(int(place_match[1]), set()).add(int(place_match[2]))
@@ -202,7 +204,9 @@ class _UnretriedLetters:
 
 
 PAGES: Final = (
-    Page("/dead-letters", "dead-letters", show_topics),
-    Page("/dead-letters/{topic}", "dead-letters", show_letters),
-    Page("/dead-letters/{topic}/retry", "dead-letters", show_plan, {"retry": execute_retry}),
+    PageDeclaration("/dead-letters", "dead-letters", show_topics),
+    PageDeclaration("/dead-letters/{topic}", "dead-letters", show_dead_letters),
+    PageDeclaration(
+        "/dead-letters/{topic}/retry", "dead-letters", show_retry_plan, {"retry": execute_retry}
+    ),
 )

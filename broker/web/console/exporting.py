@@ -14,7 +14,7 @@ from typing import Final
 
 from broker.http.site.problems import Problem
 from broker.web.console.listing import RecordListing
-from broker.web.console.page import Download, Page, PageRequest, link
+from broker.web.console.page import Download, PageDeclaration, PageRequest, link
 from broker.web.exchange import ConcurrencyLimit
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import time_text
@@ -23,9 +23,9 @@ from ottla.tools.search import Decoder, Scan
 
 RECORDS_PER_CHUNK: Final = 2_000
 CHUNK_BYTES: Final = 1024 * 1024
-COLUMNS: Final = ("time", "partition", "offset", "key", "value", "headers")
+CSV_COLUMNS: Final = ("time", "partition", "offset", "key", "value", "headers")
 
-_EXPORT_LIMIT: Final = ConcurrencyLimit(4, "exports")
+_EXPORT_CONCURRENCY_LIMIT: Final = ConcurrencyLimit(4, "exports")
 """Limits concurrent exports.
 
 A download counts against the user's limit of concurrent pages while it lasts, so slow downloads
@@ -34,14 +34,14 @@ could otherwise block the console.
 _CONTROL_CHARACTERS: Final = re.compile(
     "[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
-_FORMULA_START: Final = re.compile(
+_CSV_FORMULA_START_PATTERN: Final = re.compile(
     r"""(?:^|(?<=[;\t\r\n]))(?=[ "\xa0]{0,64}+[-+=@\uff0b\uff0d\uff1d\uff20]|[ "\xa0]{65})"""
 )
 """Matches each place in a CSV cell at which a spreadsheet could see the start of a formula.
 
 That includes the place after a semicolon, where spreadsheets in many countries split cells.
 """
-_NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
+_NEGATIVE_NUMBER_PATTERN: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 
 
 def export_urls(request: PageRequest, topic: str) -> dict[str, str]:
@@ -67,14 +67,14 @@ def export(request: PageRequest) -> Download:
             "try again, or choose other partitions",
         )
     # Without the byte-order mark, Excel reads UTF-8 as the system's code page.
-    first = "\ufeff".encode() + csv_rows([COLUMNS]) if kind == "csv" else b""
+    first = "\ufeff".encode() + encode_csv_rows([CSV_COLUMNS]) if kind == "csv" else b""
     write = _encode_csv if kind == "csv" else _encode_json_lines
-    slot = _EXPORT_LIMIT.acquire(request.user.node.request)
+    slot = _EXPORT_CONCURRENCY_LIMIT.acquire(request.user.node.request)
     pieces = _stream_export(slot, scan, first, lambda records: write(listing.decoder, records))
     return Download(pieces, f"{listing.reader.topic}.{kind}")
 
 
-def csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
+def encode_csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
     """Encode rows as CSV. An apostrophe precedes text that a spreadsheet would run as a formula."""
     out = io.StringIO()
     csv.writer(out).writerows([_escape_cell(value) for value in row] for row in rows)
@@ -82,9 +82,9 @@ def csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
 
 
 def _escape_cell(value: str | int | None) -> str | int | None:
-    if not isinstance(value, str) or _NEGATIVE_NUMBER.fullmatch(value):
+    if not isinstance(value, str) or _NEGATIVE_NUMBER_PATTERN.fullmatch(value):
         return value
-    return _FORMULA_START.sub(
+    return _CSV_FORMULA_START_PATTERN.sub(
         "'", _CONTROL_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], value)
     )
 
@@ -115,14 +115,14 @@ def _encode_json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes
         ):
             is_binary = name not in fields or (data or b"")[:1] in (b"\0", b"\1")
             is_binary |= any(header == f"__{name}_schema_id" for header, _ in record.headers)
-            if (is_binary or decoder.may_be_unframed) and (shown := decode(record)).is_json:
+            if (is_binary or decoder.may_lack_schema_id) and (shown := decode(record)).is_json:
                 fields[f"{name}_decoded"] = shown.text
         lines.append(json_line(fields))
     return b"".join(lines)
 
 
 def _encode_csv(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
-    return csv_rows(
+    return encode_csv_rows(
         (
             time_text(record.timestamp) if record.timestamp >= 0 else None,
             record.partition,
@@ -137,4 +137,4 @@ def _encode_csv(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
     )
 
 
-PAGES: Final = (Page("/topics/{topic}/export", "topics", export),)
+PAGES: Final = (PageDeclaration("/topics/{topic}/export", "topics", export),)

@@ -11,17 +11,17 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from broker.http.site.samples import Sample
+from broker.http.site.samples import ClusterTrafficSample
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.inspection.group_progress import Progress, total_lag
 from ottla.core.health.lag import age_text
 
-STUCK_SECONDS: Final = 12.0
+STUCK_OFFSET_SECONDS: Final = 12.0
 """An offset that does not move for this long is stuck. That is more than two default commit
 intervals of consumers.
 """
-STREAMS_STUCK_SECONDS: Final = 65.0
-"""Replaces `STUCK_SECONDS` for streams groups."""
+STREAMS_STUCK_OFFSET_SECONDS: Final = 65.0
+"""Replaces `STUCK_OFFSET_SECONDS` for streams groups."""
 HISTORY_SECONDS: Final = 300.0
 TREND_SECONDS: Final = 60.0
 TRACKED_GROUPS_MAX: Final = 64
@@ -31,7 +31,7 @@ TRACKED_GROUPS_MAX: Final = 64
 
 @dataclass(slots=True)
 class _LagHistory:
-    samples: deque[Sample] = field(default_factory=deque)
+    samples: deque[ClusterTrafficSample] = field(default_factory=deque)
     waiting: dict[TopicPartition, tuple[int | None, float]] = field(default_factory=dict)
     """For each partition whose records wait for a member: its offset, and since when the offset is
     unchanged.
@@ -51,7 +51,7 @@ class LagTracker:
 
     def observe(
         self, key: Hashable, rows: Sequence[Progress], now_seconds: float, *, is_streams: bool
-    ) -> tuple[list[Progress], list[Sample]]:
+    ) -> tuple[list[Progress], list[ClusterTrafficSample]]:
         """Record a group's current progress. `key` identifies the user and the group.
 
         Returns the rows, with the cause "stuck" where the offset has not moved for too long, and
@@ -68,7 +68,7 @@ class LagTracker:
             is_sample_due = not samples or now_seconds - samples[-1].taken_seconds >= 1
             if is_sample_due and lag is not None and not is_partial:
                 # Only the sample's time and lag are used. Its rates and latencies stay empty.
-                samples.append(Sample(now_seconds, 0, 0, 0, 0, None, None, lag))
+                samples.append(ClusterTrafficSample(now_seconds, 0, 0, 0, 0, None, None, lag))
             for row in rows:
                 if row.lag and row.cause is None:
                     previous_wait = previously_waiting.get(row.key)
@@ -82,7 +82,7 @@ class LagTracker:
                     )
             history.waiting, lag_samples = waiting, [*samples]
         stuck_before_seconds = now_seconds - (
-            STREAMS_STUCK_SECONDS if is_streams else STUCK_SECONDS
+            STREAMS_STUCK_OFFSET_SECONDS if is_streams else STUCK_OFFSET_SECONDS
         )
         stuck = {key for key, (_, seconds) in waiting.items() if seconds <= stuck_before_seconds}
         return [
@@ -95,7 +95,9 @@ class LagTracker:
             self._histories.pop(key, None)
 
 
-def trend_text(samples: Sequence[Sample], *, lacks_consumer: bool = False) -> str | None:
+def lag_trend_text(
+    samples: Sequence[ClusterTrafficSample], *, lacks_consumer: bool = False
+) -> str | None:
     """Describe how the lag has changed within TREND_SECONDS.
 
     Returns None before the second sample.

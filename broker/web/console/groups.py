@@ -13,11 +13,11 @@ from typing import Any, Final
 import msgspec
 
 from broker.http.site.messages import DescribeLags
-from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
-from broker.web.console.group_watch import LagTracker, trend_text
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
+from broker.web.console.group_watch import LagTracker, lag_trend_text
 from broker.web.console.overview import plot
-from broker.web.console.page import Page, PageRequest, Redirect, View, link
-from broker.web.groups import GroupView
+from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
+from broker.web.groups import GroupWithOffsets
 from ottla.client.inspection.group_progress import CAUSES, total_lag
 from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
@@ -27,7 +27,7 @@ _GROUP_RESOURCE: Final = ResourceType.GROUP
 _LAG_TRACKER: Final = LagTracker()
 
 
-def show_groups(request: PageRequest) -> View:
+def show_groups(request: PageRequest) -> TemplateView:
     """Show all groups, or the consumers of a topic with their lag in that topic."""
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"]) if "topic" in request.path else None
@@ -48,12 +48,14 @@ def show_groups(request: PageRequest) -> View:
             "#Lag": lambda row: row[1],
         },
     )
-    return View("groups.html", {"page": page, "incomplete": lags.incomplete, "topic": topic})
+    return TemplateView(
+        "groups.html", {"page": page, "incomplete": lags.incomplete, "topic": topic}
+    )
 
 
-def show_group(request: PageRequest) -> View:
+def show_group(request: PageRequest) -> TemplateView:
     user, group_id = request.user, _group_id(request)
-    view = GroupView(user, group_id)
+    view = GroupWithOffsets(user, group_id)
     rows, samples = _LAG_TRACKER.observe(
         (user.principal, user.groups, group_id),
         view.progress(),
@@ -82,7 +84,7 @@ def show_group(request: PageRequest) -> View:
         "page": page,
         "lag": lag,
         "is_partial": is_partial,
-        "trend": trend_text(samples, lacks_consumer="no consumer" in causes),
+        "trend": lag_trend_text(samples, lacks_consumer="no consumer" in causes),
         "plot": plot("Lag", samples, {"records": "lag"}, "{:,.0f}".format),
         "oldest": min(
             rows_with_timestamp, key=lambda row: row.oldest_timestamp_ms or 0, default=None
@@ -93,7 +95,7 @@ def show_group(request: PageRequest) -> View:
         "may_reset": user.may(Operation.READ, _GROUP_RESOURCE, group_id),
         "may_delete": user.may(Operation.DELETE, _GROUP_RESOURCE, group_id),
     }
-    return View("group.html", values)
+    return TemplateView("group.html", values)
 
 
 def delete(request: PageRequest) -> Redirect:
@@ -103,9 +105,9 @@ def delete(request: PageRequest) -> Redirect:
     return Redirect(link("/groups", done="deleted"))
 
 
-def show_reset(request: PageRequest) -> View:
+def show_reset(request: PageRequest) -> TemplateView:
     request.user.require(Operation.READ, _GROUP_RESOURCE, _group_id(request))
-    view = GroupView(request.user, _group_id(request))
+    view = GroupWithOffsets(request.user, _group_id(request))
     topics = [*dict.fromkeys(row.topic for row in view.rows)]
     values: dict[str, Any] = {"group": view.group, "topics": topics}
     values["plan"] = None
@@ -114,13 +116,13 @@ def show_reset(request: PageRequest) -> View:
             topic = request.query.get("topic", "").strip() or None
             plan, note, warning = view.plan_reset(to, topic, request.query.get("partition", ""))
         except EXPECTED_ERRORS as error:
-            return View("reset.html", {**values, "problem": problem_of(error)})
+            return TemplateView("reset.html", {**values, "problem": problem_from_exception(error)})
         offsets: dict[str, list[tuple[int, int]]] = {}
         for step in plan:
             offsets.setdefault(step.topic, []).append((step.partition, step.new_offset))
         values |= {"plan": plan, "note": note, "warning": warning}
         values["offsets"] = msgspec.json.encode(offsets).decode()
-    return View("reset.html", values)
+    return TemplateView("reset.html", values)
 
 
 def reset(request: PageRequest) -> Redirect:
@@ -133,7 +135,7 @@ def reset(request: PageRequest) -> Redirect:
     offsets = {(name, index): offset for name, pairs in planned.items() for index, offset in pairs}
     if not all(0 <= offset < 2**63 for offset in offsets.values()):
         raise Problem(400, "the plan has an impossible offset; show the plan again")
-    GroupView(request.user, _group_id(request)).set_offsets(offsets)
+    GroupWithOffsets(request.user, _group_id(request)).set_offsets(offsets)
     _LAG_TRACKER.forget((request.user.principal, request.user.groups, _group_id(request)))
     return Redirect(link("/group", id=_group_id(request), done="reset"))
 
@@ -143,8 +145,8 @@ def _group_id(request: PageRequest) -> str:
 
 
 PAGES: Final = (
-    Page("/groups", "groups", show_groups),
-    Page("/topics/{topic}/consumers", "topics", show_groups),
-    Page("/group", "groups", show_group, {"delete": delete}),
-    Page("/group/reset", "groups", show_reset, {"reset": reset}),
+    PageDeclaration("/groups", "groups", show_groups),
+    PageDeclaration("/topics/{topic}/consumers", "topics", show_groups),
+    PageDeclaration("/group", "groups", show_group, {"delete": delete}),
+    PageDeclaration("/group/reset", "groups", show_reset, {"reset": reset}),
 )

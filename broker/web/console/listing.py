@@ -15,14 +15,14 @@ from broker.http.site.problems import Problem
 from broker.web.console.columns import parse_columns
 from broker.web.console.page import PageRequest, parse_number
 from broker.web.console.rows import RecordRowBuilder
-from broker.web.records.reading import Reader, decoder_for
+from broker.web.records.reading import UserTopicReader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
 from ottla.core.text.positions import Position, cursor_text, parse_partitions
 from ottla.tools.search import Filter, Scan
 
 FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
-PARTITIONS_MAX: Final = 256
+PARTITIONS_PER_PAGE_MAX: Final = 256
 """The most partitions that a page reads. A link carries an offset for each partition."""
 RECORDS_PER_PAGE: Final = 50
 FIRST_SEARCH_STEP_SECONDS: Final = 1.5
@@ -62,7 +62,7 @@ class RecordListing:
             if includes_uncommitted
             else IsolationLevel.READ_COMMITTED
         )
-        self.reader = Reader(request.user, topic, isolation)
+        self.reader = UserTopicReader(request.user, topic, isolation)
         schema = query.get("schema", "")
         value_format = query.get("format") or ("avro" if schema.strip() else "auto")
         self.decoder = decoder_for(
@@ -79,7 +79,7 @@ class RecordListing:
         self.notes: list[str] = []
         """Notes on how the times in the query were interpreted."""
 
-    def ranges(self, partitions_max: int | None = PARTITIONS_MAX) -> dict[int, range]:
+    def ranges(self, partitions_max: int | None = PARTITIONS_PER_PAGE_MAX) -> dict[int, range]:
         """Return the offsets between `from` and `until` in each chosen partition that has
         a leader.
         """
@@ -93,7 +93,7 @@ class RecordListing:
             )
         self.offline = [index for index in indexes if partitions[index].leader_id is None]
         log_ranges = self.reader.ranges([index for index in indexes if index not in self.offline])
-        self._check_order()
+        self._check_from_precedes_until()
         return self._limit_ranges("from", "until", log_ranges)
 
     def page(
@@ -154,7 +154,7 @@ class RecordListing:
             ) from None
         return self.reader.position(text, zone)
 
-    def _check_order(self) -> None:
+    def _check_from_precedes_until(self) -> None:
         texts = [self._query.get(name, "").strip() for name in ("from", "until")]
         if not all(texts):
             return

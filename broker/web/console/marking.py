@@ -11,15 +11,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from broker.web.console.rendering import CELL_CHARACTERS_MAX
+from broker.web.console.rendering import TEMPLATE_VALUE_CHARACTERS_MAX
 from ottla.tools.search import Shown
 
 EXCERPT_CHARACTERS_MAX: Final = 200
-VISIBLE_CHARACTERS: Final = 56
+VALUE_COLUMN_CHARACTERS: Final = 56
 """About this many characters fit into the column of values on a laptop."""
-_LINE_MARKS_MAX: Final = 6
-_JSON_STRING: Final = r'"(?:[^"\\]++|\\.)*+"'
-_JSON_MEMBER: Final = re.compile(rf'(?:{_JSON_STRING}: )?({_JSON_STRING}|[^][{{}},"\s]+|[][{{}}])')
+_HIGHLIGHTS_PER_LINE_MAX: Final = 6
+_JSON_STRING_PATTERN: Final = r'"(?:[^"\\]++|\\.)*+"'
+_JSON_MEMBER_PATTERN: Final = re.compile(
+    rf'(?:{_JSON_STRING_PATTERN}: )?({_JSON_STRING_PATTERN}|[^][{{}},"\s]+|[][{{}}])'
+)
 """Matches a JSON scalar or bracket (group 1), together with the field name before it, if any."""
 
 
@@ -28,7 +30,7 @@ class HighlightedText:
     """An excerpt of a key, value or header, with its search matches.
 
     The text is split at matches and into short pieces, because the renderer truncates any template
-    value that is longer than `CELL_CHARACTERS_MAX`.
+    value that is longer than `TEMPLATE_VALUE_CHARACTERS_MAX`.
     """
 
     shown: Shown
@@ -43,7 +45,9 @@ class HighlightedText:
         return any(is_match for _, is_match in self.pieces)
 
 
-def split_at_marks(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[str, bool]]:
+def split_at_highlights(
+    text: str, marks: Sequence[range], kept: range
+) -> Iterator[tuple[str, bool]]:
     """Yield the pieces of the range `kept` of the text, each with whether it is marked.
 
     `marks` must be in order and must not overlap.
@@ -51,13 +55,13 @@ def split_at_marks(text: str, marks: Sequence[range], kept: range) -> Iterator[t
     start = kept.start
     edges = [edge for mark in marks for edge in (mark.start, mark.stop)]
     for number, edge in enumerate((*edges, kept.stop)):
-        while start < (stop := min(edge, kept.stop, start + CELL_CHARACTERS_MAX)):
+        while start < (stop := min(edge, kept.stop, start + TEMPLATE_VALUE_CHARACTERS_MAX)):
             yield text[start:stop], number % 2 == 1
             start = stop
 
 
 def excerpt(
-    shown: Shown, text: str, marks: Sequence[range], visible: int = VISIBLE_CHARACTERS
+    shown: Shown, text: str, marks: Sequence[range], visible: int = VALUE_COLUMN_CHARACTERS
 ) -> HighlightedText:
     """Shorten the text to one line.
 
@@ -65,7 +69,9 @@ def excerpt(
     """
     kept_ranges = [range(0)]
     if marks and marks[-1].stop > visible:
-        for span in _context_ranges(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
+        for span in _context_ranges(
+            text, marks[:_HIGHLIGHTS_PER_LINE_MAX], visible // 5, shown.is_json
+        ):
             if span.start <= kept_ranges[-1].stop + len(", "):
                 kept_ranges[-1] = range(kept_ranges[-1].start, max(kept_ranges[-1].stop, span.stop))
             else:
@@ -75,7 +81,7 @@ def excerpt(
     characters_left = EXCERPT_CHARACTERS_MAX
     for span in kept_ranges:
         pieces += [("…", False)] * (span.start > 0)
-        pieces += split_at_marks(text, marks, span[:characters_left])
+        pieces += split_at_highlights(text, marks, span[:characters_left])
         if (characters_left := characters_left - len(span)) < 0:
             break
     return HighlightedText(shown, pieces, characters_left < 0)
@@ -86,7 +92,7 @@ def _context_ranges(text: str, marks: Sequence[range], margin: int, is_json: boo
 
     In JSON, the ranges also keep the name and the quotes of each marked field.
     """
-    members = _JSON_MEMBER.finditer(text if is_json else "")
+    members = _JSON_MEMBER_PATTERN.finditer(text if is_json else "")
     member = next(members, None)
     spans = []
     for mark in marks:

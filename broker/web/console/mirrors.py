@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from ottla.core.security.acls import Operation, ResourceType
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     user = request.user
     user.require(Operation.DESCRIBE, ResourceType.CLUSTER)
     names = [mirror.name for mirror in user.admin.list_mirrors()]
     if not names:
-        return View("mirrors.html", {"names": names})
+        return TemplateView("mirrors.html", {"names": names})
     link_name = request.query.get("link", "")
     status = user.admin.mirror_status(link_name if link_name in names else names[0])
     page = request.paginate(
@@ -25,7 +25,7 @@ def show(request: PageRequest) -> View:
             "#Lag in time": lambda topic: topic.lag_ms,
         },
     )
-    return View("mirrors.html", {"names": names, "status": status, "page": page})
+    return TemplateView("mirrors.html", {"names": names, "status": status, "page": page})
 
 
-PAGES: Final = (Page("/mirrors", "mirrors", show),)
+PAGES: Final = (PageDeclaration("/mirrors", "mirrors", show),)

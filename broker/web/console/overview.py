@@ -13,16 +13,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.http.site.messages import DescribeHealth, DescribeLags
-from broker.http.site.samples import Sample
-from broker.web.console.page import Page, PageRequest, View
+from broker.http.site.samples import ClusterTrafficSample
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.waiting_letters import DeadLetterCounter
 from ottla.core.text.units import bytes_text
 
 PLOT_WIDTH: Final = 300
 PLOT_HEIGHT: Final = 100
 PLOT_SECONDS_MIN: Final = 20.0
-LAGGING_GROUPS_MAX: Final = 10
-DEAD_LETTER_TOPICS_MAX: Final = 5
+LAGGING_GROUPS_SHOWN_MAX: Final = 10
+DEAD_LETTER_TOPICS_SHOWN_MAX: Final = 5
 _DEAD_LETTER_COUNTER: Final = DeadLetterCounter()
 
 # The lines of a plot, as SVG paths in a box of `PLOT_WIDTH` × `PLOT_HEIGHT`. This code does no I/O.
@@ -46,16 +46,20 @@ class Plot:
 
 
 def plot(
-    title: str, samples: Sequence[Sample], fields: Mapping[str, str], text: Callable[[float], str]
+    title: str,
+    samples: Sequence[ClusterTrafficSample],
+    fields: Mapping[str, str],
+    text: Callable[[float], str],
 ) -> Plot:
     """Plot the samples.
 
-    `fields` maps the name of each line to a field of `Sample`. A value of None leaves a gap.
+    `fields` maps the name of each line to a field of `ClusterTrafficSample`. A value of None leaves
+    a gap.
     """
     series: dict[str, list[float | None]] = {
         name: [getattr(sample, field) for sample in samples] for name, field in fields.items()
     }
-    top = _round_up(max((v for values in series.values() for v in values if v), default=1))
+    top = _round_up_to_1_2_5(max((v for values in series.values() for v in values if v), default=1))
     end = samples[-1].taken_seconds if samples else 0.0
     seconds = max(PLOT_SECONDS_MIN, end - samples[0].taken_seconds if samples else 0.0)
     lines = []
@@ -72,30 +76,30 @@ def plot(
     return Plot(title, tuple(lines), text(top), seconds)
 
 
-def _round_up(value: float) -> float:
+def _round_up_to_1_2_5(value: float) -> float:
     """Round up to the next of 1, 2, 5, 10, 20 and so on."""
     power = 10.0 ** max(0, math.floor(math.log10(value)))
     return next(step * power for step in (1, 2, 5, 10) if step * power >= value)
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     user = request.user
     health, lags = user.node.call(DescribeHealth()), user.node.call(DescribeLags())
     topics = user.topics()
     internal = [topic for topic in topics if topic.internal]
     totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
-    lagging = heapq.nlargest(LAGGING_GROUPS_MAX, totals, key=lambda total: total[1])
+    lagging = heapq.nlargest(LAGGING_GROUPS_SHOWN_MAX, totals, key=lambda total: total[1])
     # A silent broker is unfenced but does not respond.
     is_silent = any(broker.state == "silent" for broker in health.brokers)
     lacks_coordinator = any(topic.offline for topic in internal)
     counts = _DEAD_LETTER_COUNTER.count(user, topics, can_read=not (is_silent or lacks_coordinator))
     waiting = sorted((count for count in counts if count.letters), key=lambda count: -count.letters)
-    return View(
+    return TemplateView(
         "overview.html",
         {
             "health": health,
-            "letters": waiting[:DEAD_LETTER_TOPICS_MAX],
-            "more_letter_topics": len(waiting[DEAD_LETTER_TOPICS_MAX:]),
+            "letters": waiting[:DEAD_LETTER_TOPICS_SHOWN_MAX],
+            "more_letter_topics": len(waiting[DEAD_LETTER_TOPICS_SHOWN_MAX:]),
             "uncounted_topics": sum(count.has_more and not count.letters for count in counts),
             "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
             "topics": len(topics) - len(internal),
@@ -110,7 +114,7 @@ def show(request: PageRequest) -> View:
     )
 
 
-def _plots(samples: Sequence[Sample]) -> Iterator[Plot]:
+def _plots(samples: Sequence[ClusterTrafficSample]) -> Iterator[Plot]:
     yield plot(
         "Records per second", samples, {"in": "records_in", "out": "records_out"}, "{:,.0f}".format
     )
@@ -121,4 +125,4 @@ def _plots(samples: Sequence[Sample]) -> Iterator[Plot]:
     yield plot("Lag of all groups", samples, {"records": "lag"}, "{:,.0f}".format)
 
 
-PAGES: Final = (Page("/", "overview", show),)
+PAGES: Final = (PageDeclaration("/", "overview", show),)

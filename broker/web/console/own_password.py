@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from broker.http.site.problems import Problem
-from broker.web.console.page import Page, PageRequest, Redirect, View, link
+from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     accounts = request.user.admin.describe_accounts([_user_name(request)])
-    return View("password.html", {"has_password": any(account.iterations for account in accounts)})
+    return TemplateView(
+        "password.html", {"has_password": any(account.iterations for account in accounts)}
+    )
 
 
 def change(request: PageRequest) -> Redirect:
@@ -27,4 +29,4 @@ def _user_name(request: PageRequest) -> str:
     return request.user.principal.removeprefix("User:")
 
 
-PAGES: Final = (Page("/password", "", show, {"change": change}),)
+PAGES: Final = (PageDeclaration("/password", "", show, {"change": change}),)

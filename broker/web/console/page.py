@@ -12,7 +12,7 @@ from broker.http.site.messages import Settings
 from broker.http.site.problems import Problem
 from broker.web.exchange import Exchange
 from broker.web.records.schemas import Schemas
-from broker.web.records.writing import Writer
+from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequest
 from ottla.core.security.acls import Operation, ResourceType
 
@@ -30,7 +30,7 @@ class ConsoleServices:
 
     settings: Settings
     schemas: Schemas
-    writer: Writer
+    writer: IdempotentRecordWriter
     serve_registry: Callable[[Exchange], None]
 
 
@@ -132,7 +132,7 @@ def _sort_none_last(
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class TemplateView:
     """A template with its values."""
 
     template: str
@@ -150,11 +150,11 @@ class Download:
     file_name: str
 
 
-Result = View | Redirect | Download
+PageResult = TemplateView | Redirect | Download
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class PageDeclaration:
     """The declaration of a page of the console.
 
     `actions` serve the forms of the page, by the value of their field `action`. If an action fails,
@@ -164,8 +164,8 @@ class Page:
     path: str
     section: str
     """The entry of the navigation menu that this page belongs to."""
-    show: Callable[[PageRequest], Result]
-    actions: Mapping[str, Callable[[PageRequest], Result]] = field(default_factory=dict)
+    show: Callable[[PageRequest], PageResult]
+    actions: Mapping[str, Callable[[PageRequest], PageResult]] = field(default_factory=dict)
     form_bytes_max: int = FORM_BYTES_MAX
 
 

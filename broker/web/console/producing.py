@@ -18,8 +18,15 @@ from urllib.parse import quote_plus
 
 from broker.http.site.problems import EXPECTED_ERRORS, Problem
 from broker.web.console.listing import RecordListing
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
-from broker.web.records.schemas import encode, encoder_for, version_to_produce
+from broker.web.console.page import (
+    PageDeclaration,
+    PageRequest,
+    Redirect,
+    TemplateView,
+    link,
+    parse_number,
+)
+from broker.web.records.schemas import encode, encoder_for, find_version_following_alias
 from broker.web.records.writing import NewRecord
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
@@ -30,11 +37,11 @@ from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, unframe
 from ottla.tools.search.json_text import is_json
 
 HEADERS_MAX: Final = 100
-EDITED_BYTES_MAX: Final = 36 * 1024
+EDITABLE_VALUE_BYTES_MAX: Final = 36 * 1024
 """The largest value that can be edited, as the browser encodes it. It has to fit into a form
 together with the key and the headers.
 """
-HEADER_CHARACTERS_MAX: Final = 100
+SHOWN_HEADER_CHARACTERS_MAX: Final = 100
 """The longest header value of the original record that is shown, in characters."""
 
 _INVALID_IN_TEXTAREA: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f\ud800-\udfff]")
@@ -53,11 +60,11 @@ class _OriginalRecord:
     """The schema registry's prefix before a JSON value, or empty."""
 
 
-def show_form(request: PageRequest) -> View:
+def show_form(request: PageRequest) -> TemplateView:
     topic = request.user.topic(request.path["topic"])
     request.user.require(Operation.WRITE, ResourceType.TOPIC, topic.name)
     try:
-        original = _load_original(request)
+        original = _load_record_to_edit(request)
     except EXPECTED_ERRORS:
         if not request.form:
             raise
@@ -70,7 +77,7 @@ def show_form(request: PageRequest) -> View:
         # An idempotency key, so that a form that is submitted twice appends one record.
         "once": request.form.get("once") or secrets.token_urlsafe(),
     }
-    return View("produce.html", values)
+    return TemplateView("produce.html", values)
 
 
 def _default_form_values(request: PageRequest, topic: str) -> dict[str, str]:
@@ -84,7 +91,7 @@ def _default_form_values(request: PageRequest, topic: str) -> dict[str, str]:
         if not request.user.may(Operation.READ, ResourceType.SUBJECT, subject):
             continue
         try:
-            version_to_produce(request.user, request.shared.schemas, subject, None)
+            find_version_following_alias(request.user, request.shared.schemas, subject, None)
             form[field] = "schema"
         except EXPECTED_ERRORS as error:
             if not (isinstance(error, Problem) and error.status == 404):
@@ -100,7 +107,7 @@ def produce(request: PageRequest) -> Redirect:
     """
     name = request.user.topic(request.path["topic"]).name
     form = {field: _normalize_newlines(text) for field, text in request.form.items()}
-    original = _load_original(request)
+    original = _load_record_to_edit(request)
 
     def is_unchanged(*fields: str) -> bool:
         return original is not None and all(
@@ -155,7 +162,7 @@ def produce(request: PageRequest) -> Redirect:
     return Redirect(link(record_path, uncommitted="on", done="produced"))
 
 
-def _load_original(request: PageRequest) -> _OriginalRecord | None:
+def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
     """Read the record that the query's `copy` names. Returns None if the query has no `copy`."""
     if not (partition_and_offset := request.query.get("copy")):
         return None
@@ -177,7 +184,7 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
     value, kind = _to_form_text(data[len(prefix) :], _INVALID_IN_TEXTAREA)
     schema = {}
     if (schema_version := decoded_value.version) and not is_json_value:
-        text, is_cut = decoded_value.indented(EDITED_BYTES_MAX)
+        text, is_cut = decoded_value.indented(EDITABLE_VALUE_BYTES_MAX)
         if (
             not is_cut
             and not _INVALID_IN_TEXTAREA.search(text)
@@ -188,8 +195,8 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
     if record.value is None:
         kind = "null"
     elif (
-        len(value) > EDITED_BYTES_MAX
-        or len(quote_plus(value)) + 3 * value.count("\n") > EDITED_BYTES_MAX
+        len(value) > EDITABLE_VALUE_BYTES_MAX
+        or len(quote_plus(value)) + 3 * value.count("\n") > EDITABLE_VALUE_BYTES_MAX
     ):
         value, kind = "", "same"
     elif is_json_value and kind == "text" and is_json(value.encode()):
@@ -199,7 +206,7 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
     key, key_kind = _to_form_text(record.key or b"", _INVALID_IN_TEXT_INPUT)
     lines = []
     for name, header in record.headers:
-        text, is_cut = listing.decoder.header(name, header).line(HEADER_CHARACTERS_MAX)
+        text, is_cut = listing.decoder.header(name, header).line(SHOWN_HEADER_CHARACTERS_MAX)
         line = f"{name}: {text}{'…' * is_cut}"
         lines.append(_INVALID_IN_TEXT_INPUT.sub(lambda found: ascii(found[0])[1:-1], line).strip())
     form = {"key": key, "key_kind": key_kind, "value": _normalize_newlines(value), "kind": kind}
@@ -278,4 +285,6 @@ def _normalize_newlines(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-PAGES: Final = (Page("/topics/{topic}/produce", "topics", show_form, {"produce": produce}),)
+PAGES: Final = (
+    PageDeclaration("/topics/{topic}/produce", "topics", show_form, {"produce": produce}),
+)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.web.clients import NodeAdmin, NodeCluster
+from broker.web.clients import LocalBrokerFirstCluster, NodeAdmin
 from broker.web.user_request import UserRequest
 from ottla.client.errors import DeadlineError
 from ottla.client.model import QuorumDescription, QuorumReplica
 from ottla.core.health.definitions import is_voter_absent
 from ottla.core.health.ok_to_stop import VOTER_LAG_MAX, VOTER_SILENT_MS_MAX
 
-WAIT_MS_MAX: Final = 2_000
+DESCRIBE_QUORUM_TIMEOUT_MS: Final = 2_000
 """How long the page waits for the quorum's state. Without a leader, a broker would delay its
 response for ten seconds.
 """
@@ -53,9 +53,13 @@ class Quorum:
 
 def describe_quorum(user: UserRequest) -> Quorum | None:
     """Ask the leader for the state of the quorum. Returns None if no leader responds in time."""
-    options = replace(user.options, timeout_ms=WAIT_MS_MAX, request_timeout_ms=WAIT_MS_MAX)
+    options = replace(
+        user.options,
+        timeout_ms=DESCRIBE_QUORUM_TIMEOUT_MS,
+        request_timeout_ms=DESCRIBE_QUORUM_TIMEOUT_MS,
+    )
     try:
-        with NodeAdmin(NodeCluster(options)) as admin:
+        with NodeAdmin(LocalBrokerFirstCluster(options)) as admin:
             return build_quorum_view(admin.describe_quorum())
     except DeadlineError:
         return None

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from broker.http.site.problems import EXPECTED_ERRORS, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, problem_from_exception
 from broker.web.console import exporting, producing
 from broker.web.console.columns import COLUMNS_MAX, suggest_columns
 from broker.web.console.listing import RecordListing
-from broker.web.console.page import Download, Page, PageRequest, View, link
+from broker.web.console.page import Download, PageDeclaration, PageRequest, TemplateView, link
 from broker.web.console.rows import RecordRow
 from broker.web.records.reading import BATCH_BYTES_MAX
 from ottla.client.consuming.fetcher import ConsumerRecord
@@ -21,7 +21,7 @@ RECORDS_PER_LIVE_UPDATE: Final = 20
 """How many of the newest records a live page receives each time that its script asks."""
 
 
-def show_records(request: PageRequest) -> View:
+def show_records(request: PageRequest) -> TemplateView:
     topic = request.user.topic(request.path["topic"])
     values: dict[str, Any] = {"topic": topic, "listing": None}
     try:
@@ -29,7 +29,7 @@ def show_records(request: PageRequest) -> View:
         ranges = listing.ranges()
         search_result, next_query = listing.page(ranges)
     except EXPECTED_ERRORS as error:  # the form stays, so that the user can correct it
-        return View("records.html", {**values, "problem": problem_of(error)})
+        return TemplateView("records.html", {**values, "problem": problem_from_exception(error)})
     is_live = "live" in request.query and not any(
         request.query.get(name) for name in ("from", "until", "before")
     )
@@ -38,17 +38,17 @@ def show_records(request: PageRequest) -> View:
         "listing": listing,
         "found": search_result,
         "rows": rows,
-        "column_urls": _column_urls(request, [*listing.columns], rows),
+        "column_urls": _column_toggle_urls(request, [*listing.columns], rows),
         "onward_url": request.link(**next_query) if search_result.cursor else None,
         "export_urls": exporting.export_urls(request, topic.name),
-        "follow_url": _follow_url(request, {i: r.stop for i, r in ranges.items()})
+        "follow_url": _live_updates_url(request, {i: r.stop for i, r in ranges.items()})
         if is_live
         else None,
     }
-    return View("records.html", values)
+    return TemplateView("records.html", values)
 
 
-def show_new_records(request: PageRequest) -> View:
+def show_new_records(request: PageRequest) -> TemplateView:
     """Show the records that have arrived since the script of a live page last asked."""
     listing = RecordListing(request, request.path["topic"])
     ranges = listing.ranges()
@@ -61,15 +61,17 @@ def show_new_records(request: PageRequest) -> View:
     values = {
         "rows": [listing.rows.row(record) for record in search_result.records],
         "skipped": search_result.left,
-        "follow_url": _follow_url(request, next_offsets),
+        "follow_url": _live_updates_url(request, next_offsets),
     }
-    return View("new_records.html", values)
+    return TemplateView("new_records.html", values)
 
 
-def show_record(request: PageRequest) -> View:
+def show_record(request: PageRequest) -> TemplateView:
     listing = RecordListing(request, request.path["topic"])
     row = listing.rows.row(_record(request, listing), whole=True)
-    return View("record.html", {"topic": request.user.topic(request.path["topic"]), "row": row})
+    return TemplateView(
+        "record.html", {"topic": request.user.topic(request.path["topic"]), "row": row}
+    )
 
 
 def download(request: PageRequest) -> Download:
@@ -93,7 +95,9 @@ def _record(request: PageRequest, listing: RecordListing) -> ConsumerRecord:
     return listing.record(request.path["partition"], request.path["offset"])
 
 
-def _column_urls(request: PageRequest, chosen: list[str], rows: list[RecordRow]) -> dict[str, str]:
+def _column_toggle_urls(
+    request: PageRequest, chosen: list[str], rows: list[RecordRow]
+) -> dict[str, str]:
     """Return the URL that adds or removes each column, by the column's path."""
     suggested_paths = (
         suggest_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
@@ -105,17 +109,17 @@ def _column_urls(request: PageRequest, chosen: list[str], rows: list[RecordRow])
     }
 
 
-def _follow_url(request: PageRequest, seen: dict[int, int]) -> str:
+def _live_updates_url(request: PageRequest, seen: dict[int, int]) -> str:
     query = {**request.query, "after": cursor_text(seen), "done": None}
     return link(f"/topics/{request.path['topic']}/new-records", **query)
 
 
 _RECORD_PATH: Final = "/topics/{topic}/records/{partition}/{offset}"
 PAGES: Final = (
-    Page("/topics/{topic}/records", "topics", show_records),
-    Page("/topics/{topic}/new-records", "topics", show_new_records),
-    Page(_RECORD_PATH, "topics", show_record),
-    Page(_RECORD_PATH + "/value", "topics", download),
+    PageDeclaration("/topics/{topic}/records", "topics", show_records),
+    PageDeclaration("/topics/{topic}/new-records", "topics", show_new_records),
+    PageDeclaration(_RECORD_PATH, "topics", show_record),
+    PageDeclaration(_RECORD_PATH + "/value", "topics", download),
     *exporting.PAGES,
     *producing.PAGES,
 )

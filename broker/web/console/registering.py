@@ -14,8 +14,15 @@ from urllib.parse import quote
 from broker.http.site.messages import BODY_BYTES_MAX
 from broker.http.site.problems import Problem
 from broker.web.console.differences import diff_lines
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
-from broker.web.console.schemas import LINES_MAX
+from broker.web.console.page import (
+    PageDeclaration,
+    PageRequest,
+    Redirect,
+    TemplateView,
+    link,
+    parse_number,
+)
+from broker.web.console.schemas import SCHEMA_LINES_SHOWN_MAX
 from broker.web.records.schemas import find_version, require_schemas_loaded
 from broker.web.registry.settings import config_of
 from ottla.core.security.acls import Operation, ResourceType
@@ -25,7 +32,7 @@ from ottla.schemas.state import references_of
 _REFERENCE_LINE_PATTERN: Final = re.compile(r"([^=]++)=(.+?)(?::([0-9]{1,9}))?")
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     """Show the form. With `subject` and `version` in the query, it begins as a copy of that
     version.
     """
@@ -46,9 +53,12 @@ def show(request: PageRequest) -> View:
     return _view(form=form)
 
 
-def check(request: PageRequest) -> View:
+def check(request: PageRequest) -> TemplateView:
     """Show whether the form's schema is registered already, or else whether it is compatible."""
-    subject, body = _checked_subject(request, Operation.READ), _registry_request_body(request)
+    subject, body = (
+        _authorized_form_subject(request, Operation.READ),
+        _registry_request_body(request),
+    )
     try:
         return _view(known=_post_to_registry(request, "/subjects/{}", subject, body))
     except Problem as problem:
@@ -63,12 +73,12 @@ def check(request: PageRequest) -> View:
     if latest is not None:
         old = readable(latest.content.kind, latest.content.text)
         new = readable(body["schemaType"], body["schema"])
-        lines = diff_lines(old.split("\n"), new.split("\n"))[:LINES_MAX]
+        lines = diff_lines(old.split("\n"), new.split("\n"))[:SCHEMA_LINES_SHOWN_MAX]
     return _view(verdict=compatibility_result, latest=latest, level=level, lines=lines)
 
 
-def register(request: PageRequest) -> View | Redirect:
-    subject = _checked_subject(request, Operation.WRITE)
+def register(request: PageRequest) -> TemplateView | Redirect:
+    subject = _authorized_form_subject(request, Operation.WRITE)
     with request.shared.schemas.state() as state:
         earlier_versions = {version.version for version in state.versions(subject)}
     registered = _post_to_registry(
@@ -83,11 +93,13 @@ def register(request: PageRequest) -> View | Redirect:
     )
 
 
-def _view(**values: Any) -> View:
-    return View("register.html", {"kinds": KIND_NAMES, "known": None, "verdict": None, **values})
+def _view(**values: Any) -> TemplateView:
+    return TemplateView(
+        "register.html", {"kinds": KIND_NAMES, "known": None, "verdict": None, **values}
+    )
 
 
-def _checked_subject(request: PageRequest, operation: Operation) -> str:
+def _authorized_form_subject(request: PageRequest, operation: Operation) -> str:
     """Return the form's subject, after checking the user's right.
 
     An alias is refused, so that the form changes only the subject that it names.
@@ -127,7 +139,7 @@ def _post_to_registry(
 ) -> Any:
     url = pattern.format(quote(subject, safe=""))
     data = json.dumps(body, ensure_ascii=False).encode()
-    response = request.user.node.post_internally(request.shared.serve_registry, url, data)
+    response = request.user.node.post_within_process(request.shared.serve_registry, url, data)
     assert isinstance(response.body, bytes)
     result = json.loads(response.body)
     if response.status != 200:
@@ -136,5 +148,7 @@ def _post_to_registry(
 
 
 PAGES: Final = (
-    Page("/schemas/new", "schemas", show, {"check": check, "register": register}, BODY_BYTES_MAX),
+    PageDeclaration(
+        "/schemas/new", "schemas", show, {"check": check, "register": register}, BODY_BYTES_MAX
+    ),
 )

@@ -21,8 +21,8 @@ from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.system.installed_files import read_package_file
 from ottla.core.text.units import bytes_text, setting_text, time_text
 
-TEMPLATES: Final = Path(__file__).parent / "templates"
-CELL_CHARACTERS_MAX: Final = 2_048
+TEMPLATES_FOLDER: Final = Path(__file__).parent / "templates"
+TEMPLATE_VALUE_CHARACTERS_MAX: Final = 2_048
 """The most characters of one value in a template. Longer texts are passed in pieces."""
 
 _INVISIBLE_CHARACTERS: Final = re.compile(
@@ -30,13 +30,15 @@ _INVISIBLE_CHARACTERS: Final = re.compile(
 )
 """Control characters, and those that reorder the text around them."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_UNKNOWN: Final = "–"
+_UNKNOWN_VALUE_TEXT: Final = "–"
 
 
 class Renderer:
     def __init__(self) -> None:
         self._environment = jinja2.Environment(
-            loader=jinja2.FunctionLoader(lambda name: read_package_file(TEMPLATES / name).decode()),
+            loader=jinja2.FunctionLoader(
+                lambda name: read_package_file(TEMPLATES_FOLDER / name).decode()
+            ),
             autoescape=True,
             auto_reload=False,
             undefined=jinja2.StrictUndefined,
@@ -54,11 +56,11 @@ class Renderer:
         self._environment.filters |= {
             "count": _format_count,
             "typed": escape,  # escaped, but otherwise unchanged: for URLs and for input
-            "size": lambda size: _UNKNOWN if size is None else bytes_text(size),
+            "size": lambda size: _UNKNOWN_VALUE_TEXT if size is None else bytes_text(size),
             "time": _format_time,
             "time_element": _time_element,
             "duration": time_text,
-            "ids": lambda ids: ", ".join(map(str, ids)) or _UNKNOWN,
+            "ids": lambda ids: ", ".join(map(str, ids)) or _UNKNOWN_VALUE_TEXT,
             "word": lambda value: value.name.lower().replace("_", "-"),
         }
 
@@ -69,19 +71,19 @@ class Renderer:
 def _make_displayable(value: object) -> object:
     """Show None as a dash, shorten a long text, and escape its control characters."""
     if not isinstance(value, str) or isinstance(value, Markup):
-        return _UNKNOWN if value is None else value
-    if len(value) > CELL_CHARACTERS_MAX:
-        value = value[:CELL_CHARACTERS_MAX] + "…"
+        return _UNKNOWN_VALUE_TEXT if value is None else value
+    if len(value) > TEMPLATE_VALUE_CHARACTERS_MAX:
+        value = value[:TEMPLATE_VALUE_CHARACTERS_MAX] + "…"
     return _INVISIBLE_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], value)
 
 
 def _format_count(value: float | None) -> str:
-    return _UNKNOWN if value is None else f"{value:,.0f}"
+    return _UNKNOWN_VALUE_TEXT if value is None else f"{value:,.0f}"
 
 
 def _format_time(timestamp_ms: object) -> str:
     if not isinstance(timestamp_ms, int) or timestamp_ms < 0:
-        return _UNKNOWN
+        return _UNKNOWN_VALUE_TEXT
     try:
         moment = _EPOCH + timedelta(milliseconds=timestamp_ms)
     except OverflowError:

@@ -16,10 +16,10 @@ from typing import Final
 
 from broker.web.console.marking import (
     EXCERPT_CHARACTERS_MAX,
-    VISIBLE_CHARACTERS,
+    VALUE_COLUMN_CHARACTERS,
     HighlightedText,
     excerpt,
-    split_at_marks,
+    split_at_highlights,
 )
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.schemas.formats import WithBranches
@@ -28,10 +28,10 @@ from ottla.tools.search.conditions import Part
 from ottla.tools.search.json_path import Step, locate
 
 PREVIEW_CHARACTERS: Final = 1_000
-PREVIEW_HEADERS: Final = 20
+PREVIEW_HEADERS_MAX: Final = 20
 FULL_VIEW_CHARACTERS: Final = 1_100_000
-FULL_VIEW_HEADERS: Final = 200
-HEADER_CHARACTERS: Final = 10_000
+FULL_VIEW_HEADERS_MAX: Final = 200
+HEADER_CHARACTERS_MAX: Final = 10_000
 SEARCHED_CHARACTERS_MAX: Final = 4_000_000
 """How many characters are searched for the match that a line shows."""
 MATCHING_HEADERS_MAX: Final = 2
@@ -67,17 +67,19 @@ class RecordRowBuilder:
         """Build the row of a record. With `whole`, the larger limits of the full view apply."""
         key = Part("key", self._decoder.key(record))
         value = Part("value", self._decoder.value(record))
-        forms = [self._text_with_matches(form) for form in _value_variants(value)]
+        forms = [self._text_with_matches(form) for form in _value_with_unwrapped_unions(value)]
         text, marks = next((form for form in forms if form[1]), forms[0])
         cells = [_column_values(value.shown, forms, steps) for steps in self._columns]
         matches_in_cells = sum(
             is_match for cell in cells for field in cell for _, is_match in field.pieces
         )
-        characters_max = HEADER_CHARACTERS if whole else EXCERPT_CHARACTERS_MAX
-        headers = islice(self._headers(record), FULL_VIEW_HEADERS if whole else PREVIEW_HEADERS)
+        characters_max = HEADER_CHARACTERS_MAX if whole else EXCERPT_CHARACTERS_MAX
+        headers = islice(
+            self._headers(record), FULL_VIEW_HEADERS_MAX if whole else PREVIEW_HEADERS_MAX
+        )
         return RecordRow(
             record=record,
-            key_line=self._line(key, _NARROW_COLUMN_CHARACTERS),
+            key_line=self._one_line_excerpt(key, _NARROW_COLUMN_CHARACTERS),
             value_line=excerpt(value.shown, text, marks),
             cells=cells,
             has_other_match=matches_in_cells < len(marks),
@@ -96,19 +98,21 @@ class RecordRowBuilder:
         self, record: ConsumerRecord
     ) -> list[tuple[HighlightedText, HighlightedText]]:
         """Return the names and values of the first headers that match the search."""
-        headers = islice(self._headers(record), FULL_VIEW_HEADERS if self._filter else 0)
-        lines = ((self.line_of(header.name), self._line(header)) for header in headers)
+        headers = islice(self._headers(record), FULL_VIEW_HEADERS_MAX if self._filter else 0)
+        lines = ((self.line_of(header.name), self._one_line_excerpt(header)) for header in headers)
         matching = (line for line in lines if line[0].is_marked or line[1].is_marked)
         return [*islice(matching, MATCHING_HEADERS_MAX)]
 
     def line_of(self, text: str) -> HighlightedText:
-        return self._line(Part("other", Shown("text", b"", text)))
+        return self._one_line_excerpt(Part("other", Shown("text", b"", text)))
 
     def _headers(self, record: ConsumerRecord) -> Iterator[Part]:
         for name, data in record.headers:
             yield Part("header", self._decoder.header(name, data), name)
 
-    def _line(self, part: Part, visible: int = VISIBLE_CHARACTERS) -> HighlightedText:
+    def _one_line_excerpt(
+        self, part: Part, visible: int = VALUE_COLUMN_CHARACTERS
+    ) -> HighlightedText:
         return excerpt(part.shown, *self._text_with_matches(part), visible)
 
     def _text_with_matches(self, part: Part) -> tuple[str, list[range]]:
@@ -122,10 +126,10 @@ class RecordRowBuilder:
         shown = part.shown
         text, is_cut = (shown.indented if part.role == "value" else shown.line)(characters_max)
         marks = self._filter.marks(part, text)
-        return HighlightedText(shown, [*split_at_marks(text, marks, range(len(text)))], is_cut)
+        return HighlightedText(shown, [*split_at_highlights(text, marks, range(len(text)))], is_cut)
 
 
-def _value_variants(value: Part) -> Iterator[Part]:
+def _value_with_unwrapped_unions(value: Part) -> Iterator[Part]:
     """Yield the value, and for a value with Avro unions also its plain form.
 
     Avro's JSON wraps a union's value in the name of its branch, as in `{"string": "x"}`. A user's

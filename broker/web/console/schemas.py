@@ -11,19 +11,25 @@ from itertools import pairwise
 from typing import Final
 
 from broker.web.console.differences import DiffLine, diff_lines
-from broker.web.console.page import Download, Page, PageRequest, View, parse_number
+from broker.web.console.page import (
+    Download,
+    PageDeclaration,
+    PageRequest,
+    TemplateView,
+    parse_number,
+)
 from broker.web.records.schemas import find_version, require_schemas_loaded
 from broker.web.registry.settings import config_of
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
 from ottla.schemas.state import RegistryState, Version
 
-LINES_MAX: Final = 10_000
-REFERRERS_MAX: Final = 100
+SCHEMA_LINES_SHOWN_MAX: Final = 10_000
+REFERRERS_SHOWN_MAX: Final = 100
 _FILE_SUFFIX_BY_SCHEMA_TYPE: Final = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
 
 
-def show_subjects(request: PageRequest) -> View:
+def show_subjects(request: PageRequest) -> TemplateView:
     schemas, search_text = request.shared.schemas, request.query.get("q", "").strip().lower()
     require_schemas_loaded(request.user, schemas)
     with schemas.state() as state:
@@ -55,10 +61,10 @@ def show_subjects(request: PageRequest) -> View:
     if not request.user.may_describe(ResourceType.TOPIC, schemas.topic):
         skipped = 0
     values = {"page": page, "subjects": versions_by_subject, "aliases": aliases}
-    return View("schemas.html", {**values, "kinds": KIND_NAMES, "skipped": skipped})
+    return TemplateView("schemas.html", {**values, "kinds": KIND_NAMES, "skipped": skipped})
 
 
-def show_version(request: PageRequest) -> View | Download:
+def show_version(request: PageRequest) -> TemplateView | Download:
     """Show one version of a subject.
 
     The query has `subject`, and may have `version`, `compare` and `download`.
@@ -71,7 +77,7 @@ def show_version(request: PageRequest) -> View | Download:
     with schemas.state() as state:
         aliases = _aliases(state)
         if subject in aliases and state.version(subject, version_number or -1) is None:
-            return View("alias.html", {"subject": subject, "target": aliases[subject]})
+            return TemplateView("alias.html", {"subject": subject, "target": aliases[subject]})
     shown_version = find_version(user, schemas, subject, version_number)
     text = readable(shown_version.content.kind, shown_version.content.text)
     if "download" in query:
@@ -96,18 +102,18 @@ def show_version(request: PageRequest) -> View | Download:
         "kinds": KIND_NAMES,
         "level": level,
         "target": aliases.get(subject),
-        "aliases": [name for name in alias_names if name in visible_subjects][:REFERRERS_MAX],
+        "aliases": [name for name in alias_names if name in visible_subjects][:REFERRERS_SHOWN_MAX],
         "page": request.paginate(versions, size=20),
         "earlier": {a.version: b.version for a, b in pairwise(versions)},
         "referrers": [referrer for referrer in referrers if referrer.subject in visible_subjects][
-            :REFERRERS_MAX
+            :REFERRERS_SHOWN_MAX
         ],
         "extras": _metadata_and_rules(shown_version),
         "compared": compared,
-        "lines": lines[:LINES_MAX],
-        "is_cut": len(lines) > LINES_MAX,
+        "lines": lines[:SCHEMA_LINES_SHOWN_MAX],
+        "is_cut": len(lines) > SCHEMA_LINES_SHOWN_MAX,
     }
-    return View("schema.html", values)
+    return TemplateView("schema.html", values)
 
 
 def _aliases(state: RegistryState) -> dict[str, str]:
@@ -131,6 +137,6 @@ def _comparable_lines(version: Version) -> list[str]:
 
 
 PAGES: Final = (
-    Page("/schemas", "schemas", show_subjects),
-    Page("/schema", "schemas", show_version),
+    PageDeclaration("/schemas", "schemas", show_subjects),
+    PageDeclaration("/schema", "schemas", show_version),
 )

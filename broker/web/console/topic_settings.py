@@ -7,7 +7,7 @@ from typing import Final
 
 from broker.http.site.problems import Problem
 from broker.web import topics
-from broker.web.console.page import Page, PageRequest, Redirect, View
+from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import setting_text, setting_value
 
@@ -51,7 +51,7 @@ def _require_retention_unit(name: str, text: str) -> str:
     return text
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"])
     user.require(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, topic.name)
@@ -64,7 +64,9 @@ def show(request: PageRequest) -> View:
         key=lambda entry: (entry.source != "topic", entry.name not in CREATION_FORM_SETTINGS),
     )
     may_change = user.may(Operation.ALTER_CONFIGS, ResourceType.TOPIC, topic.name)
-    return View("settings.html", {"topic": topic, "entries": entries, "may_change": may_change})
+    return TemplateView(
+        "settings.html", {"topic": topic, "entries": entries, "may_change": may_change}
+    )
 
 
 def change(request: PageRequest) -> Redirect:
@@ -115,4 +117,4 @@ def _check_no_records_removed(request: PageRequest, name: str, text: str | None)
         )
 
 
-PAGES: Final = (Page("/topics/{topic}/settings", "topics", show, {"change": change}),)
+PAGES: Final = (PageDeclaration("/topics/{topic}/settings", "topics", show, {"change": change}),)

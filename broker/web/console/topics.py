@@ -6,11 +6,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.http.site.messages import LogFacts, TopicRow
+from broker.http.site.messages import LogOffsetsAndSizes, TopicRow
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console import topic_settings
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
+from broker.web.console.page import (
+    PageDeclaration,
+    PageRequest,
+    Redirect,
+    TemplateView,
+    link,
+    parse_number,
+)
 from broker.web.user_request import UserRequest
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.health.definitions import lagging_replicas
@@ -19,7 +26,7 @@ from ottla.core.security.acls import Operation, ResourceType
 _TOPIC: Final = ResourceType.TOPIC
 
 
-def show_topics(request: PageRequest) -> View:
+def show_topics(request: PageRequest) -> TemplateView:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     matching = [
         topic
@@ -29,7 +36,7 @@ def show_topics(request: PageRequest) -> View:
     # Offsets and sizes are fetched for all topics only if the list is sorted by them. Otherwise the
     # topics of the current page are enough.
     is_by_logs = request.query.get("sort") in ("offsets", "size")
-    facts = _log_totals(user, matching) if is_by_logs else LogFacts()
+    facts = _log_totals(user, matching) if is_by_logs else LogOffsetsAndSizes()
     page = request.paginate(
         matching,
         sortable={
@@ -43,14 +50,14 @@ def show_topics(request: PageRequest) -> View:
     )
     if not is_by_logs:
         facts = _log_totals(user, page.rows)
-    user.load_rights(Operation.READ, _TOPIC, [topic.name for topic in page.rows])
+    user.prefetch_rights(Operation.READ, _TOPIC, [topic.name for topic in page.rows])
     may_create = user.may(Operation.CREATE, _TOPIC, None) or user.may(
         Operation.CREATE, ResourceType.CLUSTER
     )
-    return View("topics.html", {"page": page, "facts": facts, "may_create": may_create})
+    return TemplateView("topics.html", {"page": page, "facts": facts, "may_create": may_create})
 
 
-def _log_totals(user: UserRequest, rows: Sequence[TopicRow]) -> LogFacts:
+def _log_totals(user: UserRequest, rows: Sequence[TopicRow]) -> LogOffsetsAndSizes:
     return user.logs({topic.name: range(topic.partitions) for topic in rows}, details=False)
 
 
@@ -72,7 +79,7 @@ def create(request: PageRequest) -> Redirect:
     return Redirect(request.topic_link(name, done="created"))
 
 
-def show_topic(request: PageRequest) -> View:
+def show_topic(request: PageRequest) -> TemplateView:
     user = request.user
     topic = user.topic(request.path["topic"])
     facts = user.logs({topic.name: range(len(topic.partitions))})
@@ -83,7 +90,7 @@ def show_topic(request: PageRequest) -> View:
     rows: list[dict[str, Any]] = [
         {
             "partition": partition,
-            "bounds": facts.bounds_of(topic.name, partition.index) or (None, None),
+            "bounds": facts.offset_range_of(topic.name, partition.index) or (None, None),
             "is_moving": (topic.name, partition.index) in facts.moving,
             "size": facts.sizes.get(partition.leader_id, {}).get((topic.name, partition.index))
             if partition.leader_id is not None
@@ -114,12 +121,12 @@ def show_topic(request: PageRequest) -> View:
         "stores_schemas": topic.name == request.shared.settings.schemas_topic,
         "why_not_empty": "a mirrored topic keeps what its source keeps"
         if mirror
-        else _reason_cannot_empty(request, topic, settings.get("cleanup.policy")),
+        else _why_records_cannot_be_deleted(request, topic, settings.get("cleanup.policy")),
     }
-    return View("topic.html", {"topic": topic, **values})
+    return TemplateView("topic.html", {"topic": topic, **values})
 
 
-def _reason_cannot_empty(
+def _why_records_cannot_be_deleted(
     request: PageRequest, topic: TopicDescription, policy: str | None
 ) -> str | None:
     if topic.name == request.shared.settings.audit_topic:
@@ -147,7 +154,9 @@ def delete_all_records(request: PageRequest) -> Redirect:
     topic = request.user.topic(request.path["topic"])
     if request.form.get("confirm", "").strip() != topic.name:
         raise Problem(422, f"to delete all records of the topic, type its name: {topic.name}")
-    if reason := _reason_cannot_empty(request, topic, None):  # the leaders check the policy
+    if reason := _why_records_cannot_be_deleted(
+        request, topic, None
+    ):  # the leaders check the policy
         raise Problem(422, reason)
     ends = {(topic.name, partition.index): OffsetSpec.LATEST for partition in topic.partitions}
     request.user.admin.delete_records(ends)
@@ -155,8 +164,8 @@ def delete_all_records(request: PageRequest) -> Redirect:
 
 
 PAGES: Final = (
-    Page("/topics", "topics", show_topics, {"create": create}),
-    Page(
+    PageDeclaration("/topics", "topics", show_topics, {"create": create}),
+    PageDeclaration(
         "/topics/{topic}",
         "topics",
         show_topic,

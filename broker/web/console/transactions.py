@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from ottla.client.transactions import TransactionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 
-IDS_PER_PAGE: Final = 25
+TRANSACTIONAL_IDS_PER_PAGE: Final = 25
 """How many transactional ids a page shows. Each open transaction costs a request."""
 _OPEN_STATES: Final = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 
 
-def show(request: PageRequest) -> View:
+def show(request: PageRequest) -> TemplateView:
     admin, search_text = request.user.admin, request.query.get("q", "").strip().lower()
     listed = admin.list_transactions(() if "all" in request.query else _OPEN_STATES)
     matching = [
@@ -21,7 +21,7 @@ def show(request: PageRequest) -> View:
     ]
     page = request.paginate(
         matching,
-        IDS_PER_PAGE,
+        TRANSACTIONAL_IDS_PER_PAGE,
         {
             "State": lambda transaction: (
                 transaction.state not in _OPEN_STATES,
@@ -43,7 +43,9 @@ def show(request: PageRequest) -> View:
             if error.code is not ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
                 raise
     now_ms = request.user.node.request.timestamp_ms
-    return View("transactions.html", {"page": page, "details": details, "timestamp_ms": now_ms})
+    return TemplateView(
+        "transactions.html", {"page": page, "details": details, "timestamp_ms": now_ms}
+    )
 
 
-PAGES: Final = (Page("/transactions", "transactions", show),)
+PAGES: Final = (PageDeclaration("/transactions", "transactions", show),)

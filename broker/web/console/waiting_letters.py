@@ -20,7 +20,7 @@ from typing import Final
 from broker.http.site.messages import TopicRow
 from broker.http.site.problems import EXPECTED_ERRORS
 from broker.web.console.dead_letters import COUNTED_LETTERS_MAX
-from broker.web.records.reading import Reader
+from broker.web.records.reading import UserTopicReader
 from broker.web.user_request import UserRequest
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.headers import retry_group, source_topic
@@ -28,11 +28,11 @@ from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.reader import read_progress
 from ottla.tools.search import Scan
 
-COUNT_SECONDS_PER_REQUEST: Final = 0.15
+COUNTING_TIME_LIMIT_SECONDS: Final = 0.15
 """A request stops counting further topics after this time."""
 FIRST_LETTER_SEARCH_SECONDS: Final = 1.0
 """How long the partitions of one topic are searched for a first letter."""
-RECOUNT_SECONDS: Final = 30.0
+RECOUNT_INTERVAL_SECONDS: Final = 30.0
 """A topic in which no letter was found is read again after this time, or when it changes."""
 CACHED_USERS_MAX: Final = 64
 
@@ -102,7 +102,9 @@ def _update_counts(
         elif offsets != earlier_count.offsets and not earlier_count.letters:
             counts[name] = DeadLetterCount(name)
             topics_to_count.append(name)
-        elif earlier_count.letters or began_at > earlier_count.counted_at + RECOUNT_SECONDS:
+        elif (
+            earlier_count.letters or began_at > earlier_count.counted_at + RECOUNT_INTERVAL_SECONDS
+        ):
             topics_to_count.append(name)
     for name in sorted(topics_to_count, key=lambda name: counts[name].counted_at):
         sees_retries = user.may_describe(ResourceType.GROUP, retry_group(name))
@@ -113,19 +115,19 @@ def _update_counts(
         counts[name] = DeadLetterCount(
             name, letters, has_more, sees_retries, offset_counts[name], time.monotonic()
         )
-        if time.monotonic() > began_at + COUNT_SECONDS_PER_REQUEST:
+        if time.monotonic() > began_at + COUNTING_TIME_LIMIT_SECONDS:
             break
 
 
 def _count_letters(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
     """Return the number of waiting letters, and whether there may be more."""
-    reader = Reader(user, topic)
+    reader = UserTopicReader(user, topic)
     retried = read_progress(user.cluster, topic) if sees_retries else {}
     ranges = reader.ranges(range(len(reader.partitions)))
     letters, began_at = 0, time.monotonic()
     for index, offsets in ranges.items():
         for part in _unretried_ranges(offsets, retried.get((topic, index), Progress())):
-            seconds_max = COUNT_SECONDS_PER_REQUEST if letters else FIRST_LETTER_SEARCH_SECONDS
+            seconds_max = COUNTING_TIME_LIMIT_SECONDS if letters else FIRST_LETTER_SEARCH_SECONDS
             if letters >= COUNTED_LETTERS_MAX or time.monotonic() > began_at + seconds_max:
                 return letters, True
             scan = Scan(reader, {index: part})

@@ -29,7 +29,7 @@ BATCH_BYTES_MAX: Final = 16 * 1024 * 1024
 """The most bytes of one decompressed batch."""
 RESULT_BYTES_MAX: Final = 1024 * 1024
 """The size limit of one result. The record that reaches the limit is still included."""
-HEADERS_MAX: Final = 5_000
+HEADERS_PER_RECORD_MAX: Final = 5_000
 """The most headers of one record."""
 _POLL_WAIT_MS: Final = 200
 
@@ -49,14 +49,14 @@ def decoder_for(
     return Decoder(topic, None, schemas, schema_text, value_format, source)
 
 
-class Reader(TopicLog):
+class UserTopicReader(TopicLog):
     """Reads one topic for one user.
 
     After `assign`, it also follows partitions as a consumer does.
     """
 
     batch_bytes_max = BATCH_BYTES_MAX
-    headers_max = HEADERS_MAX
+    headers_max = HEADERS_PER_RECORD_MAX
 
     def __init__(
         self,

@@ -30,8 +30,8 @@ __all__ = [
     "encode",
     "encoder_for",
     "find_version",
+    "find_version_following_alias",
     "require_schemas_loaded",
-    "version_to_produce",
 ]
 
 
@@ -91,7 +91,7 @@ def find_version(user: UserRequest, schemas: Schemas, subject: str, number: int 
     return _loaded_version(schemas, subject, number)
 
 
-def version_to_produce(
+def find_version_following_alias(
     user: UserRequest, schemas: Schemas, subject: str, number: int | None
 ) -> Version:
     """Return a version as `find_version` does, but follow an alias, as the registry does for a
@@ -118,7 +118,7 @@ def _loaded_version(schemas: Schemas, subject: str, number: int | None) -> Versi
 
 def encoder_for(user: UserRequest, schemas: Schemas, subject: str, number: int | None) -> Encoder:
     """Return the encoder for version `number` of a subject, or for the latest if it is None."""
-    version = version_to_produce(user, schemas, subject, number)
+    version = find_version_following_alias(user, schemas, subject, number)
     subject = version.subject
     try:
         referenced = tuple(schemas.referenced_texts(version.content).items())

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from broker.http.site.problems import Problem, problem_of
+from broker.http.site.problems import Problem, problem_from_exception
 from broker.web.user_request import UserRequest
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import partition_subject
@@ -75,7 +75,7 @@ class _Batch:
     base_offset: int | None = None
 
 
-class Writer:
+class IdempotentRecordWriter:
     """Appends records with acks=all, and retries without duplicates.
 
     Every batch has a producer id, so the partition's leader recognises a duplicate (KIP-98). If the
@@ -112,7 +112,7 @@ class Writer:
         topic = user.topic(name, create=True)
         seed = None
         if idempotency_key is not None:
-            seed = _fingerprint(user.principal, idempotency_key, records)
+            seed = _hash_idempotent_request(user.principal, idempotency_key, records)
         batches = _split_into_batches(topic, records, seed)
         unsent_batches = {
             index: deque(partition_batches) for index, partition_batches in batches.items()
@@ -199,7 +199,7 @@ class Writer:
                 self._idle_id_count -= len(self._idle_producer_ids.popitem(last=False)[1])
 
 
-def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
+def _hash_idempotent_request(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
     """Hash a request.
 
     The hash includes the records. If a client reuses an idempotency key for other records by
@@ -321,7 +321,7 @@ def _is_retriable(cluster: Cluster, error: OttlaError) -> bool:
 
 def _to_problem(error: OttlaError, stored: int, total: int) -> Problem:
     """Return the HTTP error for a write that has stored `stored` of `total` records."""
-    problem = problem_of(error)
+    problem = problem_from_exception(error)
     detail, code = problem.detail, problem.code
     if isinstance(error, DeadlineError):
         detail += "; send the request again, with an Idempotency-Key to avoid duplicates"

@@ -1,7 +1,7 @@
 """Serves the schema registry's REST API in the broker's web process.
 
-The registry's state is stored in the schemas topic, and `RegistryReplica` is this process's copy of
-it. A handler reads that copy and returns a response, plus any records to append. The records are
+The registry's state is stored in the schemas topic, and `RegistryStateCopy` is this process's copy
+of it. A handler reads that copy and returns a response, plus any records to append. The records are
 appended only if the topic has not grown meanwhile. Otherwise the handler runs again on the newer
 state.
 """
@@ -17,21 +17,21 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 from urllib.parse import parse_qs, unquote
 
-from broker.http.routes import registry_error
-from broker.http.site.look_ups import encode, media_type
-from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.http.routes import schema_registry_error_body
+from broker.http.site.look_ups import encode_compact_json, negotiate_media_type
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.exchange import Exchange, Response, Router
 from broker.web.registry import deleting, reading, registering, settings
-from broker.web.registry.call import Call, HandlerResult
+from broker.web.registry.call import HandlerResult, RegistryRequest
 from broker.web.registry.errors import Code, RegistryError
 from broker.web.registry.parsing import Parser
-from broker.web.registry.replica import Position, RegistryReplica
+from broker.web.registry.replica import RegistryStateCopy, SchemasLogPosition
 from broker.web.user_request import UserRequest, UserRequestPool
 from ottla.core.security.acls import Operation, ResourceType
 
 logger = logging.getLogger(__name__)
 
-Handler = Callable[[Call], HandlerResult]
+Handler = Callable[[RegistryRequest], HandlerResult]
 
 SUBJECT_CHARACTERS_MAX: Final = 1_000
 WRITE_SECONDS_MAX: Final = 15.0
@@ -56,10 +56,10 @@ ROUTES: Final[Mapping[str, Mapping[str, Handler]]] = {
     },
     "/subjects/{subject}/versions/{version}/schema": {"GET": reading.get_version_text},
     "/subjects/{subject}/versions/{version}/referencedby": {"GET": reading.list_referrers},
-    "/subjects/{subject}/metadata": {"GET": reading.get_by_metadata},
+    "/subjects/{subject}/metadata": {"GET": reading.get_latest_version_by_metadata},
     "/subjects": {"GET": reading.list_subjects},
     "/schemas": {"GET": reading.list_schemas},
-    "/schemas/types": {"GET": reading.list_types},
+    "/schemas/types": {"GET": reading.list_schema_types},
     "/schemas/ids/{id}/schema": {"GET": reading.get_schema_text},
     "/schemas/ids/{id}/subjects": {"GET": reading.list_subjects_of_id},
     "/schemas/ids/{id}/versions": {"GET": reading.list_versions_of_id},
@@ -81,8 +81,8 @@ _CODE_BY_STATUS: Final = {403: Code.FORBIDDEN, 409: Code.NOT_PERMITTED, 413: Cod
 _CONTROL_CHARACTERS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
-class Registry:
-    def __init__(self, replica: RegistryReplica) -> None:
+class SchemaRegistryApp:
+    def __init__(self, replica: RegistryStateCopy) -> None:
         self._replica = replica
         self._parser = Parser()
         self._users = UserRequestPool("ottla-registry")
@@ -96,21 +96,26 @@ class Registry:
         try:
             with self._users.borrow(exchange) as user:
                 result = self._execute(user)
-            status, body = 200, result if isinstance(result, bytes) else encode(result).encode()
+            status, body = (
+                200,
+                result if isinstance(result, bytes) else encode_compact_json(result).encode(),
+            )
         except RegistryError as error:
-            status, body = error.status, registry_error(error.code, str(error))
+            status, body = error.status, schema_registry_error_body(error.code, str(error))
         except EXPECTED_ERRORS as error:
-            problem = problem_of(error)
+            problem = problem_from_exception(error)
             code = _CODE_BY_STATUS.get(problem.status, problem.status)
             # The first three digits of a registry error code are the HTTP status.
             status, headers = int(str(int(code))[:3]), problem.headers
-            body = registry_error(code, problem.detail)
+            body = schema_registry_error_body(code, problem.detail)
         except Exception:
             logger.exception("%s %r failed", exchange.request.method, exchange.request.path)
             status = 500
-            body = registry_error(status, "the request failed; the node's log has the cause")
+            body = schema_registry_error_body(
+                status, "the request failed; the node's log has the cause"
+            )
         accept = exchange.request.headers.get("accept", "")
-        exchange.respond(Response(body, media_type(accept), status, headers))
+        exchange.respond(Response(body, negotiate_media_type(accept), status, headers))
 
     def _execute(self, user: UserRequest) -> object:
         """Run the request's handler, append its records if it has any, and return its response."""
@@ -118,12 +123,14 @@ class Registry:
         request = node.request
         handler, path = route(request.method, request.path)
         query = parse_qs(request.query.decode(errors="replace"), keep_blank_values=True)
-        rights = _Rights(user, replica)
+        rights = _NodeRightsChecker(user, replica)
 
-        def decide() -> tuple[Position, HandlerResult]:
+        def decide() -> tuple[SchemasLogPosition, HandlerResult]:
             with replica.lock:
                 shared_arguments = (replica.state, rights, self._parser, replica.unlocked)
-                call = Call(*shared_arguments, path, query, request.body, request.timestamp_ms)
+                call = RegistryRequest(
+                    *shared_arguments, path, query, request.body, request.timestamp_ms
+                )
                 return replica.position, handler(call)
 
         if request.schemas_end is None and handler is reading.get_schema:
@@ -183,13 +190,13 @@ def _decode_subject(encoded: str) -> str:
     return name
 
 
-class _Rights:
+class _NodeRightsChecker:
     """Implements `call.Rights` by asking the node.
 
     It releases the replica's lock during each call, so that other requests can use the state.
     """
 
-    def __init__(self, user: UserRequest, replica: RegistryReplica) -> None:
+    def __init__(self, user: UserRequest, replica: RegistryStateCopy) -> None:
         self._user = user
         self._replica = replica
 

@@ -1,4 +1,4 @@
-"""The argument (`Call`) and the result (`HandlerResult`) of a schema registry handler.
+"""The argument (`RegistryRequest`) and the result (`HandlerResult`) of a schema registry handler.
 
 The registry's state is stored as records in the schemas topic. A handler changes the registry by
 returning records for app.py to append.
@@ -13,7 +13,12 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from broker.web.registry.errors import Code, RegistryError, subject_not_found, unsupported
+from broker.web.registry.errors import (
+    Code,
+    RegistryError,
+    subject_not_found,
+    unsupported_feature_error,
+)
 from broker.web.registry.parsing import Parser
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import ID_MAX, Record, RegistryState, Version
@@ -35,7 +40,7 @@ class HandlerResult(NamedTuple):
     records: Sequence[Record] = ()
 
 
-class Rights(Protocol):
+class RightsChecker(Protocol):
     """Checks the user's rights. The registry's state may change during each method."""
 
     def permitted(self, operation: Operation, subjects: Sequence[str]) -> list[str]: ...
@@ -46,7 +51,7 @@ class Rights(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class RegistryRequest:
     """The request and the state that a handler receives.
 
     A handler changes nothing. If another write reaches the schemas topic before the handler's
@@ -54,7 +59,7 @@ class Call:
     """
 
     state: RegistryState
-    rights: Rights
+    rights: RightsChecker
     parser: Parser
     unlocked: Callable[[], AbstractContextManager[object]]
     """Releases the state's lock around slow work. That work must not use `state`."""
@@ -85,7 +90,7 @@ class Call:
         text = self.path["version"]
         if text.lower() in ("latest", "-1"):
             return -1
-        if number := whole_number(text):
+        if number := parse_bounded_number(text):
             return number
         raise RegistryError(
             Code.INVALID_VERSION,
@@ -106,7 +111,7 @@ class Call:
         """Return a parameter of the query, or "" if it is absent."""
         return self.query.get(name, [""])[0]
 
-    def flag(self, name: str) -> bool:
+    def query_flag(self, name: str) -> bool:
         """Return a boolean parameter of the query. An absent one is false."""
         text = self.text(name).lower()
         # Some clients send an unset option as their language's null value, such as "None".
@@ -118,7 +123,7 @@ class Call:
         """Raise an error if the query has one of these parameters of Confluent's API."""
         for name in parameters:
             if self.text(name):
-                raise unsupported(f"the parameter '{name}'")
+                raise unsupported_feature_error(f"the parameter '{name}'")
 
     def page(self, items: list[T]) -> list[T]:
         """Apply the query's `offset` and `limit`. A negative limit means no limit."""
@@ -158,7 +163,7 @@ class Call:
             raise RegistryError(Code.BAD_REQUEST, f"The body is not JSON: {error}") from None
 
 
-def whole_number(text: str) -> int | None:
+def parse_bounded_number(text: str) -> int | None:
     """Parse a number from 0 to ID_MAX. Returns None for any other text."""
     is_number = text.isascii() and text.isdigit() and len(text) <= 10
     return int(text) if is_number and int(text) <= ID_MAX else None

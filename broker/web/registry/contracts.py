@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.web.registry.errors import invalid_schema
+from broker.web.registry.errors import invalid_schema_error
 from ottla.schemas.formats import Schema
 from ottla.schemas.state import Content, Version
 
@@ -40,7 +40,7 @@ def rules_of(rule_set: _Json | None) -> Iterator[tuple[str, _Json]]:
             yield from ((name, rule if isinstance(rule, dict) else {}) for rule in rules)
 
 
-def complete_contract(
+def with_inherited_metadata_and_rules(
     given: Content, latest: Version | None, config: _Json, number: int
 ) -> Content:
     """Return the content of the new version `number`.
@@ -50,14 +50,14 @@ def complete_contract(
     inherited = latest.content if latest else given
     metadata = inherited.metadata if given.metadata is None else given.metadata
     rule_set = inherited.rule_set if given.rule_set is None else given.rule_set
-    metadata = _apply_config(metadata, config, "Metadata")
+    metadata = _merge_defaults_and_overrides(metadata, config, "Metadata")
     if _VERSION_PROPERTY in properties_of(metadata):
         metadata = _merge_layers(metadata, {"properties": {_VERSION_PROPERTY: str(number)}})
-    rule_set = _apply_config(rule_set, config, "RuleSet")
+    rule_set = _merge_defaults_and_overrides(rule_set, config, "RuleSet")
     return replace(given, metadata=metadata or None, rule_set=rule_set or None)
 
 
-def matches(given: Content, stored: Version, config: _Json) -> bool:
+def metadata_and_rules_match(given: Content, stored: Version, config: _Json) -> bool:
     """Return whether the given metadata and rule set match those of a stored version.
 
     If the given metadata or rule set is None, that part matches every version. Serializers send
@@ -74,7 +74,7 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
         if given_part is None:
             continue
         stored_normalized = _normalize(stored_part)
-        accepted = (given_part, _apply_config(given_part, config, part))
+        accepted = (given_part, _merge_defaults_and_overrides(given_part, config, part))
         if stored_normalized not in map(_normalize, accepted):
             return False
     return True
@@ -86,14 +86,14 @@ def check_rules(rule_set: _Json | None) -> None:
     for group, rule in rules_of(rule_set):
         name = rule.get("name")
         if not name or not isinstance(name, str) or name in names or not rule.get("type"):
-            raise invalid_schema(f"each rule in {group} needs a type, and a name of its own")
+            raise invalid_schema_error(f"each rule in {group} needs a type, and a name of its own")
         if (rule.get("mode") or "WRITEREAD") not in _MODES_BY_RULE_LIST[group]:
             modes = ", ".join(_MODES_BY_RULE_LIST[group])
-            raise invalid_schema(f"the rule '{name[:200]}' needs one of the modes {modes}")
+            raise invalid_schema_error(f"the rule '{name[:200]}' needs one of the modes {modes}")
         names.add(name)
 
 
-def reserved_field_faults(schema: Schema, new: Content, latest: Version | None) -> list[str]:
+def reserved_field_conflicts(schema: Schema, new: Content, latest: Version | None) -> list[str]:
     """Return the conflicts with reserved field names, for the config `validateFields`."""
     reserved = _reserved_field_names(new)
     used_names = sorted(reserved & _top_level_fields(schema)) if reserved else []
@@ -125,7 +125,7 @@ def _top_level_fields(schema: Schema) -> set[str]:
     return set()
 
 
-def _apply_config(value: _Json | None, config: _Json, part: str) -> _Json:
+def _merge_defaults_and_overrides(value: _Json | None, config: _Json, part: str) -> _Json:
     """Merge `value` with the config's defaults and overrides. `part` is "Metadata" or "RuleSet"."""
     return _merge_layers(config.get(f"default{part}"), value, config.get(f"override{part}"))
 

@@ -8,7 +8,7 @@ A *live* version is one that is not soft-deleted.
 
 from __future__ import annotations
 
-from broker.web.registry.call import Call, HandlerResult
+from broker.web.registry.call import HandlerResult, RegistryRequest
 from broker.web.registry.errors import Code, RegistryError
 from broker.web.registry.reading import permitted_versions
 from broker.web.registry.settings import check_writable
@@ -16,12 +16,12 @@ from ottla.core.security.acls import Operation
 from ottla.schemas.state import Version
 
 
-def delete_subject(call: Call) -> HandlerResult:
+def delete_subject(call: RegistryRequest) -> HandlerResult:
     """Delete a subject, together with its config and its mode."""
     subject, state = _checked_subject_to_delete(call), call.state
     versions, live = call.versions(subject, deleted=True), state.versions(subject)
     check_writable(state, subject)
-    if call.flag("permanent"):
+    if call.query_flag("permanent"):
         if live:
             raise RegistryError(
                 Code.SUBJECT_NOT_SOFT_DELETED,
@@ -43,9 +43,9 @@ def delete_subject(call: Call) -> HandlerResult:
     return HandlerResult([version.version for version in versions], records)
 
 
-def delete_version(call: Call) -> HandlerResult:
+def delete_version(call: RegistryRequest) -> HandlerResult:
     subject, state = _checked_subject_to_delete(call), call.state
-    is_permanent = call.flag("permanent")
+    is_permanent = call.query_flag("permanent")
     version = call.version(subject, deleted=is_permanent or call.version_number() != -1)
     check_writable(state, subject)
     what = f"Subject '{subject}' Version {version.version}"
@@ -64,7 +64,7 @@ def delete_version(call: Call) -> HandlerResult:
     return HandlerResult(version.version, build(version))
 
 
-def _checked_subject_to_delete(call: Call) -> str:
+def _checked_subject_to_delete(call: RegistryRequest) -> str:
     """Return the subject to delete, after checking the right and the query.
 
     A subject that is an alias is refused. Reads of an alias return its target's versions and hide
@@ -88,7 +88,7 @@ def _checked_subject_to_delete(call: Call) -> str:
     return subject
 
 
-def _check_not_referenced(call: Call, versions: list[Version]) -> None:
+def _check_not_referenced(call: RegistryRequest, versions: list[Version]) -> None:
     """Raise REFERENCE_EXISTS if another schema still refers to one of the versions.
 
     A soft-deleted schema may still be needed to decode records. It therefore blocks the permanent

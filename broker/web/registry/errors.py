@@ -54,11 +54,11 @@ INCONCLUSIVE_ERRORS = (Undecided, MissingLibrary)
 """The errors that mean that the broker could not check a schema, which may still be valid."""
 
 
-def invalid_schema(reason: object, hint: str = "") -> RegistryError:
+def invalid_schema_error(reason: object, hint: str = "") -> RegistryError:
     if isinstance(reason, INCONCLUSIVE_ERRORS):
         return RegistryError(Code.UNAVAILABLE, f"The schema was not checked; try again: {reason}")
     return RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {reason}{hint}")
 
 
-def unsupported(what: str, remedy: str = "leave it out") -> RegistryError:
+def unsupported_feature_error(what: str, remedy: str = "leave it out") -> RegistryError:
     return RegistryError(Code.UNPROCESSABLE, f"This registry does not support {what}; {remedy}.")

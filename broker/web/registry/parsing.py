@@ -18,7 +18,7 @@ T = TypeVar("T")
 CACHE_CHARACTERS_MAX: Final = 6_000_000
 CACHE_ENTRY_CHARACTERS_MIN: Final = 5_000
 """The smallest size that a parsed schema counts as in the cache."""
-DIGESTS_MAX: Final = 50_000
+CACHED_DIGESTS_MAX: Final = 50_000
 
 
 class SchemaSourceText(NamedTuple):
@@ -56,7 +56,7 @@ class Parser:
 
     def __init__(self) -> None:
         self._parsed: _LruCache[Schema] = _LruCache(CACHE_CHARACTERS_MAX)
-        self._digests: _LruCache[SchemaIdentity] = _LruCache(DIGESTS_MAX)
+        self._digests: _LruCache[SchemaIdentity] = _LruCache(CACHED_DIGESTS_MAX)
 
     def parse(self, source: SchemaSourceText) -> Schema:
         """Return the parsed schema. Raises InvalidSchema."""

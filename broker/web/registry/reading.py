@@ -3,8 +3,8 @@
 The paths and parameters are those of Confluent's REST API. A *context* is a namespace of subjects,
 written as in `:.context:subject`. An *alias* is a subject name that stands for another subject.
 
-`call.text` and `call.flag` read query parameters, and `call.page` applies `offset` and `limit`.
-`call.subject` returns the subject in the path after checking a right.
+`call.text` and `call.query_flag` read query parameters, and `call.page` applies `offset` and
+`limit`. `call.subject` returns the subject in the path after checking a right.
 """
 
 from __future__ import annotations
@@ -13,10 +13,15 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import unquote
 
-from broker.http.site.look_ups import response_fields
-from broker.web.registry.call import Call, HandlerResult, whole_number
+from broker.http.site.look_ups import schema_version_json_fields
+from broker.web.registry.call import HandlerResult, RegistryRequest, parse_bounded_number
 from broker.web.registry.contracts import properties_of, rules_of
-from broker.web.registry.errors import Code, RegistryError, invalid_schema, unsupported
+from broker.web.registry.errors import (
+    Code,
+    RegistryError,
+    invalid_schema_error,
+    unsupported_feature_error,
+)
 from broker.web.registry.parsing import source_of
 from ottla.core.errors import OttlaError
 from ottla.core.security.acls import Operation
@@ -24,15 +29,17 @@ from ottla.schemas.formats import KINDS, InvalidSchema
 from ottla.schemas.state import DEFAULT_CONTEXT, Content, Reference, Version, context_of
 
 
-def describe_version(call: Call, version: Version, *, by_id: bool = False) -> dict[str, Any]:
+def describe_version(
+    call: RegistryRequest, version: Version, *, by_id: bool = False
+) -> dict[str, Any]:
     """Return the fields of a version for a response. Its text has the `format` that the query
     names.
     """
-    fields = response_fields(version, by_id=by_id)
+    fields = schema_version_json_fields(version, by_id=by_id)
     kind_and_format = version.content.kind, call.text("format").lower()
     call.refuse("findTags")
     if kind_and_format[1] not in ("", "default", "resolved", "serialized"):
-        raise unsupported(
+        raise unsupported_feature_error(
             f"the format '{kind_and_format[1][:50]}'", "use resolved, serialized or none"
         )
     is_resolved = kind_and_format == ("AVRO", "resolved") and bool(version.content.references)
@@ -45,15 +52,15 @@ def describe_version(call: Call, version: Version, *, by_id: bool = False) -> di
                 schema = call.parser.parse(source)
                 fields["schema"] = schema.resolved() if is_resolved else schema.serialized()
         except InvalidSchema as error:
-            raise invalid_schema(error) from None
+            raise invalid_schema_error(error) from None
     return fields
 
 
-def list_types(call: Call) -> HandlerResult:
+def list_schema_types(call: RegistryRequest) -> HandlerResult:
     return HandlerResult(KINDS)
 
 
-def list_contexts(call: Call) -> HandlerResult:
+def list_contexts(call: RegistryRequest) -> HandlerResult:
     subjects = call.rights.permitted(Operation.DESCRIBE, [*call.state.subjects])
     names = sorted({DEFAULT_CONTEXT, *map(context_of, subjects)})
     return HandlerResult(
@@ -61,8 +68,8 @@ def list_contexts(call: Call) -> HandlerResult:
     )
 
 
-def list_subjects(call: Call) -> HandlerResult:
-    only_deleted, with_deleted = _deleted_only(call), call.flag("deleted")
+def list_subjects(call: RegistryRequest) -> HandlerResult:
+    only_deleted, with_deleted = _deleted_only(call), call.query_flag("deleted")
     names = []
     for name in _filter_by_prefix(call, call.state.subjects):
         is_deleted = all(version.deleted for version in call.state.subjects[name].values())
@@ -71,27 +78,27 @@ def list_subjects(call: Call) -> HandlerResult:
     return HandlerResult(call.page(call.rights.permitted(Operation.DESCRIBE, names)))
 
 
-def list_versions(call: Call) -> HandlerResult:
+def list_versions(call: RegistryRequest) -> HandlerResult:
     subject, only_deleted = call.subject(Operation.DESCRIBE), _deleted_only(call)
-    versions = call.versions(subject, deleted=only_deleted or call.flag("deleted"))
-    sign = -1 if call.flag("deletedAsNegative") else 1
+    versions = call.versions(subject, deleted=only_deleted or call.query_flag("deleted"))
+    sign = -1 if call.query_flag("deletedAsNegative") else 1
     listed = call.page([version for version in versions if version.deleted or not only_deleted])
     return HandlerResult(
         [sign * version.version if version.deleted else version.version for version in listed]
     )
 
 
-def list_schemas(call: Call) -> HandlerResult:
+def list_schemas(call: RegistryRequest) -> HandlerResult:
     """List the schemas. With `aliases` in the query, the prefix also finds a subject by its
     aliases.
     """
     call.refuse("resourceType", "associationType", "lifecycle")
-    aliases = _aliases(call) if call.flag("aliases") else {}
+    aliases = _aliases(call) if call.query_flag("aliases") else {}
     subjects = sorted({*_filter_by_prefix(call, call.state.subjects), *aliases})
     matching_versions = []
     for subject in call.rights.permitted(Operation.READ, subjects):
-        versions = call.state.versions(subject, deleted=call.flag("deleted"))
-        matching_versions += versions[-1:] if call.flag("latestOnly") else versions
+        versions = call.state.versions(subject, deleted=call.query_flag("deleted"))
+        matching_versions += versions[-1:] if call.query_flag("latestOnly") else versions
     if rule_type := call.text("ruleType"):
         matching_versions = [
             version
@@ -105,7 +112,7 @@ def list_schemas(call: Call) -> HandlerResult:
     return HandlerResult(descriptions)
 
 
-def _aliases(call: Call) -> dict[str, list[str]]:
+def _aliases(call: RegistryRequest) -> dict[str, list[str]]:
     """Return each subject's aliases that have the query's prefix and that the user may see."""
     state = call.state
     targets = {
@@ -117,25 +124,25 @@ def _aliases(call: Call) -> dict[str, list[str]]:
     return aliases_by_target
 
 
-def get_version(call: Call) -> HandlerResult:
+def get_version(call: RegistryRequest) -> HandlerResult:
     subject = call.subject(Operation.READ)
     return HandlerResult(
-        describe_version(call, call.version(subject, deleted=call.flag("deleted")))
+        describe_version(call, call.version(subject, deleted=call.query_flag("deleted")))
     )
 
 
-def get_version_text(call: Call) -> HandlerResult:
+def get_version_text(call: RegistryRequest) -> HandlerResult:
     return _schema_text_only(get_version(call))
 
 
-def get_by_metadata(call: Call) -> HandlerResult:
+def get_latest_version_by_metadata(call: RegistryRequest) -> HandlerResult:
     """Return the latest version that has all the given properties."""
     subject = call.subject(Operation.READ)
     keys, values = call.query.get("key", []), call.query.get("value", [])
     if len(keys) != len(values):
         raise RegistryError(Code.BAD_REQUEST, "each key needs one value")
     required_properties = [*zip(keys, values, strict=True)]
-    for version in reversed(call.versions(subject, deleted=call.flag("deleted"))):
+    for version in reversed(call.versions(subject, deleted=call.query_flag("deleted"))):
         properties = properties_of(version.content.metadata)
         # confluent-kafka-python encodes the keys and values twice.
         if all(
@@ -146,39 +153,41 @@ def get_by_metadata(call: Call) -> HandlerResult:
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
-def list_referrers(call: Call) -> HandlerResult:
+def list_referrers(call: RegistryRequest) -> HandlerResult:
     version = call.version(call.subject(Operation.READ), deleted=True)
     referrers = call.state.referrers(version.subject, version.version)
-    listed = (referrer for referrer in referrers if call.flag("deleted") or not referrer.deleted)
+    listed = (
+        referrer for referrer in referrers if call.query_flag("deleted") or not referrer.deleted
+    )
     visible_referrers = permitted_versions(call, Operation.DESCRIBE, listed)
     return HandlerResult(call.page(sorted({referrer.id for referrer in visible_referrers})))
 
 
-def get_schema(call: Call) -> HandlerResult:
+def get_schema(call: RegistryRequest) -> HandlerResult:
     fields = describe_version(call, _versions_with_id(call)[0], by_id=True)
-    if call.flag("fetchMaxId"):
+    if call.query_flag("fetchMaxId"):
         fields["maxId"] = call.state.last_id
     return HandlerResult(fields)
 
 
-def get_schema_text(call: Call) -> HandlerResult:
+def get_schema_text(call: RegistryRequest) -> HandlerResult:
     return _schema_text_only(get_schema(call))
 
 
-def list_subjects_of_id(call: Call) -> HandlerResult:
+def list_subjects_of_id(call: RegistryRequest) -> HandlerResult:
     return HandlerResult(
         call.page(sorted({version.subject for version in _listed_versions_with_id(call)}))
     )
 
 
-def list_versions_of_id(call: Call) -> HandlerResult:
+def list_versions_of_id(call: RegistryRequest) -> HandlerResult:
     pairs = sorted((version.subject, version.version) for version in _listed_versions_with_id(call))
     return HandlerResult(
         call.page([{"subject": name, "version": number} for name, number in pairs])
     )
 
 
-def list_ids_of_guid(call: Call) -> HandlerResult:
+def list_ids_of_guid(call: RegistryRequest) -> HandlerResult:
     pairs = sorted(
         {(context_of(version.subject), version.id) for version in _versions_with_id(call)}
     )
@@ -186,7 +195,7 @@ def list_ids_of_guid(call: Call) -> HandlerResult:
 
 
 def permitted_versions(
-    call: Call, operation: Operation, versions: Iterable[Version]
+    call: RegistryRequest, operation: Operation, versions: Iterable[Version]
 ) -> list[Version]:
     """Return the versions on whose subjects the user has the right `operation`."""
     versions = [*versions]
@@ -194,7 +203,7 @@ def permitted_versions(
     return [version for version in versions if version.subject in subjects]
 
 
-def may_read_references(call: Call, contents: list[Content]) -> bool:
+def may_read_references(call: RegistryRequest, contents: list[Content]) -> bool:
     """Return whether the user may read the subjects of all direct and indirect references.
 
     Indirect references matter because error messages from parsing and compatibility checks can
@@ -211,7 +220,7 @@ def may_read_references(call: Call, contents: list[Content]) -> bool:
     return len(call.rights.permitted(Operation.READ, subjects)) == len(subjects)
 
 
-def require_read_on_references(call: Call, content: Content) -> None:
+def require_read_on_references(call: RegistryRequest, content: Content) -> None:
     if content.references and not may_read_references(call, [content]):
         raise RegistryError(
             Code.FORBIDDEN,
@@ -219,13 +228,13 @@ def require_read_on_references(call: Call, content: Content) -> None:
         )
 
 
-def _versions_with_id(call: Call) -> list[Version]:
+def _versions_with_id(call: RegistryRequest) -> list[Version]:
     """Return the versions that the user may read, and that have the id or GUID in the path."""
     name = call.path.get("guid") or call.path["id"]
     if "guid" in call.path:
         versions = call.state.with_guid(name)
     else:
-        number = whole_number(name)
+        number = parse_bounded_number(name)
         context = context_of(call.text("subject"))
         versions = [] if number is None else call.state.with_id(number, context)
     if not versions:
@@ -240,15 +249,15 @@ def _versions_with_id(call: Call) -> list[Version]:
     return versions[:1]
 
 
-def _listed_versions_with_id(call: Call) -> list[Version]:
+def _listed_versions_with_id(call: RegistryRequest) -> list[Version]:
     return [
         version
         for version in _versions_with_id(call)
-        if call.flag("deleted") or not version.deleted
+        if call.query_flag("deleted") or not version.deleted
     ]
 
 
-def _filter_by_prefix(call: Call, names: Iterable[str]) -> list[str]:
+def _filter_by_prefix(call: RegistryRequest, names: Iterable[str]) -> list[str]:
     """Return the names that have the query's `subjectPrefix`, sorted.
 
     `:*:` matches any context. Without a prefix, the names of all contexts are returned.
@@ -263,8 +272,10 @@ def _filter_by_prefix(call: Call, names: Iterable[str]) -> list[str]:
     return sorted(name for name in names if spelled(name).startswith(prefix))
 
 
-def _deleted_only(call: Call) -> bool:
-    return call.flag("deletedOnly") or call.flag("deleted_only")  # confluent-kafka-python's name
+def _deleted_only(call: RegistryRequest) -> bool:
+    return call.query_flag("deletedOnly") or call.query_flag(
+        "deleted_only"
+    )  # confluent-kafka-python's name
 
 
 def _schema_text_only(outcome: HandlerResult) -> HandlerResult:

@@ -16,14 +16,14 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from broker.web.registry import contracts
-from broker.web.registry.call import Call, HandlerResult
+from broker.web.registry.call import HandlerResult, RegistryRequest
 from broker.web.registry.contracts import properties_of
 from broker.web.registry.errors import (
     INCONCLUSIVE_ERRORS,
     Code,
     RegistryError,
-    invalid_schema,
-    unsupported,
+    invalid_schema_error,
+    unsupported_feature_error,
 )
 from broker.web.registry.parsing import SchemaSourceText, source_of
 from broker.web.registry.reading import (
@@ -46,7 +46,7 @@ from ottla.schemas.state import (
     is_context,
 )
 
-REASONS_MAX: Final = 20
+INCOMPATIBILITY_REASONS_MAX: Final = 20
 """The most reasons in one refusal."""
 IMPORTED_ID_MAX: Final = 2_100_000_000
 """The highest id that can be imported (inclusive). Every new schema gets the highest id plus one,
@@ -63,7 +63,7 @@ class _Reference(msgspec.Struct):
     version: int
 
 
-class _Body(msgspec.Struct, rename="camel"):
+class _SchemaRequestBody(msgspec.Struct, rename="camel"):
     """The body of a request with a schema.
 
     Clients send null or 0 for a number that they leave out, or -1 for the id.
@@ -79,7 +79,8 @@ class _Body(msgspec.Struct, rename="camel"):
 
 
 _FIELD_NAMES_BY_LOWERCASE: Final = {
-    field.encode_name.lower(): field.encode_name for field in msgspec.structs.fields(_Body)
+    field.encode_name.lower(): field.encode_name
+    for field in msgspec.structs.fields(_SchemaRequestBody)
 }
 
 
@@ -106,11 +107,13 @@ class _SubmittedSchema:
         return self.parsed
 
 
-def register(call: Call) -> HandlerResult:
+def register(call: RegistryRequest) -> HandlerResult:
     """Return the version that has the schema already, or else the records of a new version."""
     subject, state, body = call.subject(Operation.WRITE), call.state, _decode_body(call)
-    if call.flag("force"):
-        raise unsupported("the parameter 'force'", "set the subject's compatibility to NONE")
+    if call.query_flag("force"):
+        raise unsupported_feature_error(
+            "the parameter 'force'", "set the subject's compatibility to NONE"
+        )
     if (is_context(subject) or is_context(subject + ":")) and subject not in state.subjects:
         raise RegistryError(Code.INVALID_SUBJECT, f"'{subject}' is a context; use :.CONTEXT:NAME.")
     submitted = _parse_submitted_schema(call, subject, body)
@@ -132,7 +135,9 @@ def register(call: Call) -> HandlerResult:
         )
     else:
         if number not in (0, state.next_version(subject)):
-            raise invalid_schema(f"the next version is {state.next_version(subject)}, not {number}")
+            raise invalid_schema_error(
+                f"the next version is {state.next_version(subject)}, not {number}"
+            )
         submitted = _as_next_version(call, subject, submitted)
         content = submitted.content
         _validate_new_schema(call, submitted)
@@ -157,10 +162,10 @@ def register(call: Call) -> HandlerResult:
     return HandlerResult(describe_version(call, version), state.version_records(version))
 
 
-def look_up(call: Call) -> HandlerResult:
+def look_up(call: RegistryRequest) -> HandlerResult:
     """Return the subject's version that has the schema. A live version wins over a deleted one."""
     subject, body = call.subject(Operation.READ), _decode_body(call)
-    versions = call.versions(subject, deleted=call.flag("deleted"))
+    versions = call.versions(subject, deleted=call.query_flag("deleted"))
     versions.sort(key=lambda version: not version.deleted)
     body.metadata, body.rule_set = body.metadata or None, body.rule_set or None
     submitted = _parse_submitted_schema(call, subject, body)
@@ -172,7 +177,7 @@ def look_up(call: Call) -> HandlerResult:
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
-def check_compatibility(call: Call) -> HandlerResult:
+def check_compatibility(call: RegistryRequest) -> HandlerResult:
     """Check whether a schema is compatible with the version in the path.
 
     Without a version in the path, check it against the versions that a registration would use. A
@@ -190,27 +195,31 @@ def check_compatibility(call: Call) -> HandlerResult:
     # A stored text that this parser rejects cannot be compared, and counts as compatible.
     is_only_text = existing_version is not None and isinstance(submitted.parsed, Exception)
     reasons = [] if is_only_text else _incompatibilities(call, subject, submitted, earlier)
-    details = {"messages": reasons} if call.flag("verbose") else {}
+    details = {"messages": reasons} if call.query_flag("verbose") else {}
     return HandlerResult({"is_compatible": not reasons, **details})
 
 
-def _decode_body(call: Call) -> _Body:
+def _decode_body(call: RegistryRequest) -> _SchemaRequestBody:
     """Decode the body, and refuse unsupported and misspelled fields.
 
     Other unknown fields are ignored, since programs send back the responses of any registry.
     """
-    body, sent_fields = call.body(_Body), call.body(dict[str, Any])
+    body, sent_fields = call.body(_SchemaRequestBody), call.body(dict[str, Any])
     for name in (name for name, value in sent_fields.items() if value):
         if name in ("schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"):
-            raise unsupported(f"'{name}'", "write the tags into the schema or its metadata")
+            raise unsupported_feature_error(
+                f"'{name}'", "write the tags into the schema or its metadata"
+            )
         if (
             intended_name := _FIELD_NAMES_BY_LOWERCASE.get(name.lower().replace("_", ""), name)
         ) not in sent_fields:
-            raise unsupported(f"the field '{name[:100]}'", f"write '{intended_name}'")
+            raise unsupported_feature_error(f"the field '{name[:100]}'", f"write '{intended_name}'")
     return body
 
 
-def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _SubmittedSchema:
+def _parse_submitted_schema(
+    call: RegistryRequest, subject: str, body: _SchemaRequestBody
+) -> _SubmittedSchema:
     state = call.state
     if (
         not body.schema
@@ -220,7 +229,7 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
         call.rights.require(Operation.READ, subject)
         content = call.versions(subject)[-1].content  # only the metadata or the rules change
     elif body.schema is None:
-        raise invalid_schema(
+        raise invalid_schema_error(
             'the body has no field "schema"; send the schema as a string: {"schema": "..."}'
         )
     else:
@@ -229,7 +238,7 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
             kind, body.schema, _resolve_references(call, subject, body.references or [])
         )
     config = config_of(state, subject)
-    normalize = call.flag("normalize") or config.get("normalize") is True
+    normalize = call.query_flag("normalize") or config.get("normalize") is True
     source = source_of(state, content)
     require_read_on_references(call, content)
     parsed: Schema | RegistryError
@@ -238,10 +247,10 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
             parsed = call.parser.parse(source)
             text = parsed.text(normalize)
     except INCONCLUSIVE_ERRORS as error:
-        raise invalid_schema(error) from None
+        raise invalid_schema_error(error) from None
     except InvalidSchema as error:
         hint = "" if body.schema_type or not body.schema else " (without schemaType, it is AVRO)"
-        parsed, text = invalid_schema(error, hint), content.text
+        parsed, text = invalid_schema_error(error, hint), content.text
     content = replace(
         content,
         text=text,
@@ -252,22 +261,28 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
     return _SubmittedSchema(content, source, parsed, normalize, config)
 
 
-def _as_next_version(call: Call, subject: str, submitted: _SubmittedSchema) -> _SubmittedSchema:
+def _as_next_version(
+    call: RegistryRequest, subject: str, submitted: _SubmittedSchema
+) -> _SubmittedSchema:
     """Return the schema with the metadata and rules that the subject's next version would get."""
     latest, number = call.state.version(subject, -1), call.state.next_version(subject)
     return replace(
         submitted,
-        content=contracts.complete_contract(submitted.content, latest, submitted.config, number),
+        content=contracts.with_inherited_metadata_and_rules(
+            submitted.content, latest, submitted.config, number
+        ),
     )
 
 
-def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tuple[Reference, ...]:
+def _resolve_references(
+    call: RegistryRequest, parent: str, given: list[_Reference]
+) -> tuple[Reference, ...]:
     """Resolve each reference to a full subject name and a fixed version number.
 
     Otherwise a later version, or a changed alias, would change the meaning of the stored schema.
     """
     if len(given) > REFERENCES_MAX:
-        raise invalid_schema(f"it has more than {REFERENCES_MAX} references")
+        raise invalid_schema_error(f"it has more than {REFERENCES_MAX} references")
     references_by_name: dict[str, Reference] = {}
     for sent in given:
         subject = full_name(sent.subject, parent)
@@ -278,18 +293,18 @@ def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tup
         call.rights.require(Operation.READ, subject)
         target = call.state.version(subject, sent.version)
         if target is None:
-            raise invalid_schema(
+            raise invalid_schema_error(
                 f"the reference '{sent.name}' needs version {sent.version} of subject "
                 f"'{subject}', which does not exist; register that schema first"
             )
         reference = Reference(sent.name, subject, target.version)
         if references_by_name.setdefault(sent.name, reference) != reference:
-            raise invalid_schema(f"two references have the name '{sent.name}'")
+            raise invalid_schema_error(f"two references have the name '{sent.name}'")
     return tuple(references_by_name.values())
 
 
 def _find_matching_version(
-    call: Call,
+    call: RegistryRequest,
     submitted: _SubmittedSchema,
     versions: list[Version],
     *,
@@ -305,7 +320,9 @@ def _find_matching_version(
     is_avro = new.kind == "AVRO"
     candidates = []
     for version in reversed(versions):
-        if version.content.kind == new.kind and contracts.matches(new, version, submitted.config):
+        if version.content.kind == new.kind and contracts.metadata_and_rules_match(
+            new, version, submitted.config
+        ):
             has_same_references = {*version.content.references} == {*new.references}
             if has_same_references and version.content.text == new.text:
                 return version
@@ -324,23 +341,23 @@ def _find_matching_version(
                 ) and stored.digest == call.parser.identity(submitted.source).digest:
                     return version
     except INCONCLUSIVE_ERRORS as error:
-        raise invalid_schema(error) from None
+        raise invalid_schema_error(error) from None
     return None
 
 
-def _validate_new_schema(call: Call, submitted: _SubmittedSchema) -> None:
+def _validate_new_schema(call: RegistryRequest, submitted: _SubmittedSchema) -> None:
     """Validate a schema that is new. Stored and imported schemas skip these checks."""
     schema, is_strict = submitted.schema(), submitted.config.get("validateNewSchemas") is not False
     texts = dict(source_of(call.state, submitted.content).references)
     for reference in submitted.content.references:
         target = call.state.version(reference.subject, reference.version)
         if target is None or target.deleted:
-            raise invalid_schema(
+            raise invalid_schema_error(
                 f"the reference '{reference.name}' needs version {reference.version} of subject "
                 f"'{reference.subject}', which is deleted; refer to another version"
             )
         if is_strict and texts.get(reference.name, target.content.text) != target.content.text:
-            raise invalid_schema(
+            raise invalid_schema_error(
                 f"the reference '{reference.name}' has no effect, because an earlier reference "
                 "uses another schema under that name; refer to the same version in both",
                 _RELAX_VALIDATION_HINT,
@@ -357,11 +374,11 @@ def _validate_new_schema(call: Call, submitted: _SubmittedSchema) -> None:
                 if schema.kind != "PROTOBUF":
                     refuse_repeated_keys(submitted.source.text)
     except InvalidSchema as error:
-        raise invalid_schema(error, hint) from None
+        raise invalid_schema_error(error, hint) from None
 
 
 def _check_import(
-    call: Call, subject: str, submitted: _SubmittedSchema, schema_id: int, number: int
+    call: RegistryRequest, subject: str, submitted: _SubmittedSchema, schema_id: int, number: int
 ) -> Content:
     """Check an import, and return the content to store. An id or a version never changes its
     meaning.
@@ -398,7 +415,7 @@ def _check_import(
 
 
 def _incompatibilities(
-    call: Call, subject: str, submitted: _SubmittedSchema, earlier: list[Version]
+    call: RegistryRequest, subject: str, submitted: _SubmittedSchema, earlier: list[Version]
 ) -> list[str]:
     """Return why the subject's compatibility level refuses the schema, latest version first."""
     config, schema = submitted.config, submitted.schema()
@@ -418,7 +435,7 @@ def _incompatibilities(
     compare = partial(_compare, lenient=str(config.get("compatibilityPolicy")).upper() == "LENIENT")
     with call.unlocked():
         if config.get("validateFields") is True:
-            reasons += contracts.reserved_field_faults(schema, submitted.content, latest)
+            reasons += contracts.reserved_field_conflicts(schema, submitted.content, latest)
         for version, source in zip(compared, sources, strict=True):
             name = f"version {version.version}"
             try:
@@ -431,19 +448,19 @@ def _incompatibilities(
             except INCONCLUSIVE_ERRORS as error:
                 if reasons:  # The schema is already known to be incompatible.
                     break
-                raise invalid_schema(error) from None
+                raise invalid_schema_error(error) from None
             except InvalidSchema as error:
                 reasons.append(
                     f"{name} cannot be compared: {error}; delete it, or set the level NONE"
                 )
-            if len(reasons) >= REASONS_MAX:
+            if len(reasons) >= INCOMPATIBILITY_REASONS_MAX:
                 break
     if reasons and not (
         call.rights.permitted(Operation.READ, [subject])
         and may_read_references(call, [version.content for version in compared])
     ):
         return ["the reasons need the right 'read' on the subject and on those that it refers to"]
-    return reasons[:REASONS_MAX]
+    return reasons[:INCOMPATIBILITY_REASONS_MAX]
 
 
 def _compare(reader: Schema, writer: Schema, *, lenient: bool) -> list[Incompatibility]:

@@ -18,11 +18,11 @@ from ottla.schemas.state import SKIPPED_KEPT_MAX, Record, RegistryState
 
 logger = logging.getLogger(__name__)
 
-Position = tuple[bytes, int]
+SchemasLogPosition = tuple[bytes, int]
 """The id of a log, and the offset of its next record."""
 
 
-class RegistryReplica:
+class RegistryStateCopy:
     """The web process's copy of the registry's state.
 
     A thread reads `state` only while it holds `lock`, and makes no call to the node meanwhile.
@@ -31,7 +31,7 @@ class RegistryReplica:
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.state = RegistryState()
-        self.position: Position = (b"", 0)
+        self.position: SchemasLogPosition = (b"", 0)
         self._loading_state, self._loading_position = self.state, self.position
         """The state that is being loaded, and its position.
 
@@ -65,7 +65,7 @@ class RegistryReplica:
                 if self._replay(requested, node.call(ReadSchemas(*requested))):
                     return
 
-    def append(self, node: Exchange, at: Position, records: Sequence[Record]) -> bool:
+    def append(self, node: Exchange, at: SchemasLogPosition, records: Sequence[Record]) -> bool:
         """Append the records if the log ends at the position `at`, and return whether it did.
 
         If the log has grown, nothing is appended. The state is then brought up to date, so that the
@@ -76,7 +76,7 @@ class RegistryReplica:
             self._read_to_end(node)
         return result.is_appended
 
-    def _replay(self, requested: Position, result: SchemaRecords) -> bool:
+    def _replay(self, requested: SchemasLogPosition, result: SchemaRecords) -> bool:
         """Replay the node's records.
 
         Returns whether the state is at least as new as the log was during the call.

@@ -12,8 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
-from broker.web.registry.call import Call, HandlerResult
-from broker.web.registry.errors import Code, RegistryError, subject_not_found, unsupported
+from broker.web.registry.call import HandlerResult, RegistryRequest
+from broker.web.registry.errors import (
+    Code,
+    RegistryError,
+    subject_not_found,
+    unsupported_feature_error,
+)
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import (
     ALL_CONTEXTS,
@@ -35,7 +40,7 @@ COMPATIBILITY_LEVELS: Final = (
 )
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 COMPATIBILITY_POLICIES: Final = ("STRICT", "LENIENT")
-_DEFAULTS: Final = {"compatibilityLevel": "BACKWARD"}
+_DEFAULT_CONFIG: Final = {"compatibilityLevel": "BACKWARD"}
 _INHERITED_LEVEL_KEY: Final = "levelIsInherited"
 """The field that marks a stored config's compatibility level as a copy of the inherited level.
 
@@ -67,14 +72,14 @@ class _Mode(msgspec.Struct):
 
 def config_of(state: RegistryState, subject: str | None) -> dict[str, Any]:
     """Return the settings that apply to a subject, or to the registry if `subject` is None."""
-    config = dict(_DEFAULTS)
+    config = dict(_DEFAULT_CONFIG)
     for scope in reversed(scopes_of(subject)):
         config.pop("alias", None)  # it is not inherited
-        config |= _own_config(state, scope)
+        config |= _config_without_inheritance(state, scope)
     return config
 
 
-def _own_config(state: RegistryState, subject: str | None) -> dict[str, Any]:
+def _config_without_inheritance(state: RegistryState, subject: str | None) -> dict[str, Any]:
     """Return the settings of this scope alone, without any that it inherits."""
     config = dict(state.configs.get(subject, {}))
     if config.pop(_INHERITED_LEVEL_KEY, False):
@@ -104,9 +109,9 @@ def check_writable(state: RegistryState, subject: str | None) -> None:
         )
 
 
-def get_config(call: Call) -> HandlerResult:
+def get_config(call: RegistryRequest) -> HandlerResult:
     subject = _scope_for_read(call)
-    if subject is None or subject in call.state.configs or call.flag("defaultToGlobal"):
+    if subject is None or subject in call.state.configs or call.query_flag("defaultToGlobal"):
         return HandlerResult(config_of(call.state, subject))
     raise RegistryError(
         Code.NO_SUBJECT_CONFIG,
@@ -115,7 +120,7 @@ def get_config(call: Call) -> HandlerResult:
     )
 
 
-def put_config(call: Call) -> HandlerResult:
+def put_config(call: RegistryRequest) -> HandlerResult:
     """Change a config. A field that is left out keeps its value. A null removes any field but the
     level.
     """
@@ -124,7 +129,7 @@ def put_config(call: Call) -> HandlerResult:
     sent_fields = call.body(dict[str, Any])
     nulls = {name for name, value in sent_fields.items() if value is None}
     if unknown := sorted(sent_fields.keys() - given_settings.keys() - nulls):
-        raise unsupported(f"the config '{unknown[0][:100]}'")
+        raise unsupported_feature_error(f"the config '{unknown[0][:100]}'")
     removed = nulls - {"compatibility", "compatibilityLevel"}
     level = given_settings.pop("compatibility", given_settings.pop("compatibilityLevel", None))
     if (level is None and not given_settings and not removed) or (
@@ -138,13 +143,13 @@ def put_config(call: Call) -> HandlerResult:
     if (
         policy := given_settings.get("compatibilityPolicy")
     ) is not None and policy.upper() not in COMPATIBILITY_POLICIES:
-        raise unsupported(
+        raise unsupported_feature_error(
             f"the policy '{policy[:50]}'", f"use {' or '.join(COMPATIBILITY_POLICIES)}"
         )
     if given_settings.get("alias"):
         _check_alias(call, subject, given_settings["alias"])
     check_writable(call.state, subject)
-    scope_config = _own_config(call.state, subject)
+    scope_config = _config_without_inheritance(call.state, subject)
     config = {
         name: value for name, value in scope_config.items() if name not in removed
     } | given_settings
@@ -158,7 +163,7 @@ def put_config(call: Call) -> HandlerResult:
     return HandlerResult(given_settings, call.state.config_records(subject, config))
 
 
-def _check_alias(call: Call, subject: str | None, alias: str) -> None:
+def _check_alias(call: RegistryRequest, subject: str | None, alias: str) -> None:
     """Check that the user may make `subject` an alias of `alias`.
 
     This needs a right on the target, because an alias directs other users' registrations there.
@@ -187,19 +192,19 @@ def _check_alias(call: Call, subject: str | None, alias: str) -> None:
             )
 
 
-def delete_config(call: Call) -> HandlerResult:
+def delete_config(call: RegistryRequest) -> HandlerResult:
     subject, state = _scope_for_change(call), call.state
     check_writable(state, subject)
     if subject in state.configs:
         return HandlerResult(config_of(state, subject), state.config_records(subject, None))
     if subject is not None:
         raise subject_not_found(subject)
-    return HandlerResult(_DEFAULTS)
+    return HandlerResult(_DEFAULT_CONFIG)
 
 
-def get_mode(call: Call) -> HandlerResult:
+def get_mode(call: RegistryRequest) -> HandlerResult:
     subject = _scope_for_read(call)
-    if subject is None or subject in call.state.modes or call.flag("defaultToGlobal"):
+    if subject is None or subject in call.state.modes or call.query_flag("defaultToGlobal"):
         return HandlerResult({"mode": mode_of(call.state, subject)})
     raise RegistryError(
         Code.NO_SUBJECT_MODE,
@@ -208,12 +213,12 @@ def get_mode(call: Call) -> HandlerResult:
     )
 
 
-def put_mode(call: Call) -> HandlerResult:
+def put_mode(call: RegistryRequest) -> HandlerResult:
     subject, state = _scope_for_change(call), call.state
     mode = (call.body(_Mode).mode or "").upper()
     if mode not in MODES:
         raise RegistryError(Code.INVALID_MODE, f"Invalid mode. Use one of {', '.join(MODES)}.")
-    if mode == "IMPORT" and mode_of(state, subject) != mode and not call.flag("force"):
+    if mode == "IMPORT" and mode_of(state, subject) != mode and not call.query_flag("force"):
         versions = (
             version for version in state.all_versions() if subject in scopes_of(version.subject)
         )
@@ -226,12 +231,12 @@ def put_mode(call: Call) -> HandlerResult:
     return HandlerResult({"mode": mode}, () if is_set else state.mode_records(subject, mode))
 
 
-def delete_mode(call: Call) -> HandlerResult:
+def delete_mode(call: RegistryRequest) -> HandlerResult:
     """Delete a mode. With `recursive`, the subjects of a context lose their modes too."""
     subject, state = _scope_for_change(call), call.state
     names = [subject] if subject in state.modes else []
     mode = state.modes.get(subject) or mode_of(state, subject)
-    if call.flag("recursive") and (subject is None or is_context(subject)):
+    if call.query_flag("recursive") and (subject is None or is_context(subject)):
         context = DEFAULT_CONTEXT if subject is None else context_of(subject)
         names += [n for n in state.modes if n and n != subject and context_of(n) == context]
     if not names and subject is not None:
@@ -242,7 +247,7 @@ def delete_mode(call: Call) -> HandlerResult:
     return HandlerResult({"mode": mode}, records)
 
 
-def _scope(call: Call) -> str | None:
+def _subject_or_context_from_path(call: RegistryRequest) -> str | None:
     """Return the subject or context that the path names, or None for the whole registry.
 
     The path may leave out the last colon of a context.
@@ -252,15 +257,15 @@ def _scope(call: Call) -> str | None:
     return f"{name}:" if not is_known and is_context(f"{name}:") else name
 
 
-def _scope_for_read(call: Call) -> str | None:
-    subject = _scope(call)
+def _scope_for_read(call: RegistryRequest) -> str | None:
+    subject = _subject_or_context_from_path(call)
     if subject is not None and not call.rights.permitted(Operation.DESCRIBE, [subject]):
         call.rights.require(Operation.DESCRIBE_CONFIGS, subject)
     return subject
 
 
-def _scope_for_change(call: Call) -> str | None:
-    subject = _scope(call)
+def _scope_for_change(call: RegistryRequest) -> str | None:
+    subject = _subject_or_context_from_path(call)
     if subject == ALL_CONTEXTS:
         call.rights.require(Operation.ALTER_CONFIGS, None)
     call.rights.require(Operation.ALTER_CONFIGS, subject)

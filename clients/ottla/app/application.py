@@ -87,11 +87,11 @@ class App(Router, Template):
         self._lifespan = lifespan
         self._background_runners: dict[str, Callable[[Services], Runner]] = {}
         self._pauses = Pauses()
-        self._reset()
+        self._reset_run_state()
         # Have `_follow_redirect` called when a test's redirect begins or ends.
         redirects.watch(self)
 
-    def _reset(self) -> None:
+    def _reset_run_state(self) -> None:
         # The user's lifespan context, while it is entered.
         """Set the state of an app that is not running."""
         self._resources: AsyncExitStack | None = None
@@ -135,7 +135,9 @@ class App(Router, Template):
         self.tracer = self.tracer or configured_tracer(self.name)
         runners = self._runners = Runners()
         self._has_halted = False
-        halt = partial(self._halt, runners, self._hosts[-1] if self._hosts else Host())
+        halt = partial(
+            self._stop_after_system_exit, runners, self._hosts[-1] if self._hosts else Host()
+        )
         services = Services(
             connection, sender, self._registry, self.observers, self.tracer, halt=halt
         )
@@ -219,7 +221,7 @@ class App(Router, Template):
             raise
         finally:
             if self._runners in (runners, None):  # otherwise the app was restarted meanwhile
-                await self._release(is_owner)
+                await self._close_connections(is_owner)
 
     def _begin_stop(self, runners: Runners, timeout: float) -> None:
         # The listeners notice the stop only some loop iterations later, so block new calls here.
@@ -240,7 +242,7 @@ class App(Router, Template):
         if not self._hosts:
             runners.spawn(release)
 
-    def _halt(self, runners: Runners, host: Host, error: SystemExit) -> None:
+    def _stop_after_system_exit(self, runners: Runners, host: Host, error: SystemExit) -> None:
         """Stop the app because a handler called `sys.exit`, and then notify the host."""
 
         async def report() -> None:
@@ -254,7 +256,7 @@ class App(Router, Template):
             self._begin_stop(runners, host.stop_timeout)
             runners.spawn(report)
 
-    async def _release(self, is_owner: bool) -> None:
+    async def _close_connections(self, is_owner: bool) -> None:
         """Close the connections after a stop. If `is_owner` is set, also exit the lifespan.
 
         `_unlink` closes the app's producers.
@@ -268,15 +270,15 @@ class App(Router, Template):
         finally:
             await asyncio.to_thread(self._unlink)
 
-    def _enter(self, host: Host) -> None:
+    def _register_host(self, host: Host) -> None:
         """Register a host, which then starts the app.
 
-        The host must call `_leave`, even after a failure.
+        The host must call `_unregister_host`, even after a failure.
         """
         host.task = asyncio.current_task()
         self._hosts.append(host)
 
-    async def _leave(self, host: Host) -> bool:
+    async def _unregister_host(self, host: Host) -> bool:
         """Remove a host, stop the app, and return whether the stop was clean."""
         host.on_left()
         if host in self._hosts:
@@ -351,7 +353,7 @@ class App(Router, Template):
             return self
         self._check_stopped("start it")
         self._context_hosts.append(host := block_host())
-        self._enter(host)
+        self._register_host(host)
         try:
             await self.start()
         except BaseException:
@@ -361,7 +363,7 @@ class App(Router, Template):
 
     async def __aexit__(self, *_: object) -> None:
         if self._context_hosts and (host := self._context_hosts.pop()) is not None:
-            await self._leave(host)
+            await self._unregister_host(host)
             if host.exit is not None and isinstance(host, Block):
                 raise host.exit from None
 
@@ -478,7 +480,7 @@ class App(Router, Template):
         """Reset the app in a forked child. The running listeners belong to the parent."""
         super()._after_fork()
         self._pauses.lock = threading.RLock()
-        self._reset()
+        self._reset_run_state()
 
     def _check_stopped(self, action: str) -> None:
         """Raise OttlaError if the app is running. `action` completes the error's text."""

@@ -30,7 +30,7 @@ readers. It can be short because no user code runs inside a transaction.
 _TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
 _POLL_SECONDS: Final = 0.1
 _CALL_TIMEOUT_SECONDS: Final = 2.0
-_STALL_SECONDS: Final = 1.0
+_TIMEOUT_GRACE_SECONDS: Final = 1.0
 """How long librdkafka may exceed a time-out before its producer is replaced."""
 
 
@@ -120,7 +120,9 @@ class BatchProducer:
 
         After a time-out, the call may be repeated.
         """
-        self._retry_step(lambda seconds: self._producer.init_transactions(seconds), seconds_max)
+        self._retry_transaction_call(
+            lambda seconds: self._producer.init_transactions(seconds), seconds_max
+        )
 
     def may_have_coordinator(self) -> bool:
         """Return False if the cluster responds that it has no `__transaction_state` topic.
@@ -139,16 +141,16 @@ class BatchProducer:
 
     def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
         """Add the offsets to the transaction, and commit it. Raises KafkaException or Stalled."""
-        self._retry_step(lambda _: self._send_offsets(offsets, group_metadata))
+        self._retry_transaction_call(lambda _: self._send_offsets(offsets, group_metadata))
         self.commit_records()
 
     def commit_records(self) -> None:
         """Commit a transaction without adding offsets. Raises KafkaException."""
-        self._retry_step(lambda seconds: self._producer.commit_transaction(seconds))
+        self._retry_transaction_call(lambda seconds: self._producer.commit_transaction(seconds))
         self._is_in_transaction = False
 
     def abort(self) -> None:
-        self._retry_step(lambda seconds: self._producer.abort_transaction(seconds))
+        self._retry_transaction_call(lambda seconds: self._producer.abort_transaction(seconds))
         self._is_in_transaction = False
 
     def serve_callbacks(self) -> None:
@@ -221,9 +223,9 @@ class BatchProducer:
             name="ottla-offsets",
             daemon=True,
         ).start()
-        deadline = time.monotonic() + self._offsets_timeout_seconds + _STALL_SECONDS
+        deadline = time.monotonic() + self._offsets_timeout_seconds + _TIMEOUT_GRACE_SECONDS
         has_stalled = False
-        while not wait([result], _STALL_SECONDS).done:
+        while not wait([result], _TIMEOUT_GRACE_SECONDS).done:
             has_stalled = True
             self._check_not_abandoned()
             if time.monotonic() > deadline:
@@ -236,7 +238,9 @@ class BatchProducer:
         while self._producer.flush(_POLL_SECONDS):
             self._check_not_abandoned()
 
-    def _retry_step(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
+    def _retry_transaction_call(
+        self, step: Callable[[float], None], seconds_max: float = 60.0
+    ) -> None:
         """Call `step` with a time-out in seconds, and repeat it after retriable errors."""
         deadline = time.monotonic() + seconds_max
         while True:

@@ -25,7 +25,7 @@ ABANDONED_MAX: Final = 32
 _POLL_SECONDS: Final = 0.02
 _UNSET: Final = object()
 
-_StepQueue: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
+_FunctionQueue: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
 
 
 class CallThread:
@@ -41,7 +41,7 @@ class CallThread:
 
         A generator must reset a variable in the context in which it set the variable.
         """
-        self._steps: _StepQueue = SimpleQueue()
+        self._steps: _FunctionQueue = SimpleQueue()
         # Calling `end` queues None, which makes the thread exit after its queued functions.
         self.end = weakref.finalize(self, self._steps.put, None)
         self.thread = Context().run(_start_thread, self._steps)
@@ -65,7 +65,7 @@ class CallThread:
         def step() -> None:
             nonlocal result, error
             try:
-                call_context.run(_apply_context, caller_context)
+                call_context.run(_copy_context_variables, caller_context)
                 result = call_context.run(function)
             except BaseException as raised:
                 error = raised
@@ -80,7 +80,7 @@ class CallThread:
         except asyncio.CancelledError:
             self.is_abandoned = True
             raise
-        _apply_context(call_context)
+        _copy_context_variables(call_context)
         if error is not None:
             raise error
         return result
@@ -136,19 +136,21 @@ class CallThreads:
             await asyncio.sleep(_POLL_SECONDS)
 
 
-def _start_thread(steps: _StepQueue) -> threading.Thread:
-    thread = threading.Thread(target=_run_steps, args=(steps,), name="ottla-worker", daemon=True)
+def _start_thread(steps: _FunctionQueue) -> threading.Thread:
+    thread = threading.Thread(
+        target=_run_queued_functions, args=(steps,), name="ottla-worker", daemon=True
+    )
     thread.start()
     return thread
 
 
-def _run_steps(steps: _StepQueue) -> None:
+def _run_queued_functions(steps: _FunctionQueue) -> None:
     while (step := steps.get()) is not None:
         step()
         del step
 
 
-def _apply_context(context: Context) -> None:
+def _copy_context_variables(context: Context) -> None:
     """Copy the variables of `context` into the current context."""
     for variable, value in context.items():
         if variable.get(_UNSET) is not value:

@@ -43,7 +43,7 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 
-_SCHEMA_HEADER: Final = "__value_schema_id"
+_SCHEMA_ID_HEADER: Final = "__value_schema_id"
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
 _CALLS_PER_CLOCK_READING: Final = 32
@@ -119,15 +119,15 @@ class Caller:
         """Describe the problem if the call in progress has lasted too long, or return None."""
         if work.awaits_schema and now - work.started_at > STALL_SECONDS:
             return f"the call for {describe(message)} waits for the schema registry"
-        if work.awaits_schema or now - work.started_at <= self._call_seconds_max:
+        if work.awaits_schema or now - work.started_at <= self._max_poll_interval_seconds:
             return None
         return NeedsRestart(
-            f"the call for {describe(message)} has lasted over {self._call_seconds_max:g} s "
+            f"the call for {describe(message)} has lasted over {self._max_poll_interval_seconds:g} s "
             "(max.poll.interval.ms)"
         )
 
     @cached_property
-    def _call_seconds_max(self) -> float:
+    def _max_poll_interval_seconds(self) -> float:
         return float(self._services.connection.common().get("max.poll.interval.ms", 300_000)) / 1000
 
     def _choose_handler(self, source: Source) -> int | None:
@@ -185,7 +185,7 @@ class Caller:
                 if messages := list(work.unstarted):
                     await self._call(work, messages)
             elif self._uses_fast_path:
-                await self._call_each(work, context, base, cancelling, ends_at)
+                await self._call_handler_fast_path(work, context, base, cancelling, ends_at)
             else:
                 for message in work.unstarted:
                     await self._call(work, message)
@@ -198,7 +198,7 @@ class Caller:
             if isinstance(work.error, SystemExit):
                 self._halt(work.error)
 
-    async def _call_each(
+    async def _call_handler_fast_path(
         self,
         work: Work,
         context: Context,
@@ -339,9 +339,9 @@ class _Handler:
         try:
             return self._decode(message.value())
         except UndecodableError:
-            if self._reads_schemas and _SCHEMA_HEADER in dict(headers_of(message)):
+            if self._reads_schemas and _SCHEMA_ID_HEADER in dict(headers_of(message)):
                 raise UndecodableError(
-                    f"the schema id is in the header {_SCHEMA_HEADER}, which is not supported; "
+                    f"the schema id is in the header {_SCHEMA_ID_HEADER}, which is not supported; "
                     "the producer must put the id at the start of the value"
                 ) from None
             raise

@@ -27,11 +27,11 @@ class Cause(Enum):
     UNKNOWN = auto()
 
 
-_DEPTH_MAX: Final = 50
-_DRIVER_ERRORS: Final = {"OperationalError", "InterfaceError"}
+_EXCEPTION_CHAIN_DEPTH_MAX: Final = 50
+_DATABASE_DRIVER_ERRORS: Final = {"OperationalError", "InterfaceError"}
 """The names that Python's database API gives to the errors of a database connection."""
 _CONNECTION_ERRORS: Final = {
-    *_DRIVER_ERRORS,
+    *_DATABASE_DRIVER_ERRORS,
     *("ConnectionError", "TimeoutError", "gaierror", "SSLError"),  # Python, redis, requests
     *("TransportError", "Timeout", "ClientConnectionError"),  # httpx, requests, aiohttp
     *("DisconnectionError", "ReadOnlyError", "ClusterDownError"),  # SQLAlchemy, redis
@@ -49,13 +49,16 @@ _DATA_ERRORS: Final = {
     *("IntegrityError", "ValidationError", "ObjectDoesNotExist", "NoResultFound"),
 }
 _NETWORK_ERRNOS: Final = (errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTDOWN, errno.EHOSTUNREACH)
-_SQLSTATES: Final = {
+_SQLSTATES_BY_CAUSE: Final = {
     # Connection, login, resources, shutdown, I/O, and a server that is read-only after a failover.
     # A database, table or column is missing during a restore, or before a migration.
     Cause.OUTAGE: ("08", "28", "53", "57P", "58", "25006", "3D", "42P01", "42703"),
     Cause.RECORD: ("22", "23", "54"),  # value, constraint, size
 }
-_HTTP_STATUSES: Final = {Cause.OUTAGE: (429, 502, 503, 504), Cause.RECORD: (400, 409, 413, 422)}
+_HTTP_STATUSES_BY_CAUSE: Final = {
+    Cause.OUTAGE: (429, 502, 503, 504),
+    Cause.RECORD: (400, 409, 413, 422),
+}
 
 
 def is_final(listener: Listener, error: BaseException) -> bool:
@@ -84,7 +87,11 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
     cause_by_id: dict[int, Cause] = {}
 
     def visit(exception: BaseException | None, depth: int) -> Cause:
-        if exception is not None and id(exception) not in cause_by_id and depth < _DEPTH_MAX:
+        if (
+            exception is not None
+            and id(exception) not in cause_by_id
+            and depth < _EXCEPTION_CHAIN_DEPTH_MAX
+        ):
             cause_by_id[id(exception)] = Cause.UNKNOWN  # causes can form a cycle
             cause_by_id[id(exception)] = classify(exception, depth + 1)
         return cause_by_id.get(id(exception), Cause.UNKNOWN)
@@ -107,7 +114,8 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
         cause = visit(inner, depth)
         # Django and SQLAlchemy wrap the driver's error, which is more exact.
         is_wrapper = (
-            _class_names(exception) & _DRIVER_ERRORS and _class_names(inner) & _DRIVER_ERRORS
+            _error_base_class_names(exception) & _DATABASE_DRIVER_ERRORS
+            and _error_base_class_names(inner) & _DATABASE_DRIVER_ERRORS
         )
         return (
             cause
@@ -124,16 +132,19 @@ def _classify_by_code(error: BaseException) -> Cause | None:
     with suppress(Exception):  # the attributes can be properties that raise
         if state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
             return next(
-                (c for c, codes in _SQLSTATES.items() if state.startswith(codes)), Cause.UNKNOWN
+                (c for c, codes in _SQLSTATES_BY_CAUSE.items() if state.startswith(codes)),
+                Cause.UNKNOWN,
             )
         response = getattr(error, "response", error)
         status = getattr(response, "status_code", None) or getattr(response, "status", None)
-        return next((cause for cause, codes in _HTTP_STATUSES.items() if status in codes), None)
+        return next(
+            (cause for cause, codes in _HTTP_STATUSES_BY_CAUSE.items() if status in codes), None
+        )
     return None
 
 
 def _classify_by_class(error: BaseException) -> Cause:
-    if (names := _class_names(error)) & _BAD_REQUEST_ERRORS:
+    if (names := _error_base_class_names(error)) & _BAD_REQUEST_ERRORS:
         return Cause.RECORD
     if (
         names & _CONNECTION_ERRORS
@@ -146,5 +157,5 @@ def _classify_by_class(error: BaseException) -> Cause:
     return Cause.RECORD if names & _DATA_ERRORS else Cause.UNKNOWN
 
 
-def _class_names(error: BaseException) -> set[str]:
+def _error_base_class_names(error: BaseException) -> set[str]:
     return {kind.__name__ for kind in type(error).__mro__}

@@ -98,7 +98,9 @@ class _Call:
         if listener.timeout is not None:
             self._cancel_after(listener.timeout, asyncio.current_task())
         try:
-            return await self._await_with_timeout_error(self._call_with_connections, record)
+            return await self._await_with_timeout_error(
+                self._call_with_implicit_dependencies, record
+            )
         finally:
             if self._timer is not None:
                 self._timer.cancel()
@@ -130,7 +132,7 @@ class _Call:
                 f"listener {listener.name} has exceeded timeout={listener.timeout:g}"
             ) from error
 
-    async def _call_with_connections(self, record: Any) -> Any:
+    async def _call_with_implicit_dependencies(self, record: Any) -> Any:
         """Run the call inside the implicit dependencies, which repair database connections."""
         if not self._chain.implicit:
             return await self._call_middleware(0, record)
@@ -173,7 +175,7 @@ class _Call:
         if result is not None and result is not answer:
             return result
         # If the middleware forgot `return`, use the handler's answer.
-        return _align_answers(answer, passed_offsets, received_offsets)
+        return _reorder_handler_results(answer, passed_offsets, received_offsets)
 
     async def _call_handler(self, record: Any, stack: AsyncExitStack) -> Any:
         chain = self._chain
@@ -273,7 +275,7 @@ def _batch_offsets(record: Any) -> list[int]:
     return [record.offset for record in record] if isinstance(record, list) else []
 
 
-def _align_answers(answers: Any, passed: list[int], received: list[int]) -> Any:
+def _reorder_handler_results(answers: Any, passed: list[int], received: list[int]) -> Any:
     """Reorder a batch's answers to match the records that a middleware received.
 
     `received` has the offsets of those records, and `passed` has the offsets that the middleware

@@ -50,12 +50,12 @@ def implicit_dependencies(
         is_async = any(map(inspect.iscoroutinefunction, candidates))
     dependencies: list[Callable[[], Any]] = []
     if (django := sys.modules.get("django.conf")) and django.settings.configured:
-        _watch_connections()
+        _track_django_connections()
         dependencies.append(
             _manage_django_connections_async if is_async else _manage_django_connections
         )
     if "sqlalchemy.orm" in sys.modules:
-        _watch_sessions()
+        _track_sqlalchemy_sessions()
         dependencies.append(_roll_back_on_error_async if is_async else _roll_back_on_error)
     return dependencies
 
@@ -99,7 +99,7 @@ _all_connections: Final[weakref.WeakValueDictionary[int, Any]] = weakref.WeakVal
 
 
 @functools.cache
-def _watch_connections() -> None:
+def _track_django_connections() -> None:
     from django.db.backends.signals import connection_created
 
     def note(connection: Any, **_: object) -> None:
@@ -240,7 +240,7 @@ _sessions_of_current_call: Final[ContextVar[set[Any] | None]] = ContextVar(
 
 
 @functools.cache
-def _watch_sessions() -> None:
+def _track_sqlalchemy_sessions() -> None:
     """Make SQLAlchemy record which sessions each call uses."""
     from sqlalchemy import event
     from sqlalchemy.orm import Session
@@ -261,7 +261,7 @@ def _roll_back_on_error() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        for session in _failed_sessions(used_sessions, error):
+        for session in _sessions_to_roll_back(used_sessions, error):
             with contextlib.suppress(Exception):  # the handler's error is more informative
                 session.rollback()
         raise
@@ -274,7 +274,7 @@ async def _roll_back_on_error_async() -> AsyncIterator[None]:
         yield
     except Exception as error:
         asyncio_module = sys.modules.get("sqlalchemy.ext.asyncio")
-        for session in _failed_sessions(used_sessions, error):
+        for session in _sessions_to_roll_back(used_sessions, error):
             with contextlib.suppress(Exception):
                 if asyncio_module and (wrapper := asyncio_module.async_session(session)):
                     await wrapper.rollback()
@@ -283,7 +283,7 @@ async def _roll_back_on_error_async() -> AsyncIterator[None]:
         raise
 
 
-def _failed_sessions(used: set[Any], error: BaseException | None) -> list[Any]:
+def _sessions_to_roll_back(used: set[Any], error: BaseException | None) -> list[Any]:
     """Return the sessions to roll back: all `used` sessions after a database error, and none
     otherwise. After any other error a session still works, and a rollback could discard uncommitted
     work of earlier calls.

@@ -123,7 +123,7 @@ def dependency_needs(function: Function) -> Needs:
             continue
         if (mark := _find_depends_marker(function, parameter)) is not None:
             dependencies[parameter.name] = mark
-        elif (is_list := _wants_records(function, parameter)) is not None:
+        elif (is_list := _expects_record_list(function, parameter)) is not None:
             records[parameter.name] = is_list
         elif parameter.default is _EMPTY or _has_fastapi_marker(function, parameter):
             raise ConfigError(
@@ -152,7 +152,7 @@ def handler_needs(function: Function) -> Needs:
         for parameter in plain
         if parameter is not value
         and parameter.default is _EMPTY
-        and (is_list := _wants_records(function, parameter)) is not None
+        and (is_list := _expects_record_list(function, parameter)) is not None
     }
     keywords = dict.fromkeys([*dependencies, *records])
     names_before_value = list(parameters)[: list(parameters).index(value.name)]
@@ -193,7 +193,9 @@ def _value_parameter(
     ]
     if len(required) < 2 or not hasattr(function, "__wrapped__"):
         return plain[0]
-    decodable = [parameter for parameter in required if _is_decodable(function, parameter)]
+    decodable = [
+        parameter for parameter in required if _has_decodable_annotation(function, parameter)
+    ]
     if not decodable:
         return plain[0]
     if any(
@@ -206,11 +208,11 @@ def _value_parameter(
     return decodable[0]
 
 
-def _is_decodable(function: Function, parameter: inspect.Parameter) -> bool:
+def _has_decodable_annotation(function: Function, parameter: inspect.Parameter) -> bool:
     """Return whether the parameter is annotated with a type that a record can be decoded to."""
     try:
         annotation = signatures.resolved(function, parameter.annotation)
-        if _wants_records(function, parameter) is None:
+        if _expects_record_list(function, parameter) is None:
             check_annotation(annotation)
     except ConfigError:
         return False
@@ -225,7 +227,7 @@ def _find_depends_marker(function: Function, parameter: inspect.Parameter) -> De
             kind = signatures.resolved(function, parameter.annotation)
         except UnresolvedError:
             is_supplied = parameter.default is not _EMPTY or parameter.kind in _VARIADIC
-            if mark is None and (is_supplied or _is_decorated(function, parameter)):
+            if mark is None and (is_supplied or _may_come_from_decorator(function, parameter)):
                 return None
             raise
         kind = getattr(kind, "__value__", kind)  # an alias from the `type` statement
@@ -256,7 +258,7 @@ def _has_fastapi_marker(function: Function, parameter: inspect.Parameter) -> boo
     return any(type(note).__module__.startswith("fastapi.") for note in possible_markers)
 
 
-def _is_decorated(function: Function, parameter: inspect.Parameter) -> bool:
+def _may_come_from_decorator(function: Function, parameter: inspect.Parameter) -> bool:
     """Return whether a decorator may supply the parameter.
 
     The type of such a parameter may be imported for type checkers only.
@@ -264,7 +266,7 @@ def _is_decorated(function: Function, parameter: inspect.Parameter) -> bool:
     return hasattr(function, "__wrapped__") and "Depends" not in str(parameter.annotation)
 
 
-def _wants_records(function: Function, parameter: inspect.Parameter) -> bool | None:
+def _expects_record_list(function: Function, parameter: inspect.Parameter) -> bool | None:
     """Return False if the parameter expects one `Record`, and True if it expects a list of them.
 
     Returns None for any other annotation.

@@ -59,7 +59,7 @@ class Destination:
     def is_explicit(self) -> bool:
         """Whether the code or the command line names the cluster."""
         # `target.typed` has the options that the user typed on the command line.
-        return bool(self._address or target.typed.keys() & {"bootstrap", "cluster"})
+        return bool(self._bootstrap_servers or target.typed.keys() & {"bootstrap", "cluster"})
 
     @property
     def redirect(self) -> Redirect | None:
@@ -81,7 +81,7 @@ class Destination:
         return SchemaRegistry(
             settings,
             lambda: self._connection_to(redirect).common(),
-            lambda: "" if redirect else self._registry_variable(),
+            lambda: "" if redirect else self._registry_url_from_env(),
         )
 
     def check_caller(self) -> None:
@@ -115,7 +115,7 @@ class Destination:
             )
 
     @property
-    def _address(self) -> str | None:
+    def _bootstrap_servers(self) -> str | None:
         return self._app.bootstrap or self._app.config.get("bootstrap.servers")
 
     def _connection_to(self, redirect: Redirect | None) -> Connection:
@@ -124,12 +124,12 @@ class Destination:
             return Connection(app.name, app.bootstrap, app.config)
         return Connection(app.name, redirect.bootstrap, redirect.applied_to(app.config))
 
-    def _registry_variable(self) -> str:
+    def _registry_url_from_env(self) -> str:
         """Return the registry URL from the environment, or "" if it is not set.
 
         A test's own variables apply only if the app names that test's cluster.
         """
         test = redirects.current()
-        names_test_cluster = test is not None and test.bootstrap == self._address
+        names_test_cluster = test is not None and test.bootstrap == self._bootstrap_servers
         variables = os.environ if names_test_cluster else redirects.regular_variables()
         return variables.get(URL_VARIABLE, "")

@@ -104,7 +104,7 @@ class Dispatch:
         self._field: str | None = None
         self._by_tag: dict[object, int] = {}
         if typed:
-            self._field, self._by_tag = _tag_table(typed)
+            self._field, self._by_tag = _handlers_by_discriminator(typed)
 
     def choose(self, headers: dict[str, bytes | None], value: bytes | None) -> int | None:
         """Return the index of the record's handler, or None to skip the record.
@@ -117,7 +117,7 @@ class Dispatch:
         tag = None
         if self._field is not None:
             try:
-                tag = _read_tag(self._field, value)
+                tag = _read_discriminator(self._field, value)
             except UndecodableError:
                 if self._fallback_handler is None:
                     raise
@@ -141,7 +141,7 @@ def _to_bytes(value: str | bytes) -> bytes:
     return value.encode() if isinstance(value, str) else value
 
 
-def _read_tag(field: str, value: bytes | None) -> object:
+def _read_discriminator(field: str, value: bytes | None) -> object:
     """Return the value of `field` in a JSON object, or None unless it is a string or an integer."""
     if value is None:
         return None
@@ -153,7 +153,7 @@ def _read_tag(field: str, value: bytes | None) -> object:
     return tag if type(tag) in (str, int) else None
 
 
-def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
+def _handlers_by_discriminator(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
     """Return the field that distinguishes the types, and the handler for each of its values."""
     union_members = [
         (index, tags)

@@ -206,7 +206,7 @@ class Listener:
 
     def _option_error(self) -> str | None:
         """Return what is wrong with the options, or None."""
-        return self._topic_error() or self._value_error() or self._combination_error()
+        return self._topic_error() or self._option_value_error() or self._option_conflict_error()
 
     def _topic_error(self) -> str | None:
         if not isinstance(self.dead_letters, str | None):
@@ -230,7 +230,7 @@ class Listener:
             return "it would read its own dead letters; choose another topic for dead_letters"
         return None
 
-    def _value_error(self) -> str | None:
+    def _option_value_error(self) -> str | None:
         if not callable(self.function):
             return "a handler is a function"
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
@@ -239,9 +239,12 @@ class Listener:
         # For each option: whether its value is valid, and a description of the valid values.
         rules = {
             "group": (isinstance(self.group, str), "a str"),
-            "workers": (_is_count(self.workers, WORKERS_MAX), f"between 1 and {WORKERS_MAX}"),
+            "workers": (
+                _is_positive_int_up_to(self.workers, WORKERS_MAX),
+                f"between 1 and {WORKERS_MAX}",
+            ),
             "batch": (
-                self.batch is None or _is_count(self.batch, BATCH_MAX),
+                self.batch is None or _is_positive_int_up_to(self.batch, BATCH_MAX),
                 f"between 1 and {BATCH_MAX}",
             ),
             "retry_on": (_are_exception_classes(self.retry_on), exception_classes),
@@ -263,7 +266,7 @@ class Listener:
                 return f"{name} must be {expectation}, not {getattr(self, name)!r}"
         return None
 
-    def _combination_error(self) -> str | None:
+    def _option_conflict_error(self) -> str | None:
         if self.batch_wait and self.batch is None:
             return "batch_wait is the time to fill a batch; pass batch= too"
         if not self.queue:
@@ -299,7 +302,7 @@ def _is_annotated(annotation: Any) -> bool:
     return origin is Annotated or hasattr(annotation, "__value__")  # a `type` alias
 
 
-def _is_count(value: object, maximum: int) -> bool:
+def _is_positive_int_up_to(value: object, maximum: int) -> bool:
     return type(value) is int and 1 <= value <= maximum
 
 

@@ -175,7 +175,7 @@ class Breaker:
         elif started_at == self._probe_started_at and not (
             is_new and self.probes < self.quick_probes
         ):
-            self.probe_at = now + self._backoff.next_seconds()
+            self.probe_at = now + self._backoff.next_delay_seconds()
         # The service is evidently down, so blockers wait longest, and no other record is
         # expendable.
         if is_outage_error:

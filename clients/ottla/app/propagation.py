@@ -30,7 +30,7 @@ from ottla.app.environment import check_can_import
 from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
-class _StagedFunction:
+class _TransactionBoundFunction:
     """A function that runs in the transaction (`Stage`) of the code that submitted it.
 
     The default `OTHER_PROCESS` is a stage that rejects sends. It applies after unpickling.
@@ -48,7 +48,7 @@ class _StagedFunction:
             current_stage.reset(token)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _StagedFunction, (self._function,)
+        return _TransactionBoundFunction, (self._function,)
 
 
 class _ChildProcessMarker:
@@ -58,10 +58,10 @@ class _ChildProcessMarker:
     """
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _mark_child, ()
+        return _reject_sends_in_child, ()
 
 
-def _mark_child() -> None:
+def _reject_sends_in_child() -> None:
     current_stage.set(OTHER_PROCESS)
 
 
@@ -76,32 +76,32 @@ def install() -> None:
     from multiprocessing.pool import Pool
     from multiprocessing.process import BaseProcess
 
-    _wrap(threading.Thread, "start", _start_thread)
-    _wrap(BaseProcess, "start", _start_process)
-    _wrap(ThreadPoolExecutor, "submit", _make_stage_wrapper(fn=0))
+    _patch_method(threading.Thread, "start", _start_thread)
+    _patch_method(BaseProcess, "start", _start_process)
+    _patch_method(ThreadPoolExecutor, "submit", _make_transaction_wrapper(fn=0))
     with suppress(RuntimeError):  # this import fails once the main thread has ended
         from concurrent.futures import ProcessPoolExecutor
 
-        _wrap(ProcessPoolExecutor, "submit", _make_stage_wrapper(fn=0))
-    _wrap(Future, "add_done_callback", _make_stage_wrapper(fn=0))
-    _wrap(Pool, "__init__", _make_stage_wrapper())  # ThreadPool inherits from Pool
+        _patch_method(ProcessPoolExecutor, "submit", _make_transaction_wrapper(fn=0))
+    _patch_method(Future, "add_done_callback", _make_transaction_wrapper(fn=0))
+    _patch_method(Pool, "__init__", _make_transaction_wrapper())  # ThreadPool inherits from Pool
     for name in ("map", "starmap", "imap", "imap_unordered"):
-        _wrap(Pool, name, _make_stage_wrapper(func=0))
+        _patch_method(Pool, name, _make_transaction_wrapper(func=0))
     for name in ("apply_async", "map_async", "starmap_async"):
-        _wrap(Pool, name, _make_stage_wrapper(func=0, callback=3, error_callback=4))
+        _patch_method(Pool, name, _make_transaction_wrapper(func=0, callback=3, error_callback=4))
     # These methods copy the context themselves. The wrapper only removes the stage if a signal
     # handler or finalizer calls them.
     for name in ("__enter__", "run"):
-        _wrap(asyncio.Runner, name)
+        _patch_method(asyncio.Runner, name)
     loops: list[type] = [asyncio.BaseEventLoop]
     with suppress(ImportError):
         loops.append(importlib.import_module("uvloop").Loop)
     for loop in loops:
-        _wrap(loop, "create_task")
-        _wrap(loop, "call_soon_threadsafe")
+        _patch_method(loop, "create_task")
+        _patch_method(loop, "call_soon_threadsafe")
 
 
-def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:
+def _patch_method(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:
     """Replace a method of the class `owner`.
 
     Inside a transaction, the replacement calls `inside_stage` if it is given. That function
@@ -115,7 +115,7 @@ def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None
             return original(self, *arguments, **options)
         # `stage_at` returns None if the caller is a signal handler or a finalizer.
         if (stage := stage_at(sys._getframe().f_back)) is None:
-            return _StagedFunction(original, None)(self, *arguments, **options)
+            return _TransactionBoundFunction(original, None)(self, *arguments, **options)
         if inside_stage is None:
             return original(self, *arguments, **options)
         return inside_stage(stage, functools.partial(original, self), self, arguments, options)
@@ -123,7 +123,7 @@ def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None
     setattr(owner, name, method)
 
 
-def _make_stage_wrapper(**positions: int) -> Callable[..., Any]:
+def _make_transaction_wrapper(**positions: int) -> Callable[..., Any]:
     """Return a wrapper that passes the stage to the functions among a method's arguments.
 
     `positions` maps the name of each such parameter to its position.
@@ -138,14 +138,18 @@ def _make_stage_wrapper(**positions: int) -> Callable[..., Any]:
             if (container is arguments or name in options) and container[
                 position_or_name
             ] is not None:
-                container[position_or_name] = _StagedFunction(container[position_or_name], stage)
-        return _StagedFunction(method, None)(*arguments, **options)  # new workers inherit no stage
+                container[position_or_name] = _TransactionBoundFunction(
+                    container[position_or_name], stage
+                )
+        return _TransactionBoundFunction(method, None)(
+            *arguments, **options
+        )  # new workers inherit no stage
 
     return call
 
 
 def _start_thread(stage: Stage, start: Any, thread: Any, arguments: Any, options: Any) -> Any:
-    job = _StagedFunction(thread.run, stage)
+    job = _TransactionBoundFunction(thread.run, stage)
 
     def run() -> None:
         vars(thread).pop("run", None)  # breaks a reference cycle

@@ -62,7 +62,7 @@ class Router:
         a list.
         """
         self._check_stopped("add middleware")
-        if not _is_middleware(function):
+        if not _is_valid_middleware(function):
             raise ConfigError(
                 "write @app.middleware, without arguments, above 'async def around(record, "
                 "call_next)'; for blocking code around a call, use a dependency that yields"
@@ -166,7 +166,7 @@ class Router:
         """
         scopes = (self, *listener.scopes)
         listener = replace(listener, group=listener.group or self.name, scopes=scopes)
-        _check_types(listener)
+        _check_handler_annotations(listener)
         peer = next(
             (other for other in self.listeners if _have_same_subscription(other, listener)), None
         )
@@ -230,7 +230,7 @@ def _to_exception_tuple(errors: Any) -> Any:
     return tuple(errors) if isinstance(errors, list | set | frozenset) else errors
 
 
-def _is_middleware(function: Any) -> bool:
+def _is_valid_middleware(function: Any) -> bool:
     try:
         signatures.signature(function).bind(None, None)
     except TypeError:
@@ -238,7 +238,7 @@ def _is_middleware(function: Any) -> bool:
     return signatures.is_async(function) and not signatures.yields(function)
 
 
-def _check_types(listener: Listener) -> None:
+def _check_handler_annotations(listener: Listener) -> None:
     try:
         check_annotation(listener.parameter()[0])
         check_annotation(listener.answer(), is_written=True)

@@ -27,10 +27,10 @@ from ottla.app.records import HeaderList, Sent
 from ottla.core.errors import ConfigError
 
 _POLL_SECONDS: Final = 0.05
-_GREEN_POLL_SECONDS: Final = 0.001
+_GREENLET_POLL_SECONDS: Final = 0.001
 _DELIVERY_TIMEOUT_MARGIN_SECONDS: Final = 5.0
 """How long a caller waits beyond the time-out, which librdkafka normally reports."""
-_DEFAULTS: Final = {
+_PRODUCER_DEFAULTS: Final = {
     "linger.ms": 0,  # each caller waits for its record
     "message.timeout.ms": 30_000,
 }
@@ -41,7 +41,7 @@ def delivery_seconds(settings: Mapping[str, Any]) -> float | None:
 
     Returns None if there is no limit.
     """
-    merged = {**_DEFAULTS, **settings}
+    merged = {**_PRODUCER_DEFAULTS, **settings}
     try:
         return int(merged.get("delivery.timeout.ms", merged["message.timeout.ms"])) / 1000 or None
     except (TypeError, ValueError):
@@ -60,7 +60,7 @@ class Sender:
         self, connection: Connection, settings: dict[str, Any] | None = None, owner: object = None
     ) -> None:
         self._owner = None if owner is None else weakref.ref(owner)
-        self._settings = {**_DEFAULTS, **connection.producer(), **(settings or {})}
+        self._settings = {**_PRODUCER_DEFAULTS, **connection.producer(), **(settings or {})}
         self._connection = connection
         self._lock = threading.RLock()  # a signal handler may send
         self._producer: Producer | None = None
@@ -209,7 +209,7 @@ class Sender:
                 self._producer = None
                 atexit.unregister(self.close)
 
-    def _retire_if_unused(self, producer: Producer) -> None:
+    def _discard_producer_if_unused(self, producer: Producer) -> None:
         """Retire the producer if the owner was garbage collected and no record is queued."""
         is_dropped = self._owner is not None and self._owner() is None
         # Take the lock, since a `__del__` can still send. Do not wait for the lock, since the
@@ -231,8 +231,8 @@ class Sender:
                 else:
                     wake.clear()
                     producer.poll(0)
-                    wake.wait(_GREEN_POLL_SECONDS if len(producer) else _POLL_SECONDS)
-                self._retire_if_unused(producer)
+                    wake.wait(_GREENLET_POLL_SECONDS if len(producer) else _POLL_SECONDS)
+                self._discard_producer_if_unused(producer)
             except Exception:  # a fatal error of the producer, or of a callback in `config`
                 self._retire(producer)
         while wake is not None and os.getpid() != process_id:

@@ -95,7 +95,7 @@ class Template:
                 async with asyncio.timeout(sender.wait_seconds_max):
                     return await sender.deliver(*record)
             except TimeoutError:
-                raise _no_report_error(topic) from None
+                raise _no_delivery_report_error(topic) from None
 
     def send_sync(
         self,
@@ -129,7 +129,7 @@ class Template:
             pending.acquire()
             sent = sender.send(*record, on_done=lambda _: pending.release())
             if not pending.acquire(timeout=sender.wait_seconds_max or -1):
-                raise _no_report_error(topic)
+                raise _no_delivery_report_error(topic)
             return sent.result()
 
     def transaction(self) -> Transaction:
@@ -241,7 +241,7 @@ class Template:
             observer.sent(topic, 1)
 
 
-def _no_report_error(topic: str) -> SendError:
+def _no_delivery_report_error(topic: str) -> SendError:
     return SendError(
         f"cannot send to topic {topic}: the producer reported no result in time; the cluster may "
         "have the record"

@@ -106,7 +106,7 @@ class Outbox:
         """
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
         if isinstance(session, Session | scoped_session | sql.Connection):
-            row = event.row_sync()
+            row = event.build_row_blocking()
             if not isinstance(session, sql.Connection):
                 session.flush()
             session.execute(self._table.insert(), row)

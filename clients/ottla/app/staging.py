@@ -84,7 +84,7 @@ class Block(Stage):
         self._bytes = 0
 
     def add(self, sends: Sequence[Send]) -> None:
-        size = sum(map(_size, sends))
+        size = sum(map(_record_size_bytes, sends))
         with _lock:
             if (
                 len(self.outputs) + len(sends) > BLOCK_RECORDS_MAX
@@ -144,7 +144,7 @@ def stage_of(stage: Stage | None, app: object, listeners: Sequence[Listener]) ->
     return None
 
 
-def _size(send: Send) -> int:
+def _record_size_bytes(send: Send) -> int:
     _, value, key, headers, _ = send
     in_headers = sum(len(name) + len(content or b"") for name, content in headers or ())
     return len(value or b"") + len(key or b"") + in_headers

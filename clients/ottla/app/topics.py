@@ -18,8 +18,8 @@ from ottla.core.errors import ConfigError, OttlaError
 
 logger = logging.getLogger("ottla.app")
 
-_REQUEST_SECONDS: Final = 5.0
-_CREATION_SECONDS: Final = 0.5
+_REQUEST_TIMEOUT_SECONDS: Final = 5.0
+_TOPIC_CREATION_WAIT_SECONDS: Final = 0.5
 """How long to wait for new topics.
 
 A consumer that subscribes before its topic exists finds the topic only seconds later.
@@ -59,10 +59,10 @@ def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None
     refresh, and so recreate a topic that was deleted.
     """
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": True})
-    deadline = time.monotonic() + _CREATION_SECONDS
+    deadline = time.monotonic() + _TOPIC_CREATION_WAIT_SECONDS
     with contextlib.suppress(KafkaException):
         for topic in topics:
-            while admin.list_topics(topic, _REQUEST_SECONDS).topics[topic].error:
+            while admin.list_topics(topic, _REQUEST_TIMEOUT_SECONDS).topics[topic].error:
                 if time.monotonic() > deadline:
                     break
                 time.sleep(0.05)
@@ -78,11 +78,11 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
     # A metadata request for a deleted source topic must not recreate the topic.
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": False})
     try:
-        metadata = admin.list_topics(source, timeout=_REQUEST_SECONDS).topics[source]
+        metadata = admin.list_topics(source, timeout=_REQUEST_TIMEOUT_SECONDS).topics[source]
         settings = {"cleanup.policy": "delete"}
         with contextlib.suppress(KafkaException, KeyError):
             resource = ConfigResource("topic", source)
-            response = admin.describe_configs([resource], request_timeout=_REQUEST_SECONDS)[
+            response = admin.describe_configs([resource], request_timeout=_REQUEST_TIMEOUT_SECONDS)[
                 resource
             ]
             settings[_MAX_MESSAGE_BYTES_SETTING] = str(
@@ -93,7 +93,7 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
                 )
             )
         wanted = NewTopic(topic, len(metadata.partitions) or -1, -1, config=settings)
-        admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
+        admin.create_topics([wanted], request_timeout=_REQUEST_TIMEOUT_SECONDS)[topic].result()
     except KafkaException as error:
         if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
             logger.info("cannot create the topic %s: %s", topic, error.args[0].str())

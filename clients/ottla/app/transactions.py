@@ -36,7 +36,7 @@ from ottla.app.staging import Block, current_stage, stage_at, stage_of
 from ottla.core.errors import OttlaError
 
 _PRODUCERS_MAX: Final = 4
-_COMMIT_SECONDS: Final = 30.0
+_FALLBACK_COMMIT_SECONDS: Final = 30.0
 """The time limit of a commit if `message.timeout.ms` is unlimited."""
 
 _IdleProducer = tuple[BatchProducer, "_Deadline"]
@@ -129,7 +129,7 @@ class Committer:
         """
         self._name = name
         self._connection = connection
-        self._timeout_seconds = delivery_seconds(connection.producer()) or _COMMIT_SECONDS
+        self._timeout_seconds = delivery_seconds(connection.producer()) or _FALLBACK_COMMIT_SECONDS
         self._slots = threading.Semaphore(_PRODUCERS_MAX)
         self._idle: list[_IdleProducer] = []
         self._is_closed = False
@@ -167,7 +167,7 @@ class Committer:
     def _write(self, outputs: Sequence[Output], ends_at: float) -> SendError | None:
         # The cluster may have expired the id of an idle producer, so a new producer tries again.
         if (idle := _pop_idle_producer(self._idle)) is not None:
-            error = self._attempt(*idle, outputs, ends_at, is_new=False)
+            error = self._try_transaction(*idle, outputs, ends_at, is_new=False)
             if error is None or isinstance(error, CommitUnknown) or time.monotonic() > ends_at:
                 return error
         deadline, transactional_id = _Deadline(), f"{self._name}-{uuid.uuid4().hex}"
@@ -175,9 +175,9 @@ class Committer:
             producer = BatchProducer(self._connection.producer(), deadline, transactional_id)
         except KafkaException as config_error:
             return self._not_committed_error(f"config is wrong: {config_error.args[0].str()}")
-        return self._attempt(producer, deadline, outputs, ends_at, is_new=True)
+        return self._try_transaction(producer, deadline, outputs, ends_at, is_new=True)
 
-    def _attempt(
+    def _try_transaction(
         self,
         producer: BatchProducer,
         deadline: _Deadline,

@@ -23,7 +23,7 @@ SERVER_COMMANDS: Final = {
 """The commands that the server's package adds through entry points, each with its help text."""
 
 
-def use_server_code() -> None:
+def reexec_for_server_code() -> None:
     """Make sure that the command runs in a process that can import the server.
 
     If the server is installed separately, its `ottla` replaces this process and begins the command
@@ -38,10 +38,10 @@ def use_server_code() -> None:
         _exec_ottla_with(python)
 
 
-def use_server_libraries() -> None:
+def reexec_for_server_libraries() -> None:
     """Rerun the command in a separately installed server's environment, to use its libraries.
 
-    Unlike `use_server_code`, this returns normally if no server is installed.
+    Unlike `reexec_for_server_code`, this returns normally if no server is installed.
     """
     from ottla.core.system.separate_server import python_with_libraries
 
@@ -71,7 +71,7 @@ def server_command(name: str) -> Any:
         context_settings={"ignore_unknown_options": True, "allow_extra_args": True},
     )
     def stand_in() -> None:
-        use_server_code()
+        reexec_for_server_code()
         raise ConfigError(
             f"the installed server lacks the command '{name}'; install it again with: "
             + install_command("server")

@@ -22,7 +22,7 @@ from ottla.cli.options import connection_options
 from ottla.cli.plugins import PluginGroup
 from ottla.cli.terminal.help import with_plain_help
 from ottla.cli.terminal.output import fail, note, say, visible
-from ottla.cli.typer_version import check_typer
+from ottla.cli.typer_version import check_typer_click_versions
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.text.characters import invisible_warning
 
@@ -78,7 +78,7 @@ def main() -> None:
 def run(arguments: Sequence[str]) -> int:
     """Run one command and return its exit code."""
     try:
-        check_typer()
+        check_typer_click_versions()
         for number, argument in enumerate(arguments, start=1):
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")

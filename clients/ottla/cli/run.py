@@ -20,7 +20,11 @@ from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note
 from ottla.client.settings import target
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.system.installation import install_command, install_elsewhere_command, is_tool
+from ottla.core.system.installation import (
+    active_env_install_command,
+    install_command,
+    is_uv_or_pipx_tool,
+)
 from ottla.core.system.operating_system import IS_POSIX
 
 if TYPE_CHECKING:
@@ -80,7 +84,7 @@ def run(
         from ottla.app.log import printable
         from ottla.app.serving import process, reloading
     except ModuleNotFoundError as error:
-        advice = _tool_install_advice() if is_tool() else install_command("app")
+        advice = _tool_install_advice() if is_uv_or_pipx_tool() else install_command("app")
         raise OttlaError(f"'ottla run' needs {error.name}: {advice}") from None
 
     if bootstrap is not None:
@@ -120,7 +124,7 @@ def run(
 def _tool_install_advice() -> str:
     return (
         "this ottla is installed as a tool, apart from your project's packages; activate the "
-        f"project's environment, and install Ottla there too: {install_elsewhere_command('app')}"
+        f"project's environment, and install Ottla there too: {active_env_install_command('app')}"
     )
 
 
@@ -131,7 +135,7 @@ def _use_the_project_environment() -> None:
     the packages of the user's project.
     """
     folder = Path(os.environ.get("VIRTUAL_ENV") or ".venv").absolute()
-    if not is_tool() or folder.resolve() == Path(sys.prefix).resolve():
+    if not is_uv_or_pipx_tool() or folder.resolve() == Path(sys.prefix).resolve():
         return
     command = shutil.which(str(folder / ("bin/ottla" if IS_POSIX else "Scripts/ottla.exe")))
     if command is None or Path(command).resolve() == Path(sys.argv[0]).resolve():
@@ -188,7 +192,7 @@ def _import_module(location: str) -> ModuleType:
                 "for app in billing.py, use 'ottla run billing:app'"
             ) from None
         _print_user_traceback(error)
-        if isinstance(error, ModuleNotFoundError) and is_tool():
+        if isinstance(error, ModuleNotFoundError) and is_uv_or_pipx_tool():
             raise OttlaError(f"{location} needs {error.name}: {_tool_install_advice()}") from None
         raise OttlaError(
             f"cannot import {location}; see the {type(error).__name__} above"

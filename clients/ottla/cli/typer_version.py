@@ -13,7 +13,7 @@ import typer
 from ottla.core.errors import ConfigError
 
 
-def check_typer() -> None:
+def check_typer_click_versions() -> None:
     """Raise ConfigError if the installed typer does not work with the installed click.
 
     Typer before 0.16 crashes with Click 8.2. With Click 8.3, Typer before 0.18 runs a command even

@@ -65,8 +65,8 @@ __all__ = [
     "UnsupportedApiError",
 ]
 
-_MODULES = {"Admin": "admin", "ClientOptions": "options", "Consumer": "consumer"}
-_MODULES |= {
+_MODULE_BY_EXPORTED_NAME = {"Admin": "admin", "ClientOptions": "options", "Consumer": "consumer"}
+_MODULE_BY_EXPORTED_NAME |= {
     "Producer": "producer",
     "Security": "security",
     "ShareConsumer": "share_consumer",
@@ -78,4 +78,6 @@ def __getattr__(name: str) -> Any:
     # Import lazily: a command needs only one of these classes, and only some need compression.
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"ottla.client.{_MODULES.get(name, 'errors')}"), name)
+    return getattr(
+        import_module(f"ottla.client.{_MODULE_BY_EXPORTED_NAME.get(name, 'errors')}"), name
+    )

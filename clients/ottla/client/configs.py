@@ -38,7 +38,7 @@ __all__ = [
     "describe_own_configs",
 ]
 
-_SOURCE_NAMES: Final = {
+_CONFIG_SOURCE_NAMES: Final = {
     1: "topic",
     2: "broker (dynamic)",
     3: "cluster (dynamic)",
@@ -48,7 +48,7 @@ _SOURCE_NAMES: Final = {
     8: "group",
 }
 """The name for each number of Kafka's ConfigSource, which says where a value is set."""
-_DEFAULT_SOURCE: Final = 5
+_DEFAULT_CONFIG_SOURCE: Final = 5
 _RESOURCE_LEVEL_SOURCES: Final = (1, 7, 8)
 """The sources of values that are set on a topic, metrics subscription or group itself."""
 _RESOURCES_PER_REQUEST: Final = 200
@@ -215,7 +215,7 @@ def _to_config_entry(config: DescribeConfigsResourceResult) -> ConfigEntry:
         name=config.name,
         value=config.value,
         source=_source_name(config.config_source),
-        is_default=config.config_source == _DEFAULT_SOURCE,
+        is_default=config.config_source == _DEFAULT_CONFIG_SOURCE,
         read_only=config.read_only,
         sensitive=config.is_sensitive,
         documentation=config.documentation or None,
@@ -224,4 +224,4 @@ def _to_config_entry(config: DescribeConfigsResourceResult) -> ConfigEntry:
 
 
 def _source_name(number: int) -> str:
-    return _SOURCE_NAMES.get(number, "unknown")
+    return _CONFIG_SOURCE_NAMES.get(number, "unknown")

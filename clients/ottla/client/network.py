@@ -23,8 +23,8 @@ protocol."""
 CLOSED = "the connection was closed"
 """The reason if the other side closed the connection."""
 
-_LENGTH = struct.Struct(">i")
-_TLS_ALERT = 0x15_03
+_FRAME_LENGTH_STRUCT = struct.Struct(">i")
+_TLS_ALERT_PREFIX = 0x15_03
 """The first two bytes of a TLS alert, which a TLS port sends to a client that does not use TLS."""
 
 
@@ -75,8 +75,8 @@ class SocketTransport:
 
     def receive(self, timeout_ms: int) -> bytearray:
         deadline = self._monotonic() + timeout_ms / 1000
-        (length,) = _LENGTH.unpack(self._read(4, deadline))
-        if length >> 16 == _TLS_ALERT:
+        (length,) = _FRAME_LENGTH_STRUCT.unpack(self._read(4, deadline))
+        if length >> 16 == _TLS_ALERT_PREFIX:
             raise DecodeError("this port uses TLS, and the client does not")
         if not 0 <= length <= FRAME_BYTES_MAX:
             raise DecodeError(f"a response claims {length} bytes; this is not Kafka's protocol")

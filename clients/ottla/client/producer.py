@@ -61,13 +61,13 @@ TOPIC_WAIT_MS = 5_000
 WAIT_MS_MAX = 1_000
 """The longest single wait for responses."""
 
-_ACKS: dict[Acks, int] = {"all": -1, 1: 1, 0: 0}
+_WIRE_VALUE_BY_ACKS: dict[Acks, int] = {"all": -1, 1: 1, 0: 0}
 # The wait beyond the request's time-out, since the broker normally reports that time-out itself.
-_RESPONSE_MARGIN_MS = 2_000
+_RESPONSE_TIMEOUT_MARGIN_MS = 2_000
 
 
 @dataclass(slots=True)
-class _InFlight:
+class _InFlightProduce:
     """A request that has no response yet."""
 
     connection: Connection
@@ -113,7 +113,7 @@ class Producer(ClientContext):
             timeout_seconds, ssl_context, on_retry, security
         )
         self._cluster = Cluster(bootstrap, self._options)
-        self._acks = _ACKS[acks]
+        self._acks = _WIRE_VALUE_BY_ACKS[acks]
         self._compression = (
             Compression.named(compression) if isinstance(compression, str) else compression
         )
@@ -122,7 +122,7 @@ class Producer(ClientContext):
         self._accumulator = Accumulator(batch_bytes, linger_ms)
         self._partitioner = Partitioner(source or random.Random(), partitioner)
         # At most one request is in flight for each leader. The key is the leader's broker id.
-        self._in_flight: dict[int, _InFlight] = {}
+        self._in_flight: dict[int, _InFlightProduce] = {}
         self._producer: tuple[int, int] | None = None  # producer id, producer epoch
         # The next sequence number of each partition.
         self._sequences: dict[TopicPartition, int] = {}
@@ -186,7 +186,7 @@ class Producer(ClientContext):
                 self._partitioner.batch_done(metadata, partition)
             self.poll()
         while self._accumulator.bytes > self._buffer_bytes:
-            self._step(flushing=True, wait_ms=WAIT_MS_MAX)
+            self._send_and_wait(flushing=True, wait_ms=WAIT_MS_MAX)
 
     def partition_count(self, topic: str, *, at_least: int = 1) -> int:
         """Return the number of partitions of a topic, which is created as by `send`.
@@ -210,7 +210,7 @@ class Producer(ClientContext):
     def poll(self) -> None:
         """Send the batches that are ready and process the responses that have arrived, without
         waiting."""
-        self._step(flushing=False, wait_ms=0)
+        self._send_and_wait(flushing=False, wait_ms=0)
 
     def flush(self) -> None:
         """Wait until every record is delivered or has failed.
@@ -218,7 +218,7 @@ class Producer(ClientContext):
         Raises DeliveryError if records without `on_delivery` have failed since the last flush.
         """
         while len(self._accumulator):
-            self._step(flushing=True, wait_ms=WAIT_MS_MAX)
+            self._send_and_wait(flushing=True, wait_ms=WAIT_MS_MAX)
         if self._failure is not None:
             failure, count = self._failure, self._failed_unreported
             self._failure, self._failed_unreported = None, 0
@@ -229,7 +229,7 @@ class Producer(ClientContext):
         """Flush and close the connections."""
         self.__exit__(None, None, None)
 
-    def _step(self, *, flushing: bool, wait_ms: int) -> None:
+    def _send_and_wait(self, *, flushing: bool, wait_ms: int) -> None:
         """Send the batches that can be sent, then wait for responses or for the next retry."""
         # First process the responses that have arrived. The application may not have called the
         # producer for a long time, and `_expire` would treat unread responses as overdue.
@@ -308,7 +308,7 @@ class Producer(ClientContext):
             return
         for batch in included.values():
             batch.in_flight = True
-        self._in_flight[leader_id] = _InFlight(
+        self._in_flight[leader_id] = _InFlightProduce(
             connection, pending, included, self._cluster.now_ms()
         )
 
@@ -405,13 +405,15 @@ class Producer(ClientContext):
         """Retry a batch a little later."""
         self._cluster.stale = True
         batch.error = error
-        batch.retry_at_ms = self._cluster.now_ms() + batch.backoff.next_ms()
+        batch.retry_at_ms = self._cluster.now_ms() + batch.backoff.next_delay_ms()
         self._options.on_retry(f"sending to {batch.subject}: {sentence(error)}; trying again")
 
     def _expire(self) -> None:
         """Retry the requests whose response is overdue, and fail the expired batches."""
         now_ms = self._cluster.now_ms()
-        limit_ms = min(self._options.request_timeout_ms + _RESPONSE_MARGIN_MS, self._delivery_ms)
+        limit_ms = min(
+            self._options.request_timeout_ms + _RESPONSE_TIMEOUT_MARGIN_MS, self._delivery_ms
+        )
         for leader_id, flight in list(self._in_flight.items()):
             if now_ms - flight.sent_ms <= limit_ms:
                 continue

@@ -262,9 +262,9 @@ def _retry_until_coordinators_stable(
     """
 
     def attempt() -> _Result:
-        before = _coordinators(cluster)
+        before = _transaction_topic_leaders(cluster)
         result = ask_brokers()
-        if _coordinators(cluster) != before:
+        if _transaction_topic_leaders(cluster) != before:
             raise protocol_error(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE, "the transactions", "a coordinator has moved"
             )
@@ -273,7 +273,7 @@ def _retry_until_coordinators_stable(
     return cluster.retry("asking all coordinators of transactions", attempt)
 
 
-def _coordinators(cluster: Cluster) -> list[tuple[int, int, int]]:
+def _transaction_topic_leaders(cluster: Cluster) -> list[tuple[int, int, int]]:
     """Return (partition, leader, leader epoch) for each partition of the coordinators' topic.
 
     The list is empty if the topic does not exist. Raises COORDINATOR_NOT_AVAILABLE if a partition

@@ -20,10 +20,10 @@ class Backoff:
     def is_at_max(self) -> bool:
         return self.delay_ms == self._max_ms
 
-    def next_ms(self) -> int:
-        return round(1000 * self.next_seconds())
+    def next_delay_ms(self) -> int:
+        return round(1000 * self.next_delay_seconds())
 
-    def next_seconds(self) -> float:
+    def next_delay_seconds(self) -> float:
         """Return the delay before the next attempt, and double the one after it."""
         delay_ms, self.delay_ms = self.delay_ms, min(2 * self.delay_ms, self._max_ms)
         return delay_ms * (self._jitter.uniform(0.5, 1.0) if self._jitter else 1) / 1000

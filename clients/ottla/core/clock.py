@@ -24,10 +24,10 @@ TOLERANCE_MS: Final = 5_000
 """Wall clocks agree if they differ by at most this."""
 _USE_CLUSTER_TIME_AFTER_MS: Final = 1_000
 """How long the machine's clock must disagree before the cluster time replaces it."""
-_SUSPEND_MS_MAX: Final = 100 * 86_400_000
+_PLAUSIBLE_SUSPEND_MS_MAX: Final = 100 * 86_400_000
 """The largest forward jump that a suspended machine can plausibly explain."""
 _CLUSTER_TIME_AGE_MS_MAX: Final = 60_000
-"""From this age on, `estimate_ms` does not prefer a received cluster time."""
+"""From this age on, `estimated_wall_time_ms` does not prefer a received cluster time."""
 _ANY_CLOCK_OFFSET_MS: Final = range(-(2**63), 2**63)
 
 
@@ -75,7 +75,7 @@ class ManualClock:
         self._now_ms += milliseconds
         self._timestamp_ms += milliseconds
 
-    def set_wall(self, timestamp_ms: int) -> None:
+    def set_wall_time(self, timestamp_ms: int) -> None:
         """Make the wall clock jump, as an administrator or NTP would."""
         self._timestamp_ms = timestamp_ms
 
@@ -94,17 +94,17 @@ class ClusterTime(NamedTuple):
     """How long the cluster must run before it accepts the unconfirmed jump."""
 
 
-class _ReceivedTime(NamedTuple):
+class _ReceivedClusterTime(NamedTuple):
     """The last cluster time that the node received, at the monotonic time `now_ms`.
 
     `differs_since_ms` is when the machine's clock began to disagree, or None if it agrees.
-    `is_overruled` means that the cluster time replaces the machine's.
+    `is_machine_clock_overruled` means that the cluster time replaces the machine's.
     """
 
     time: ClusterTime
     now_ms: int
     differs_since_ms: int | None
-    is_overruled: bool
+    is_machine_clock_overruled: bool
 
 
 class ClusterClock:
@@ -123,7 +123,7 @@ class ClusterClock:
 
     def __init__(self, machine: Clock) -> None:
         self.machine = machine
-        self._received: _ReceivedTime | None = None
+        self._received: _ReceivedClusterTime | None = None
         self._agreeing_offsets_ms = _ANY_CLOCK_OFFSET_MS
         """The machine agrees with the cluster while its wall time minus its monotonic time is in
         this range."""
@@ -145,24 +145,30 @@ class ClusterClock:
         is_lasting = (
             differs_since_ms is not None and now_ms - differs_since_ms >= _USE_CLUSTER_TIME_AFTER_MS
         )
-        self._received = _ReceivedTime(
+        self._received = _ReceivedClusterTime(
             time, now_ms, differs_since_ms, time.has_majority and is_lasting
         )
         cluster_offset_ms = time.timestamp_ms - now_ms
         agreeing_ms = range(cluster_offset_ms - TOLERANCE_MS, cluster_offset_ms + TOLERANCE_MS + 1)
         # The empty range means that an overruled machine clock never counts as agreeing.
-        self._agreeing_offsets_ms = range(0) if self._received.is_overruled else agreeing_ms
+        self._agreeing_offsets_ms = (
+            range(0) if self._received.is_machine_clock_overruled else agreeing_ms
+        )
 
     def time(self) -> ClusterTime | None:
         """Return the cluster's current time, or None until this node has received one."""
         if (received := self._received) is None:
             return None
-        return received.time._replace(timestamp_ms=self._cluster_ms(received))
+        return received.time._replace(timestamp_ms=self._current_cluster_time_ms(received))
 
     def offset_ms(self) -> int:
         """Return how far the machine's clock is ahead of the cluster's time."""
         received = self._received
-        return 0 if received is None else self.machine.timestamp_ms() - self._cluster_ms(received)
+        return (
+            0
+            if received is None
+            else self.machine.timestamp_ms() - self._current_cluster_time_ms(received)
+        )
 
     def timestamp_ms(self) -> int:
         """Return the wall time for timestamps on data."""
@@ -175,13 +181,15 @@ class ClusterClock:
         """Choose between the machine's time and the cluster's time for timestamps on data."""
         received = self._received
         assert received is not None
-        cluster_ms = self._cluster_ms(received)
+        cluster_ms = self._current_cluster_time_ms(received)
         if machine_ms < cluster_ms - TOLERANCE_MS:
             return cluster_ms + max(received.time.jump_ms, 0)
-        is_implausible = machine_ms > cluster_ms + _SUSPEND_MS_MAX and received.time.has_majority
-        return cluster_ms if received.is_overruled or is_implausible else machine_ms
+        is_implausible = (
+            machine_ms > cluster_ms + _PLAUSIBLE_SUSPEND_MS_MAX and received.time.has_majority
+        )
+        return cluster_ms if received.is_machine_clock_overruled or is_implausible else machine_ms
 
-    def estimate_ms(self) -> int:
+    def estimated_wall_time_ms(self) -> int:
         """Return the best estimate of the true wall time."""
         received = self._received
         if (
@@ -197,12 +205,12 @@ class ClusterClock:
         machine_ms, received = self.machine.timestamp_ms(), self._received
         if received is None:
             return 0
-        cluster_ms = self._cluster_ms(received) + min(received.time.jump_ms, 0)
+        cluster_ms = self._current_cluster_time_ms(received) + min(received.time.jump_ms, 0)
         if abs(machine_ms - cluster_ms) <= TOLERANCE_MS:
             return machine_ms
         return cluster_ms if received.time.has_majority else min(machine_ms, cluster_ms)
 
-    def _cluster_ms(self, received: _ReceivedTime) -> int:
+    def _current_cluster_time_ms(self, received: _ReceivedClusterTime) -> int:
         """Return the received cluster time, advanced by the monotonic time since its receipt."""
         return received.time.timestamp_ms + self.machine.now_ms() - received.now_ms
 
@@ -251,7 +259,7 @@ class MovedClock(SystemClock):
 def client_timestamp_ms(clock: Clock) -> int:
     """Return the current wall time of clients, identity providers and certificate authorities."""
     real = clock.real if isinstance(clock, MovedClock) else clock
-    return real.estimate_ms() if isinstance(real, ClusterClock) else real.timestamp_ms()
+    return real.estimated_wall_time_ms() if isinstance(real, ClusterClock) else real.timestamp_ms()
 
 
 def expiry_timestamp_ms(clock: Clock) -> int:

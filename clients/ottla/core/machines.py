@@ -17,7 +17,7 @@ def broker_ids(node_id: int, brokers: int) -> range:
     return range(node_id, node_id + brokers * BROKER_ID_STEP, BROKER_ID_STEP)
 
 
-def machine_of_node(node_id: int, hosts: Mapping[int, str]) -> set[int]:
+def node_ids_that_stop_together(node_id: int, hosts: Mapping[int, str]) -> set[int]:
     """Return a node and the brokers that stop with it. `hosts` has the host of each broker.
 
     Sharing a host is not enough, because the nodes of `ottla up` share a host but stop separately.

@@ -15,13 +15,13 @@ from ottla.dead_letters import headers as names
 from ottla.dead_letters.headers import Header
 
 _SHARE_HEADER_PREFIX = "__dlq.errors."
-_RETRYABLE_PREFIXES = (
+_SPRING_RETRY_HEADER_PREFIXES = (
     "kafka_original-",
     "kafka_exception-",
     "kafka_key-exception-",
     "retry_topic-",
 )
-_LISTENER_WRAPPER = "org.springframework.kafka.listener.ListenerExecutionFailedException"
+_SPRING_WRAPPER_EXCEPTION = "org.springframework.kafka.listener.ListenerExecutionFailedException"
 _DIGITS_MAX = 18  # fits an int64
 
 
@@ -62,7 +62,7 @@ def read_failure(headers: Sequence[Header]) -> Failure:
         record_headers = tuple(
             header
             for header in headers
-            if not header[0].startswith((names.PREFIX, *_RETRYABLE_PREFIXES))
+            if not header[0].startswith((names.PREFIX, *_SPRING_RETRY_HEADER_PREFIXES))
         )
         return _read_spring_failure("kafka_", dict(reversed(headers)), last_values, record_headers)
     if _SHARE_HEADER_PREFIX + "topic" in last_values:
@@ -95,7 +95,7 @@ def _read_spring_failure(
         return _decode_text(last_values.get(f"{prefix}exception-{name}", key_exception_value))
 
     exception = about_exception("fqcn")
-    if exception == _LISTENER_WRAPPER:
+    if exception == _SPRING_WRAPPER_EXCEPTION:
         exception = about_exception("cause-fqcn") or exception
     return Failure(
         topic=_decode_text(origin.get(prefix + "original-topic")),

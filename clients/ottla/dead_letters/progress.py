@@ -21,8 +21,10 @@ METADATA_CHARACTERS_MAX: Final = 4_096
 This is the default of `offset.metadata.max.bytes`.
 """
 
-_PREFIX: Final = "ottla-retried:"
-_METADATA: Final = re.compile(_PREFIX + r"([0-9]{1,18}\+[0-9]{1,18},?)+")
+_COMMIT_METADATA_PREFIX: Final = "ottla-retried:"
+_COMMIT_METADATA_PATTERN: Final = re.compile(
+    _COMMIT_METADATA_PREFIX + r"([0-9]{1,18}\+[0-9]{1,18},?)+"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,7 @@ class Progress:
     @classmethod
     def from_commit(cls, offset: int, metadata: str) -> Self:
         ahead, next_offset = [], offset
-        if _METADATA.fullmatch(metadata):
+        if _COMMIT_METADATA_PATTERN.fullmatch(metadata):
             for skipped, done in re.findall(r"(\d+)\+(\d+)", metadata):
                 ahead.append(
                     range(next_offset + int(skipped), next_offset + int(skipped) + int(done))
@@ -51,7 +53,7 @@ class Progress:
         stops = (self.offset, *(done.stop for done in self.ahead))
         pairs = zip(stops, self.ahead, strict=False)
         text = ",".join(f"{done.start - stop}+{len(done)}" for stop, done in pairs)
-        return _PREFIX + text if text else ""
+        return _COMMIT_METADATA_PREFIX + text if text else ""
 
     def is_done(self, offset: int) -> bool:
         next_range_index = bisect_right(self.ahead, offset, key=lambda done: done.start)

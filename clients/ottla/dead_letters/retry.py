@@ -193,7 +193,7 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True)
-class _Step:
+class _RetryStep:
     """One step of a retry, which commits `progress` for a partition of the dead letter topic."""
 
     key: TopicPartition
@@ -235,7 +235,7 @@ def retry(
             _check_offsets_retention(bootstrap, options, filter(None, first_letters))
         originals = Originals(originals_reader, selection.allowed_topics)
         for steps in _group_into_transactions(
-            _plan_steps(reader, originals, ranges, retried, selection)
+            _plan_retry_steps(reader, originals, ranges, retried, selection)
         ):
             if producer is not None:
                 _commit(producer, group, steps)
@@ -272,13 +272,13 @@ def _offsets_retention_minutes(bootstrap: str, options: ClientOptions) -> int:
     return int(values.get("offsets.retention.minutes") or _DEFAULT_OFFSETS_RETENTION_MINUTES)
 
 
-def _plan_steps(
+def _plan_retry_steps(
     reader: Reader,
     originals: Originals,
     ranges: Mapping[TopicPartition, range],
     retried: Mapping[TopicPartition, Progress],
     selection: Selection,
-) -> Iterator[_Step]:
+) -> Iterator[_RetryStep]:
     """Yield a step for each selected waiting letter, and one at the end of each partition.
 
     A letter that cannot be sent ends the work on its partition, unless the selection skips such
@@ -301,7 +301,7 @@ def _plan_steps(
                 return
             progress_after = progress.with_done(range(done_from, letter.offset + 1))
             if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
-                yield _Step(
+                yield _RetryStep(
                     key, progress, problem=Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
                 )
                 break
@@ -313,21 +313,21 @@ def _plan_steps(
                     progress_before = (
                         progress if done_from else progress.with_done(range(letter.offset))
                     )
-                    yield _Step(key, progress_before, problem=problem)
+                    yield _RetryStep(key, progress_before, problem=problem)
                     break
-                yield _Step(key, progress_after, problem=problem)
+                yield _RetryStep(key, progress_after, problem=problem)
             else:
                 if _add_if_new(sent_digests, record):
-                    yield _Step(key, progress_after, record)
+                    yield _RetryStep(key, progress_after, record)
                 else:
-                    yield _Step(key, progress_after, is_duplicate=True)
+                    yield _RetryStep(key, progress_after, is_duplicate=True)
             progress = progress_after
             letter_count += 1
         else:
             # Commit once more at the end of the partition. This moves the offset past a final
             # transaction marker, and renews the committed offset so that it does not expire.
             end = max(offsets.start, offsets.stop)
-            yield _Step(key, progress if done_from else progress.with_done(range(end)))
+            yield _RetryStep(key, progress if done_from else progress.with_done(range(end)))
 
 
 def _add_if_new(seen: OrderedDict[bytes, None], record: Original) -> bool:
@@ -347,12 +347,12 @@ def _add_if_new(seen: OrderedDict[bytes, None], record: Original) -> bool:
     return True
 
 
-def _group_into_transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
+def _group_into_transactions(steps: Iterable[_RetryStep]) -> Iterator[list[_RetryStep]]:
     """Yield the steps of each transaction as a list.
 
     The steps are collected first, so that no transaction stays open while letters are read.
     """
-    collected: list[_Step] = []
+    collected: list[_RetryStep] = []
     size_bytes = 0
     for step in steps:
         collected.append(step)
@@ -366,7 +366,7 @@ def _group_into_transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
         yield collected
 
 
-def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> None:
+def _commit(producer: TransactionalProducer, group: str, steps: list[_RetryStep]) -> None:
     try:
         producer.begin()
         # Send the offsets first. If the user lacks the permission for the group, the transaction
@@ -393,7 +393,7 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> 
         raise OttlaError(f"{error.problem}; the letters of this transaction still wait") from error
 
 
-def _add_to_report(report: Report, steps: list[_Step]) -> None:
+def _add_to_report(report: Report, steps: list[_RetryStep]) -> None:
     for step in steps:
         report.duplicates += step.is_duplicate
         if step.record:

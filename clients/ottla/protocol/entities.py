@@ -66,7 +66,7 @@ def split(
     rejected = []
     for entity_type, path in paths(type(request), version):
         if entity_type in types and kept is not None:
-            kept, others = _split(kept, path, keeps)
+            kept, others = _split_kept_and_rejected(kept, path, keeps)
             if others is not None:
                 rejected.append(others)
     return kept, rejected
@@ -97,7 +97,7 @@ def values(holder: Any, path: tuple[str, ...]) -> Iterator[Entity]:
             yield cast(Entity, item)
 
 
-def _split(
+def _split_kept_and_rejected(
     holder: Any, path: tuple[str, ...], keeps: Callable[[Any], bool]
 ) -> tuple[Any | None, Any | None]:
     """Return `holder` with the kept entities at `path`, and `holder` with the rejected ones.
@@ -127,7 +127,7 @@ def _split_item(
     item: Any, path: tuple[str, ...], keeps: Callable[[Any], bool]
 ) -> tuple[Any | None, Any | None]:
     if path and item is not None:
-        return _split(item, path, keeps)
+        return _split_kept_and_rejected(item, path, keeps)
     return (item, None) if item is None or item == NIL_UUID or keeps(item) else (None, item)
 
 

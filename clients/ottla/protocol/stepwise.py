@@ -28,7 +28,7 @@ TEXT_BYTES_MAX: Final = 64 * 1024
 """The longest text, since a text is decoded in one step. Kafka accepts 32,767 bytes."""
 _TEXT_BYTES_PER_ELEMENT: Final = 1024
 """The bytes of a string that count as one element of work. A longer string is a step of its own."""
-_SCALARS: Final = ("int", "bool", "float", "str", "bytes", "Buffer")
+_SCALAR_TYPE_NAMES: Final = ("int", "bool", "float", "str", "bytes", "Buffer")
 
 
 class Stepwise:
@@ -134,7 +134,7 @@ class Stepwise:
             )
 
 
-class _ShortMessagePacer:
+class _NonPausingPacer:
     """The `Pacer` that never pauses, and rejects a message that would need pauses."""
 
     def reading(self, items: list[Any], count: int) -> Iterable[object]:
@@ -157,7 +157,7 @@ class _ShortMessagePacer:
         return items
 
 
-_SHORT_MESSAGE_PACER: Final = _ShortMessagePacer()
+_NON_PAUSING_PACER: Final = _NonPausingPacer()
 
 
 def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any | None:
@@ -168,7 +168,7 @@ def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any |
     TEXT_BYTES_MAX.
     """
     try:
-        return kind.decode_from(data, offset, version, _SHORT_MESSAGE_PACER)[0]
+        return kind.decode_from(data, offset, version, _NON_PAUSING_PACER)[0]
     except DecodeError:
         return None
 
@@ -195,4 +195,6 @@ def has_more_elements(message: Message, limit: int) -> bool:
 def _nested_fields(kind: Any) -> tuple[str, ...]:
     """Return the names of a message class's fields that can contain arrays or structures."""
     fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
-    return tuple(field.name for field in fields if not str(field.type).startswith(_SCALARS))
+    return tuple(
+        field.name for field in fields if not str(field.type).startswith(_SCALAR_TYPE_NAMES)
+    )

@@ -12,8 +12,8 @@ from typing import TypeVar, cast
 from ottla.core.errors import DecodeError
 from ottla.protocol.message import Buffer, Message
 
-_VERSION = struct.Struct(">h")
-VERSION_SIZE = _VERSION.size
+_VERSION_STRUCT = struct.Struct(">h")
+VERSION_SIZE = _VERSION_STRUCT.size
 
 MessageT = TypeVar("MessageT", bound=Message)
 
@@ -23,7 +23,7 @@ def encode_versioned(message: Message, version: int) -> bytes:
 
     Raises ValueError as `Message.encode` does.
     """
-    out = bytearray(_VERSION.pack(version))
+    out = bytearray(_VERSION_STRUCT.pack(version))
     message.encode_into(out, version)
     return bytes(out)
 
@@ -34,7 +34,7 @@ def peek_version(data: Buffer) -> int:
     """
     if len(data) < VERSION_SIZE:
         raise DecodeError("a versioned message is shorter than its version")
-    (version,) = _VERSION.unpack_from(data)
+    (version,) = _VERSION_STRUCT.unpack_from(data)
     return int(version)
 
 

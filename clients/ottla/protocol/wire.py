@@ -140,7 +140,7 @@ class _ArrayReader(Protocol[T]):
     ) -> tuple[list[T], int]: ...
 
 
-def _read_paced(
+def _read_array_in_steps(
     read: _ArrayReader[T], data: Buffer, position: int, count: int, pacer: Pacer
 ) -> tuple[list[T], int]:
     """Read an array of numbers or UUIDs, with one call of `read` for each step of `pacer`."""
@@ -163,7 +163,7 @@ def _number_array_reader(code: str) -> _ArrayReader[int]:
         if end > len(data):
             raise count_fault("numbers", count)
         if pacer is not None:
-            return _read_paced(read, data, position, count, pacer)
+            return _read_array_in_steps(read, data, position, count, pacer)
         if count <= _SHORT_ARRAY_MAX:
             return list(short_unpackers[count](data, position)), end
         return list(struct.unpack_from(f">{count}{code}", data, position)), end
@@ -205,7 +205,7 @@ def read_uuid_array(
     if end > len(data):
         raise count_fault("UUIDs", count)
     if pacer is not None:
-        return _read_paced(read_uuid_array, data, position, count, pacer)
+        return _read_array_in_steps(read_uuid_array, data, position, count, pacer)
     return [bytes(data[start : start + 16]) for start in range(position, end, 16)], end
 
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from ottla.testing import Cluster
 
 _FIXTURES: Final = frozenset({"ottla_cluster", "ottla_clean_cluster", "ottla_topic"})
-_LISTING_OPTIONS: Final = (
+_OPTIONS_THAT_RUN_NO_TESTS: Final = (
     "collectonly",
     "showfixtures",
     "show_fixtures_per_test",
@@ -32,8 +32,8 @@ _LISTING_OPTIONS: Final = (
     "cacheshow",
 )
 """With one of these options, pytest runs no test and no fixture. This is called a *listing run*."""
-_LISTING_PLUGIN: Final = "ottla-listing"
-_CLUSTERS_PLUGIN: Final = "ottla-clusters"
+_LISTING_PLUGIN_NAME: Final = "ottla-listing"
+_CLUSTERS_PLUGIN_NAME: Final = "ottla-clusters"
 """The name under which `Clusters` is registered.
 
 That plugin implements the hooks around each test.
@@ -70,23 +70,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     options = early_config.known_args_namespace
     if not (options.help or options.version):
-        _prepare_run(early_config)
+        _start_cluster_before_import(early_config)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "ottla(settings): settings of Ottla's brokers for this test")
-    if config.option.ottla_keep and not _is_listing_run(config):
+    if config.option.ottla_keep and not _runs_no_tests(config):
         config.option.maxfail = 1
         _clusters_plugin(config)
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    _prepare_run(session.config)  # a plugin that conftest.py loads misses the earlier hook
+    _start_cluster_before_import(
+        session.config
+    )  # a plugin that conftest.py loads misses the earlier hook
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> None:
-    if _FIXTURES.intersection(getattr(item, "fixturenames", ())) and not _is_listing_run(
+    if _FIXTURES.intersection(getattr(item, "fixturenames", ())) and not _runs_no_tests(
         item.config
     ):
         _clusters_plugin(item.config)
@@ -114,35 +116,35 @@ def ottla_topic(request: pytest.FixtureRequest) -> str:
     return cluster.fresh_topic()
 
 
-def _prepare_run(config: pytest.Config) -> None:
+def _start_cluster_before_import(config: pytest.Config) -> None:
     """Start the cluster before the project is imported, if pytest's settings publish its address.
 
     A listing run registers `Listing` instead, and starts no cluster.
     """
-    _check_spelling(config)
+    _reject_misspelt_settings(config)
     early_start_settings = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:
         is_needed = any(config.getini(name) for name in early_start_settings)
-        only_lists = _is_listing_run(config)
+        only_lists = _runs_no_tests(config)
     except (TypeError, ValueError) as error:
         raise pytest.UsageError(f"Ottla's settings: {error}") from None
     if not is_needed:
         return
     if not only_lists:
         _clusters_plugin(config).prepare()
-    elif not config.pluginmanager.has_plugin(_LISTING_PLUGIN):
+    elif not config.pluginmanager.has_plugin(_LISTING_PLUGIN_NAME):
         from ottla.pytest_plugin.listing import Listing
 
-        config.pluginmanager.register(Listing(config), _LISTING_PLUGIN)
+        config.pluginmanager.register(Listing(config), _LISTING_PLUGIN_NAME)
 
 
-def _is_listing_run(config: pytest.Config) -> bool:
+def _runs_no_tests(config: pytest.Config) -> bool:
     options = config.known_args_namespace
-    is_listing = any(getattr(options, name, None) for name in _LISTING_OPTIONS)
+    is_listing = any(getattr(options, name, None) for name in _OPTIONS_THAT_RUN_NO_TESTS)
     return is_listing and not config.getini("ottla_always_start")
 
 
-def _check_spelling(config: pytest.Config) -> None:
+def _reject_misspelt_settings(config: pytest.Config) -> None:
     """Raise UsageError for a misspelt `ottla_env` or `ottla_port`. pytest only warns about an
     unknown setting, after the tests have used a real cluster.
     """
@@ -154,8 +156,8 @@ def _check_spelling(config: pytest.Config) -> None:
 def _clusters_plugin(config: pytest.Config) -> Clusters:
     from ottla.pytest_plugin.clusters import Clusters
 
-    clusters = config.pluginmanager.get_plugin(_CLUSTERS_PLUGIN)
+    clusters = config.pluginmanager.get_plugin(_CLUSTERS_PLUGIN_NAME)
     if not isinstance(clusters, Clusters):
         clusters = Clusters(config)
-        config.pluginmanager.register(clusters, _CLUSTERS_PLUGIN)
+        config.pluginmanager.register(clusters, _CLUSTERS_PLUGIN_NAME)
     return clusters

@@ -21,7 +21,7 @@ from ottla.core.text.units import setting_value
 from ottla.testing import Cluster
 from ottla.tools.local.plan import SettingValue
 
-_PLACEHOLDERS: Final[dict[str, Callable[[Cluster], str]]] = {
+_GETTER_BY_PLACEHOLDER: Final[dict[str, Callable[[Cluster], str]]] = {
     "bootstrap": lambda cluster: cluster.bootstrap,
     "host": lambda cluster: cluster.address(1).rpartition(":")[0],
     "port": lambda cluster: cluster.address(1).rpartition(":")[2],
@@ -30,11 +30,11 @@ _PLACEHOLDERS: Final[dict[str, Callable[[Cluster], str]]] = {
     "password": lambda cluster: cluster.client_config.get("sasl.password", ""),
     "ca_file": lambda cluster: cluster.client_config.get("ssl.ca.location", ""),
 }
-_PLACEHOLDER: Final = re.compile(r"\$?\{\s*([\w.-]+)\s*\}")
-_ASSIGNMENT: Final = re.compile(r"([\w.-]+)\s*=\s*(.*)")
+_PLACEHOLDER_PATTERN: Final = re.compile(r"\$?\{\s*([\w.-]+)\s*\}")
+_ASSIGNMENT_PATTERN: Final = re.compile(r"([\w.-]+)\s*=\s*(.*)")
 _SECOND_ASSIGNMENT_PATTERN: Final = re.compile(r"\}[\"']?[\s,]+[A-Z_]+\s*=")
-_COMMENT: Final = re.compile(r"(^|\s+)#( .*|$)")
-_QUOTED: Final = re.compile(r"""(["'])([^"']*)\1""")
+_COMMENT_PATTERN: Final = re.compile(r"(^|\s+)#( .*|$)")
+_QUOTED_PATTERN: Final = re.compile(r"""(["'])([^"']*)\1""")
 
 
 def new_cluster(config: pytest.Config, *, has_fixed_ports: bool) -> Cluster:
@@ -59,8 +59,8 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
     for name, template in templates.items():
         if _SECOND_ASSIGNMENT_PATTERN.search(template):
             raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
-        for unknown in set(_PLACEHOLDER.findall(template)) - set(_PLACEHOLDERS):
-            choices = ", ".join(f"{{{placeholder}}}" for placeholder in _PLACEHOLDERS)
+        for unknown in set(_PLACEHOLDER_PATTERN.findall(template)) - set(_GETTER_BY_PLACEHOLDER):
+            choices = ", ".join(f"{{{placeholder}}}" for placeholder in _GETTER_BY_PLACEHOLDER)
             raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {choices}")
     return templates
 
@@ -80,7 +80,9 @@ def check_early_plugins(config: pytest.Config) -> None:
 
 
 def fill_in(template: str, cluster: Cluster) -> str:
-    return _PLACEHOLDER.sub(lambda found: _PLACEHOLDERS[found[1]](cluster), template)
+    return _PLACEHOLDER_PATTERN.sub(
+        lambda found: _GETTER_BY_PLACEHOLDER[found[1]](cluster), template
+    )
 
 
 def fill_in_unserved(template: str, port: int) -> str:
@@ -92,7 +94,7 @@ def fill_in_unserved(template: str, port: int) -> str:
         "schema_registry_url": f"http://127.0.0.1:{port}",
         "ca_file": ssl.get_default_verify_paths().cafile or "",
     }
-    return _PLACEHOLDER.sub(lambda found: values.get(found[1], "unused"), template)
+    return _PLACEHOLDER_PATTERN.sub(lambda found: values.get(found[1], "unused"), template)
 
 
 def marked_settings(item: pytest.Item) -> dict[str, SettingValue]:
@@ -113,7 +115,7 @@ def marked_settings(item: pytest.Item) -> dict[str, SettingValue]:
 
 
 def _read_number(config: pytest.Config, name: str) -> int | None:
-    text = _COMMENT.sub("", str(config.getini(name)))
+    text = _COMMENT_PATTERN.sub("", str(config.getini(name)))
     if not text:
         return None
     if not text.isdecimal() or int(text) == 0:
@@ -123,14 +125,14 @@ def _read_number(config: pytest.Config, name: str) -> int | None:
 
 def _read_lines(config: pytest.Config, name: str) -> list[str]:
     """Return the non-empty lines of a setting without their comments, which pytest leaves in."""
-    lines = [_COMMENT.sub("", str(line)).strip() for line in config.getini(name)]
+    lines = [_COMMENT_PATTERN.sub("", str(line)).strip() for line in config.getini(name)]
     return [line for line in lines if line]
 
 
 def _read_assignments(config: pytest.Config, setting: str, *, example: str) -> dict[str, str]:
     values = {}
     for line in _read_lines(config, setting):
-        assignment = _ASSIGNMENT.fullmatch(_unquote(line))
+        assignment = _ASSIGNMENT_PATTERN.fullmatch(_unquote(line))
         if assignment is None:
             raise ConfigError(f"{setting}: expected lines such as {example}, not {line!r}")
         values[assignment[1]] = _unquote(assignment[2])
@@ -138,5 +140,5 @@ def _read_assignments(config: pytest.Config, setting: str, *, example: str) -> d
 
 
 def _unquote(text: str) -> str:
-    quoted = _QUOTED.fullmatch(text)
+    quoted = _QUOTED_PATTERN.fullmatch(text)
     return quoted[2] if quoted else text

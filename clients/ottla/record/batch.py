@@ -62,11 +62,11 @@ CRC_POSITION = 17
 ATTRIBUTES_POSITION = 21  # where the CRC's range starts
 
 HEADER = Struct(">qiibIhiqqqhii")
-_OFFSET = Struct(">q")
-_EPOCH = Struct(">i")
-_CRC = Struct(">I")
-_ATTRIBUTES = Struct(">h")
-_MAX_TIMESTAMP = Struct(">q")
+_OFFSET_STRUCT = Struct(">q")
+_LEADER_EPOCH_STRUCT = Struct(">i")
+_CRC_STRUCT = Struct(">I")
+_ATTRIBUTES_STRUCT = Struct(">h")
+_MAX_TIMESTAMP_STRUCT = Struct(">q")
 _LEADER_EPOCH_POSITION = 12
 _BASE_TIMESTAMP_POSITION = 27
 MAX_TIMESTAMP_POSITION = 35
@@ -234,8 +234,8 @@ def patch_offset_and_epoch(
     buffer: bytearray | memoryview, position: int, *, base_offset: int, leader_epoch: int
 ) -> None:
     """Set the base offset and the leader epoch in place. The CRC does not cover them."""
-    _OFFSET.pack_into(buffer, position, base_offset)
-    _EPOCH.pack_into(buffer, position + _LEADER_EPOCH_POSITION, leader_epoch)
+    _OFFSET_STRUCT.pack_into(buffer, position, base_offset)
+    _LEADER_EPOCH_STRUCT.pack_into(buffer, position + _LEADER_EPOCH_POSITION, leader_epoch)
 
 
 def patch_log_append_time(
@@ -253,7 +253,7 @@ def shift_timestamps(batch: bytearray | memoryview, max_timestamp_ms: int) -> No
     """Move all timestamps by the same amount, in place, so that the latest is the given one."""
     header = read_header(batch)
     base_timestamp_ms = header.base_timestamp + max_timestamp_ms - header.max_timestamp
-    _MAX_TIMESTAMP.pack_into(batch, _BASE_TIMESTAMP_POSITION, base_timestamp_ms)
+    _MAX_TIMESTAMP_STRUCT.pack_into(batch, _BASE_TIMESTAMP_POSITION, base_timestamp_ms)
     patch_max_timestamp(batch, 0, header, max_timestamp_ms)
 
 
@@ -263,10 +263,10 @@ def patch_max_timestamp(
     """Write max timestamp, the attributes of `header` and the new CRC, in place. Also update
     `header`."""
     header.max_timestamp = timestamp_ms
-    _ATTRIBUTES.pack_into(buffer, position + ATTRIBUTES_POSITION, header.attributes)
-    _MAX_TIMESTAMP.pack_into(buffer, position + MAX_TIMESTAMP_POSITION, timestamp_ms)
+    _ATTRIBUTES_STRUCT.pack_into(buffer, position + ATTRIBUTES_POSITION, header.attributes)
+    _MAX_TIMESTAMP_STRUCT.pack_into(buffer, position + MAX_TIMESTAMP_POSITION, timestamp_ms)
     header.crc = crc32c(memoryview(buffer)[position + ATTRIBUTES_POSITION : position + header.size])
-    _CRC.pack_into(buffer, position + CRC_POSITION, header.crc)
+    _CRC_STRUCT.pack_into(buffer, position + CRC_POSITION, header.crc)
 
 
 def iter_records(

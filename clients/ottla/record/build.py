@@ -34,7 +34,7 @@ RECORD_OVERHEAD_MAX = 31
 """Maximum size of a record without its key, value and headers: length 5, attributes 1, timestamp
 delta 10, offset delta 5, key length 5, value length 5, and header count 1 for up to 63 headers."""
 
-_CRC = Struct(">I")
+_CRC_STRUCT = Struct(">I")
 
 
 class BatchBuilder:
@@ -244,7 +244,7 @@ def pack_batch(
         )
     except struct_error as error:
         raise ValueError(f"a number does not fit its field of the batch: {error}") from error
-    _CRC.pack_into(batch, CRC_POSITION, crc32c(memoryview(batch)[ATTRIBUTES_POSITION:]))
+    _CRC_STRUCT.pack_into(batch, CRC_POSITION, crc32c(memoryview(batch)[ATTRIBUTES_POSITION:]))
     return batch
 
 
@@ -272,7 +272,7 @@ def recompress(
         record_count=header.record_count,
     )
     header.size = len(batch)
-    (header.crc,) = _CRC.unpack_from(batch, CRC_POSITION)
+    (header.crc,) = _CRC_STRUCT.unpack_from(batch, CRC_POSITION)
     return batch
 
 

@@ -41,10 +41,10 @@ _LZ4_LEVELS = {None: 4, 9: 1, 1: 3, 2: 3}  # Kafka's levels that differ from the
 _LZ4_LEVEL_MAX = 9  # above it, the library's output is made for fast readers, and is larger
 _LZ4_HEADER = bytes.fromhex("04224d18604082")  # independent blocks of 64 KiB without checksums
 _LZ4_BLOCK_BYTES = 64 * 1024
-_LZ4_HAS_SIZE = 8  # a flag of the header, which then has 8 bytes more
+_LZ4_CONTENT_SIZE_FLAG = 8  # a flag of the header, which then has 8 bytes more
 _LZ4_HAS_BLOCK_CHECKSUMS = 16  # another flag: 4 bytes follow each block
-_LZ4_UNCOMPRESSED = 1 << 31  # a flag in the length of a block
-_LZ4_END = bytes(4)
+_LZ4_UNCOMPRESSED_BLOCK_BIT = 1 << 31  # a flag in the length of a block
+_LZ4_END_MARK = bytes(4)
 _COMPARISON_CHUNK_BYTES = 64 * 1024  # Bytes compared in one step, since a comparison holds the GIL.
 _BYTEARRAY_BYTES_MAX = 2 * 1024 * 1024
 _INITIAL_BUFFER_BYTES = 64 * 1024
@@ -53,7 +53,7 @@ _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _XERIAL_BLOCK_BYTES = 32 * 1024
 _SNAPPY_RATIO_MAX = 22  # a copy element turns 3 bytes into 64
-_INT32 = Struct(">i")
+_INT32_STRUCT = Struct(">i")
 
 
 class RewriteError(InvariantError):
@@ -159,7 +159,7 @@ def decompress_to_view(
                     return _decompress_xerial(memoryview(data), limit)
                 return _decompress_snappy(data, limit)
             case _:
-                return _decompress_growing(data, codec, limit, expected_bytes)
+                return _decompress_with_growing_buffer(data, codec, limit, expected_bytes)
     except cramjam.DecompressionError as error:
         raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
 
@@ -178,7 +178,7 @@ def _too_large_error(limit: int) -> TooLarge:
     return TooLarge(f"the records decompress to more than {limit} bytes")
 
 
-def _decompress_growing(
+def _decompress_with_growing_buffer(
     data: Buffer, codec: Compression, limit: int, expected_bytes: int
 ) -> memoryview:
     """Decompress a format that does not declare its output size. Grow the buffer up to the limit.
@@ -192,7 +192,7 @@ def _decompress_growing(
         try:
             written = _decompress_into(data, codec, output)
         except cramjam.DecompressionError as error:
-            if str(error) != _output_full_message(codec):  # more memory cannot mend damage
+            if str(error) != _buffer_full_error_text(codec):  # more memory cannot mend damage
                 raise
             if size >= limit:
                 raise _too_large_error(limit) from None
@@ -210,7 +210,7 @@ def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> in
 
 
 @cache
-def _output_full_message(codec: Compression) -> str:
+def _buffer_full_error_text(codec: Compression) -> str:
     """Return the text of the library's error for a full output buffer, by provoking that error.
 
     The library raises the same exception for a full buffer and for damaged data. Only the message
@@ -223,7 +223,7 @@ def _output_full_message(codec: Compression) -> str:
     raise InvariantError(f"cramjam {cramjam.__version__} cuts its output; install another version")
 
 
-def _snappy_size(block: Buffer, limit: int) -> int:
+def _snappy_declared_size(block: Buffer, limit: int) -> int:
     """Return the size that a raw snappy block declares.
 
     Raises DecodeError if the block cannot have that size.
@@ -237,7 +237,7 @@ def _snappy_size(block: Buffer, limit: int) -> int:
 
 
 def _decompress_snappy(data: Buffer, limit: int) -> memoryview:
-    output = new_buffer(_snappy_size(data, limit))
+    output = new_buffer(_snappy_declared_size(data, limit))
     cramjam.snappy.decompress_raw_into(data, output)
     return output
 
@@ -248,7 +248,7 @@ def _compress_lz4(data: memoryview, level: int | None) -> bytes:
     parts: list[Buffer] = [_LZ4_HEADER]
     for start in range(0, len(data), _LZ4_BLOCK_BYTES):
         parts.append(_lz4_block(data[start : start + _LZ4_BLOCK_BYTES], level))
-    return b"".join((*parts, _LZ4_END))
+    return b"".join((*parts, _LZ4_END_MARK))
 
 
 def _lz4_block(plain: memoryview, level: int) -> Buffer:
@@ -260,15 +260,15 @@ def _lz4_block(plain: memoryview, level: int) -> Buffer:
     and older begin a new block every 8 KiB.
     """
     frame = memoryview(cramjam.lz4.compress(plain, level=level))
-    blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_HAS_SIZE) :]
-    block_end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED)
+    blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_CONTENT_SIZE_FLAG) :]
+    block_end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED_BLOCK_BIT)
     next_block_start = block_end + (4 if frame[4] & _LZ4_HAS_BLOCK_CHECKSUMS else 0)
-    if blocks[next_block_start : next_block_start + 4] == _LZ4_END:
+    if blocks[next_block_start : next_block_start + 4] == _LZ4_END_MARK:
         return blocks[:block_end]
     block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
     if len(block) < len(plain):
         return len(block).to_bytes(4, "little") + block
-    return (len(plain) | _LZ4_UNCOMPRESSED).to_bytes(4, "little") + plain
+    return (len(plain) | _LZ4_UNCOMPRESSED_BLOCK_BIT).to_bytes(4, "little") + plain
 
 
 def _compress_xerial(data: Buffer) -> bytes:
@@ -276,7 +276,7 @@ def _compress_xerial(data: Buffer) -> bytes:
     output = bytearray(_XERIAL_HEADER)
     for start in range(0, len(view), _XERIAL_BLOCK_BYTES):
         block = cramjam.snappy.compress_raw(view[start : start + _XERIAL_BLOCK_BYTES])
-        output += _INT32.pack(len(block))
+        output += _INT32_STRUCT.pack(len(block))
         output += memoryview(block)
     return bytes(output)
 
@@ -292,14 +292,14 @@ def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
             continue
         if position + 4 > len(data):
             raise DecodeError("a xerial snappy stream ends inside a block length")
-        (length,) = _INT32.unpack_from(data, position)
+        (length,) = _INT32_STRUCT.unpack_from(data, position)
         position += 4
         if not 0 < length <= len(data) - position:
             raise DecodeError(
                 f"a xerial snappy block claims {length} bytes; {len(data) - position} are left"
             )
         block = data[position : position + length]
-        size = _snappy_size(block, limit)
+        size = _snappy_declared_size(block, limit)
         blocks.append((block, size))
         total += size
         if total > limit:

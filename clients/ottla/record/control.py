@@ -13,8 +13,8 @@ from ottla.core.errors import DecodeError
 from ottla.record.build import build_batch
 from ottla.record.compression import Buffer
 
-_KEY = Struct(">hh")
-_END_TRANSACTION = Struct(">hi")
+_CONTROL_KEY_STRUCT = Struct(">hh")
+_END_TRANSACTION_STRUCT = Struct(">hi")
 
 
 class ControlRecordType(IntEnum):
@@ -29,12 +29,12 @@ class ControlRecordType(IntEnum):
     KRAFT_VOTERS = 6
 
 
-_TYPES = {int(member): member for member in ControlRecordType}
+_CONTROL_TYPE_BY_NUMBER = {int(member): member for member in ControlRecordType}
 
 
 def control_record_key(record_type: ControlRecordType) -> bytes:
     """Return the four bytes of a control record's key, in version 0."""
-    return _KEY.pack(0, record_type)
+    return _CONTROL_KEY_STRUCT.pack(0, record_type)
 
 
 def control_record_type(key: Buffer | None) -> ControlRecordType | None:
@@ -42,17 +42,17 @@ def control_record_type(key: Buffer | None) -> ControlRecordType | None:
 
     Raises DecodeError if there is no key, it is shorter than 4 bytes, or its version is negative.
     """
-    if key is None or len(key) < _KEY.size:
+    if key is None or len(key) < _CONTROL_KEY_STRUCT.size:
         raise DecodeError("the key of a control record is shorter than 4 bytes")
-    version, number = _KEY.unpack_from(key)
+    version, number = _CONTROL_KEY_STRUCT.unpack_from(key)
     if version < 0:
         raise DecodeError(f"a control record's key has version {version}")
-    return _TYPES.get(number)
+    return _CONTROL_TYPE_BY_NUMBER.get(number)
 
 
 def end_transaction_value(coordinator_epoch: int) -> bytes:
     """Return the value of an ABORT or COMMIT marker, in version 0."""
-    return _END_TRANSACTION.pack(0, coordinator_epoch)
+    return _END_TRANSACTION_STRUCT.pack(0, coordinator_epoch)
 
 
 def coordinator_epoch_of(value: Buffer | None) -> int:
@@ -60,9 +60,9 @@ def coordinator_epoch_of(value: Buffer | None) -> int:
 
     Raises DecodeError if the value is too short, or its version is negative.
     """
-    if value is None or len(value) < _END_TRANSACTION.size:
+    if value is None or len(value) < _END_TRANSACTION_STRUCT.size:
         raise DecodeError("the value of a transaction marker is shorter than 6 bytes")
-    version, coordinator_epoch = _END_TRANSACTION.unpack_from(value)
+    version, coordinator_epoch = _END_TRANSACTION_STRUCT.unpack_from(value)
     if version < 0:
         raise DecodeError(f"a transaction marker's value has version {version}")
     return int(coordinator_epoch)

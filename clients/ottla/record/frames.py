@@ -26,7 +26,7 @@ BLOCKS_MAX = 256
 With full blocks of the smallest block size, that covers 16 MiB.
 """
 
-_UINT32 = Struct("<I")
+_UINT32_STRUCT = Struct("<I")
 _GZIP_START = b"\x1f\x8b\x08"
 _GZIP_BYTES_MIN = 18
 _ZSTD_MAGIC = 0xFD2FB528
@@ -34,17 +34,17 @@ _ZSTD_BYTES_MIN = 8
 _SKIPPABLE_MAGICS = range(0x184D2A50, 0x184D2A60)  # frames without content, in zstd and lz4
 _LZ4_MAGIC = 0x184D2204
 _LZ4_BYTES_MIN = 11
-_LZ4_INDEPENDENT = 0x20
+_LZ4_INDEPENDENT_BLOCKS_FLAG = 0x20
 _LZ4_HAS_BLOCK_CHECKSUMS = 0x10
-_LZ4_HAS_SIZE = 0x08
+_LZ4_CONTENT_SIZE_FLAG = 0x08
 _LZ4_HAS_CONTENT_CHECKSUM = 0x04
-_LZ4_FIXED_FLAGS = 0xC3  # the version, a reserved bit, and the bit for a dictionary
+_LZ4_FIXED_FLAGS_MASK = 0xC3  # the version, a reserved bit, and the bit for a dictionary
 _LZ4_VERSION_1 = 0x40
-_LZ4_BLOCK_BYTES = {0x40: 64 << 10, 0x50: 256 << 10, 0x60: 1 << 20, 0x70: 4 << 20}
+_LZ4_BLOCK_BYTES_BY_CODE = {0x40: 64 << 10, 0x50: 256 << 10, 0x60: 1 << 20, 0x70: 4 << 20}
 _LZ4_LENGTH_MASK = (1 << 31) - 1
 _LZ4_TRUNCATED_MESSAGE = "the lz4 frame is cut off"
 _UINT32_MASK = (1 << 32) - 1
-_PRIMES = (2654435761, 2246822519, 3266489917, 668265263, 374761393)  # of xxHash32
+_XXHASH32_PRIMES = (2654435761, 2246822519, 3266489917, 668265263, 374761393)  # of xxHash32
 
 
 def check_frame(data: Buffer, codec: int) -> None:
@@ -55,7 +55,7 @@ def check_frame(data: Buffer, codec: int) -> None:
     if codec == Compression.LZ4:
         _check_lz4(data, BLOCKS_MAX, None)
     elif codec == Compression.ZSTD:
-        magic = _UINT32.unpack_from(data)[0] if len(data) >= _ZSTD_BYTES_MIN else 0
+        magic = _UINT32_STRUCT.unpack_from(data)[0] if len(data) >= _ZSTD_BYTES_MIN else 0
         if magic != _ZSTD_MAGIC and magic not in _SKIPPABLE_MAGICS:
             raise _missing_header_error("zstd")
     elif codec == Compression.GZIP and (len(data) < _GZIP_BYTES_MIN or data[:3] != _GZIP_START):
@@ -79,10 +79,10 @@ def _missing_header_error(codec: str) -> DecodeError:
 
 def _check_lz4(data: Buffer, blocks_max: int, step: Callable[[int], None] | None) -> None:
     size = len(data)
-    if size < _LZ4_BYTES_MIN or _UINT32.unpack_from(data)[0] != _LZ4_MAGIC:
+    if size < _LZ4_BYTES_MIN or _UINT32_STRUCT.unpack_from(data)[0] != _LZ4_MAGIC:
         raise _missing_header_error("lz4")
     flags = data[4]
-    position = 15 if flags & _LZ4_HAS_SIZE else 7
+    position = 15 if flags & _LZ4_CONTENT_SIZE_FLAG else 7
     if position > size:
         raise _missing_header_error("lz4")
     block_bytes_max = _read_lz4_descriptor(bytes(data[4:position]))
@@ -90,7 +90,7 @@ def _check_lz4(data: Buffer, blocks_max: int, step: Callable[[int], None] | None
     for _ in range(blocks_max + 1):  # and the end mark
         if position + 4 > size:
             raise DecodeError(_LZ4_TRUNCATED_MESSAGE)
-        length = _UINT32.unpack_from(data, position)[0] & _LZ4_LENGTH_MASK
+        length = _UINT32_STRUCT.unpack_from(data, position)[0] & _LZ4_LENGTH_MASK
         if not length:
             position += 8 if flags & _LZ4_HAS_CONTENT_CHECKSUM else 4
             if position != size:
@@ -122,21 +122,21 @@ def _check_lz4_end(data: Buffer, end: int) -> None:
 def _read_lz4_descriptor(descriptor: bytes) -> int:
     """Check the header from its flags to its checksum, and return the largest size of a block."""
     flags, size_code = descriptor[:2]
-    if flags & _LZ4_FIXED_FLAGS != _LZ4_VERSION_1 or size_code not in _LZ4_BLOCK_BYTES:
+    if flags & _LZ4_FIXED_FLAGS_MASK != _LZ4_VERSION_1 or size_code not in _LZ4_BLOCK_BYTES_BY_CODE:
         raise DecodeError(f"the lz4 frame has the unsupported flags {descriptor[:2].hex(' ')}")
-    if not flags & _LZ4_INDEPENDENT:
+    if not flags & _LZ4_INDEPENDENT_BLOCKS_FLAG:
         raise DecodeError("the lz4 frame has linked blocks; a producer must write independent ones")
     if _short_xxhash32(descriptor[:-1]) >> 8 & 0xFF != descriptor[-1]:
         raise DecodeError("the lz4 frame has a wrong header checksum")
-    return _LZ4_BLOCK_BYTES[size_code]
+    return _LZ4_BLOCK_BYTES_BY_CODE[size_code]
 
 
 def _short_xxhash32(data: bytes) -> int:
     """Return the xxHash32 of fewer than 16 bytes, with seed 0."""
-    first, second, third, fourth, fifth = _PRIMES
+    first, second, third, fourth, fifth = _XXHASH32_PRIMES
     value = fifth + len(data)
     words_end = len(data) & ~3
-    for (word,) in _UINT32.iter_unpack(data[:words_end]):
+    for (word,) in _UINT32_STRUCT.iter_unpack(data[:words_end]):
         value = (value + word * third) & _UINT32_MASK
         value = (value << 17 | value >> 15) * fourth & _UINT32_MASK
     for byte in data[words_end:]:

@@ -33,11 +33,11 @@ in it.
 """
 
 _HEADER_FIELDS: Final = frozenset({"name", "value", "value_base64"})
-_UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+_UNPRINTABLE_PATTERN: Final = re.compile("[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """The characters that JSON may leave unescaped, but that control a terminal, end a line or reverse
 text.
 """
-_BETWEEN_TOKENS: Final = re.compile(r"[\s{:,]")
+_TOKEN_SEPARATOR_PATTERN: Final = re.compile(r"[\s{:,]")
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False)
 _DECODER: Final = json.JSONDecoder()
 
@@ -102,7 +102,9 @@ def json_line(fields: Mapping[str, Any]) -> bytes:
 
     It is safe to print on a terminal.
     """
-    text = _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", _ENCODER.encode(fields))
+    text = _UNPRINTABLE_PATTERN.sub(
+        lambda match: f"\\u{ord(match[0]):04x}", _ENCODER.encode(fields)
+    )
     return text.encode() + b"\n"
 
 
@@ -194,7 +196,7 @@ def _raw_field(text: str, name: str) -> bytes:
     position = 0
     while text[position] != "}":
         # The only brace to skip is the first: later ones begin values.
-        if _BETWEEN_TOKENS.match(text, position) and (text[position] != "{" or not tokens):
+        if _TOKEN_SEPARATOR_PATTERN.match(text, position) and (text[position] != "{" or not tokens):
             position += 1
             continue
         token, end = _DECODER.raw_decode(text, position)

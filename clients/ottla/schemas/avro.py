@@ -21,7 +21,7 @@ from ottla.schemas.avro_types import PRIMITIVES, Field, Type, resolve, text_of
 from ottla.schemas.formats import Incompatibility, InvalidSchema, InvalidValue, Schema
 from ottla.schemas.json_source import dump, excerpt, load
 
-_NAME: Final = re.compile(r"[^\W\d]\w*")
+_VALID_NAME_PATTERN: Final = re.compile(r"[^\W\d]\w*")
 """A valid name.
 
 Avro's library for Java accepts the letters of all scripts, and so do the registries.
@@ -79,7 +79,7 @@ class AvroSchema(Schema):
         _check_decimals(self._root, "the schema")
         for named in self._defined_types:
             for part in named.full_name.split(".")[:-1]:
-                if not _NAME.fullmatch(part):
+                if not _VALID_NAME_PATTERN.fullmatch(part):
                     raise _invalid_name_error(part, f"the namespace of {named}")
             for field in named.fields:
                 _check_decimals(field.type, f"{named.name}.{field.name[:200]}")
@@ -110,10 +110,10 @@ class AvroSchema(Schema):
 
 def _check_definition(named: Type) -> None:
     """Check a named type, without the types of its fields."""
-    if not _NAME.fullmatch(named.name):
+    if not _VALID_NAME_PATTERN.fullmatch(named.name):
         raise _invalid_name_error(named.name, "the schema")
     for symbol in named.symbols:
-        if not _NAME.fullmatch(symbol):
+        if not _VALID_NAME_PATTERN.fullmatch(symbol):
             raise _invalid_name_error(symbol, str(named))
     default = named.source.get("default")
     if named.kind == "enum" and default is not None and str(default) not in named.symbols:
@@ -139,7 +139,7 @@ def _apache_parser_error(named: Type) -> str | None:
 
 
 def _check_field(field: Field, where: str, encoder: Encoder | None) -> None:
-    if not _NAME.fullmatch(field.name):
+    if not _VALID_NAME_PATTERN.fullmatch(field.name):
         raise _invalid_name_error(field.name, where)
     _check_unions(field.type, where)
     if encoder is not None and "default" in field.source:

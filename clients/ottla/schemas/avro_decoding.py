@@ -39,8 +39,8 @@ NAMES_CHARACTERS_MAX: Final = 8 * 1024 * 1024
 These names come from the schema, so the size of the record does not bound them.
 """
 
-_LOCAL_EPOCH: Final = datetime(1970, 1, 1)
-_MICROSECONDS: Final = {"millis": 1_000, "micros": 1}
+_NAIVE_UNIX_EPOCH: Final = datetime(1970, 1, 1)
+_MICROSECONDS_PER_UNIT: Final = {"millis": 1_000, "micros": 1}
 
 
 class _Input:
@@ -253,12 +253,14 @@ def _format_time(number: int, logical: str) -> int | str:
     kind, _, unit = logical.rpartition("-")
     try:
         if logical == "date":
-            return str(_LOCAL_EPOCH.date() + timedelta(days=number))
-        if unit in _MICROSECONDS:
-            moment = _LOCAL_EPOCH + timedelta(microseconds=number * _MICROSECONDS[unit])
+            return str(_NAIVE_UNIX_EPOCH.date() + timedelta(days=number))
+        if unit in _MICROSECONDS_PER_UNIT:
+            moment = _NAIVE_UNIX_EPOCH + timedelta(
+                microseconds=number * _MICROSECONDS_PER_UNIT[unit]
+            )
             if kind in ("timestamp", "local-timestamp"):
                 return str(moment.replace(tzinfo=UTC if kind == "timestamp" else None))
-            if kind == "time" and moment.date() == _LOCAL_EPOCH.date():
+            if kind == "time" and moment.date() == _NAIVE_UNIX_EPOCH.date():
                 return str(moment.time())
     except OverflowError:
         pass

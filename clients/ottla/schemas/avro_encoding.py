@@ -34,19 +34,21 @@ BYTES_MAX: Final = 64 * 1024 * 1024
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FRACTION_DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
-_TIME_OF_DAY: Final = (
+_TIME_OF_DAY_PATTERN: Final = (
     r"\d\d(:?\d\d(:?\d\d([.,](?P<fraction>\d+))?)?)? ?(Z|[-+]\d\d(:?[0-5]\d){0,2})?"
 )
-_TIME: Final = re.compile(rf"T?{_TIME_OF_DAY}", re.ASCII)
-_TIMESTAMP: Final = re.compile(rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_TIME_OF_DAY})?", re.ASCII)
+_TIME_PATTERN: Final = re.compile(rf"T?{_TIME_OF_DAY_PATTERN}", re.ASCII)
+_TIMESTAMP_PATTERN: Final = re.compile(
+    rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_TIME_OF_DAY_PATTERN})?", re.ASCII
+)
 """The accepted timestamps.
 
 This pattern is checked first, because `fromisoformat` accepts any character in place of the T, and
 reads a fraction of a minute as a fraction of a second.
 """
-_NUMBER: Final = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,9})?", re.ASCII)
-_UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
-_BRANCH_RANKS: Final[dict[type, dict[str, int]]] = {
+_NUMBER_PATTERN: Final = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,9})?", re.ASCII)
+_UUID_PATTERN: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+_UNION_BRANCH_PREFERENCE: Final[dict[type, dict[str, int]]] = {
     int: {"int": -3, "long": -3, "double": -2, "float": -1},
     float: {"double": -3, "float": -2, "int": -1, "long": -1},
     str: {"string": -1, "enum": -1, "int": -1, "long": -1, "double": -1},
@@ -163,7 +165,7 @@ class Encoder:
             case "boolean", bool():
                 self._out.append(value)
             case "string", str():
-                if logical == "uuid" and not _UUID.fullmatch(value):
+                if logical == "uuid" and not _UUID_PATTERN.fullmatch(value):
                     raise ValueError
                 self._write_bytes(value.encode())
             case "int" | "long", _ if is_number or isinstance(value, str):
@@ -246,7 +248,7 @@ class Encoder:
         """
         if text.startswith("0x"):  # the decoder shows invalid content as hex
             return self._write_bytes(bytes.fromhex(text[2:]))
-        if not _NUMBER.fullmatch(text):
+        if not _NUMBER_PATTERN.fullmatch(text):
             raise ValueError
         sign, digits, exponent = Decimal(text).as_tuple()
         unscaled = int("-" * sign + "".join(map(str, digits)))
@@ -284,7 +286,7 @@ def _branch_candidates(union: Type, value: Any, is_default: bool) -> list[tuple[
     plain_candidates = [(index, branch, value) for index, branch in enumerate(union.parts)]
     if is_default:
         return plain_candidates
-    if ranks := _BRANCH_RANKS.get(float if isinstance(value, Decimal) else type(value)):
+    if ranks := _UNION_BRANCH_PREFERENCE.get(float if isinstance(value, Decimal) else type(value)):
         plain_candidates.sort(key=lambda attempt: ranks.get(attempt[1].kind, 0))
     if not isinstance(value, dict) or len(value) != 1:
         return plain_candidates
@@ -318,7 +320,7 @@ def _parse_iso_time(text: str, logical: str) -> int:
     kind, _, unit = logical.rpartition("-")
     if unit not in _FRACTION_DIGITS or kind not in ("time", "timestamp", "local-timestamp"):
         raise ValueError
-    if not (parts := (_TIME if kind == "time" else _TIMESTAMP).fullmatch(text)):
+    if not (parts := (_TIME_PATTERN if kind == "time" else _TIMESTAMP_PATTERN).fullmatch(text)):
         raise ValueError
     fraction, digits = (parts["fraction"] or "").rstrip("0"), _FRACTION_DIGITS[unit]
     if len(fraction) > digits:

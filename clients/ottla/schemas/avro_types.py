@@ -23,7 +23,7 @@ A namespace is written once, but each type and alias repeats it in memory.
 """
 DECIMAL_BYTES_MAX: Final = 64
 SCALE_MAX: Final = 160
-_CONTENT_ATTRIBUTE: Final = {"record": "fields", "enum": "symbols", "fixed": "size"}
+_CONTENT_ATTRIBUTE_BY_TYPE: Final = {"record": "fields", "enum": "symbols", "fixed": "size"}
 _ITEM_ATTRIBUTE: Final = {"array": "items", "map": "values"}
 _JSON_TYPE_NAMES: Final = {str: "a string", list: "an array", int: "an integer"}
 
@@ -101,7 +101,7 @@ class _Resolver:
         else:
             node = {"type": node} if isinstance(node, str) else node
             if isinstance(node, dict) and isinstance(node.get("type"), dict | list):
-                self._note_misplaced(node, where)
+                self._note_misplaced_attribute(node, where)
                 return self.type(node["type"], namespace, where)
             kind = _required_attribute(node, "type", str, where)
             if kind in PRIMITIVES:
@@ -109,10 +109,10 @@ class _Resolver:
             if kind in _ITEM_ATTRIBUTE:
                 item = _required_attribute(node, _ITEM_ATTRIBUTE[kind], object, where)
                 new_type = Type(kind, node, parts=[self.type(item, namespace, where)])
-            elif kind in _CONTENT_ATTRIBUTE or kind == "error":
+            elif kind in _CONTENT_ATTRIBUTE_BY_TYPE or kind == "error":
                 new_type = self._define(node, namespace, where)
             elif named_type := self.named.get(f"{namespace}.{kind}") or self.named.get(kind):
-                self._note_misplaced(node, where)
+                self._note_misplaced_attribute(node, where)
                 return named_type
             else:
                 raise InvalidSchema(
@@ -125,7 +125,7 @@ class _Resolver:
             raise InvalidSchema(f"{where}: types are nested more than {NESTING_MAX} levels deep")
         return new_type
 
-    def _note_misplaced(self, node: dict[str, Any], where: str) -> None:
+    def _note_misplaced_attribute(self, node: dict[str, Any], where: str) -> None:
         if others := [name for name in node if name != "type"]:
             self.misplaced.append(
                 f"{where[:200]}: {excerpt(others[0])} has no effect beside a nested or named type; "
@@ -147,7 +147,7 @@ class _Resolver:
         self.named[named_type.full_name] = named_type
         self.defined.append(named_type)
         content = _required_attribute(
-            node, _CONTENT_ATTRIBUTE[kind], int if kind == "fixed" else list, where
+            node, _CONTENT_ATTRIBUTE_BY_TYPE[kind], int if kind == "fixed" else list, where
         )
         if kind == "enum":
             symbols = _string_list(node, "symbols", where)
@@ -243,8 +243,8 @@ def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: b
         if avro_type.kind == "record":
             node["fields"] = [field_json(member, namespace) for member in avro_type.fields]
         else:
-            node[_CONTENT_ATTRIBUTE[avro_type.kind]] = avro_type.source[
-                _CONTENT_ATTRIBUTE[avro_type.kind]
+            node[_CONTENT_ATTRIBUTE_BY_TYPE[avro_type.kind]] = avro_type.source[
+                _CONTENT_ATTRIBUTE_BY_TYPE[avro_type.kind]
             ]
         node |= other_attributes(avro_type.source, *node, "namespace", "doc", "aliases")
         return node | aliases(_relative_name(alias, namespace) for alias in avro_type.aliases)

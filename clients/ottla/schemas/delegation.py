@@ -35,7 +35,7 @@ _DECIMAL_KEY: Final = "\0decimal"
 """A Decimal is sent as an object with only this key, because `json` cannot write a Decimal as a
 number.
 """
-_ERRORS: Final[Mapping[str, type[ValueError]]] = {
+_ERROR_CLASS_BY_NAME: Final[Mapping[str, type[ValueError]]] = {
     error.__name__: error
     for error in (  # subclasses first
         formats.UndecidedValue,
@@ -55,10 +55,10 @@ def parse_codec(kind: str, text: str, references: Mapping[str, str]) -> Codec:
     python = None if kind == "AVRO" else python_with_libraries()
     if python is None:
         return formats.parse(kind, text, references)
-    return _DelegatedCodec(python, kind, text, references)
+    return _ChildProcessCodec(python, kind, text, references)
 
 
-class _DelegatedCodec:
+class _ChildProcessCodec:
     def __init__(self, python: str, kind: str, text: str, references: Mapping[str, str]) -> None:
         self.kind = kind
         self._python = python
@@ -78,7 +78,7 @@ class _DelegatedCodec:
     def _call(self, method: str, argument: str) -> str:
         error, result = _child.ask(self._python, [*self._schema, method, argument])
         if error is not None:
-            raise _ERRORS[error](result)
+            raise _ERROR_CLASS_BY_NAME[error](result)
         return str(result)
 
 
@@ -154,7 +154,9 @@ def _serve() -> None:
         try:
             response = [None, _respond(*json.loads(line))]
         except (formats.InvalidSchema, formats.InvalidValue) as error:
-            name = next(name for name, kind in _ERRORS.items() if isinstance(error, kind))
+            name = next(
+                name for name, kind in _ERROR_CLASS_BY_NAME.items() if isinstance(error, kind)
+            )
             response = [name, str(error)]
         sys.stdout.write(json.dumps(response) + "\n")
         sys.stdout.flush()

@@ -10,13 +10,17 @@ from typing import Final
 
 from ottla.core.errors import ConfigError
 
-_SUFFIXES: Final = {".avsc": "AVRO", ".avro": "AVRO", ".proto": "PROTOBUF"}
+_FORMAT_BY_FILE_SUFFIX: Final = {".avsc": "AVRO", ".avro": "AVRO", ".proto": "PROTOBUF"}
 _AVRO_TYPES: Final = ("record", "enum", "fixed", "map", "int", "long", "float", "double", "bytes")
 _JSON_KEYWORDS: Final = frozenset(
     {"$schema", "$id", "$ref", "properties", "oneOf", "anyOf", "allOf"}
 )
-_PROTOBUF: Final = re.compile(r"^[ \t]*(?:(?:syntax|edition)\s*=|(?:message|enum)\s+\w)", re.M)
-_IMPORT: Final = re.compile(r"""(?:^|;)[ \t]*import\s+(?:public\s+|weak\s+)?["']([^"']+)""", re.M)
+_PROTOBUF_SOURCE_PATTERN: Final = re.compile(
+    r"^[ \t]*(?:(?:syntax|edition)\s*=|(?:message|enum)\s+\w)", re.M
+)
+_PROTOBUF_IMPORT_PATTERN: Final = re.compile(
+    r"""(?:^|;)[ \t]*import\s+(?:public\s+|weak\s+)?["']([^"']+)""", re.M
+)
 
 
 def kind_of(text: str, name: str) -> str | None:
@@ -24,9 +28,9 @@ def kind_of(text: str, name: str) -> str | None:
 
     Returns None if the text can be either Avro or JSON Schema.
     """
-    if kind := _SUFFIXES.get(PurePath(name).suffix.lower()):
+    if kind := _FORMAT_BY_FILE_SUFFIX.get(PurePath(name).suffix.lower()):
         return kind
-    if _PROTOBUF.search(text):
+    if _PROTOBUF_SOURCE_PATTERN.search(text):
         return "PROTOBUF"
     with contextlib.suppress(RecursionError):
         try:
@@ -46,5 +50,5 @@ def kind_of(text: str, name: str) -> str | None:
 
 def imports_of(kind: str, text: str) -> set[str]:
     """Return the files that a Protobuf schema imports, except those of Protobuf itself."""
-    paths = _IMPORT.findall(text) if kind == "PROTOBUF" else []
+    paths = _PROTOBUF_IMPORT_PATTERN.findall(text) if kind == "PROTOBUF" else []
     return {path for path in paths if not path.startswith("google/protobuf/")}

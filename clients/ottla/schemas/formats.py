@@ -16,8 +16,8 @@ from typing import Any, ClassVar, Final, Protocol
 from ottla.core.system.installation import install_command
 from ottla.core.system.installed_files import FilesReplaced
 
-_MODULES: Final = {"AVRO": "avro", "JSON": "json_schema", "PROTOBUF": "protobuf"}
-KINDS: Final = tuple(_MODULES)
+_MODULE_BY_FORMAT: Final = {"AVRO": "avro", "JSON": "json_schema", "PROTOBUF": "protobuf"}
+KINDS: Final = tuple(_MODULE_BY_FORMAT)
 """The values of `schemaType` in a registry's API."""
 
 # All limits are inclusive.
@@ -194,7 +194,7 @@ def parse(kind: str, text: str, references: Mapping[str, str] | None = None) -> 
     comes after the references that it uses itself.
     """
     references = references or {}
-    if kind not in _MODULES:
+    if kind not in _MODULE_BY_FORMAT:
         raise InvalidSchema(f"there is no schema type {kind[:40]!r}; use {', '.join(KINDS)}")
     if len(references) > REFERENCES_MAX:
         raise InvalidSchema(f"the schema has more than {REFERENCES_MAX} references")
@@ -214,7 +214,7 @@ def parse(kind: str, text: str, references: Mapping[str, str] | None = None) -> 
     references = {name: source.removeprefix("\ufeff") for name, source in references.items()}
     try:
         with needing_libraries(kind):
-            module = importlib.import_module(f"ottla.schemas.{_MODULES[kind]}")
+            module = importlib.import_module(f"ottla.schemas.{_MODULE_BY_FORMAT[kind]}")
             schema: Schema = module.parse(text, references)
     except RecursionError:
         raise InvalidSchema("the schema is nested too deeply") from None

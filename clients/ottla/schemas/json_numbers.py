@@ -11,7 +11,7 @@ from ottla.schemas.json_source import excerpt
 
 NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 """The numbers that are not finite. JSON cannot express them, so they are strings."""
-_CHARACTERS_MAX: Final = 4_300
+_NUMBER_CHARACTERS_MAX: Final = 4_300
 """The most characters of one number. Python has the same limit for integers."""
 _EXACT_CONTEXT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 
@@ -22,8 +22,8 @@ class LosesDigits(ValueError):
 
 def parse_decimal(text: str) -> Decimal:
     """Parse a number with all its digits, as `parse_float` of `json.loads`. Raises ValueError."""
-    if len(text) > _CHARACTERS_MAX:
-        raise ValueError(f"a number has more than {_CHARACTERS_MAX:,} digits")
+    if len(text) > _NUMBER_CHARACTERS_MAX:
+        raise ValueError(f"a number has more than {_NUMBER_CHARACTERS_MAX:,} digits")
     try:
         return Decimal(text)
     except ArithmeticError:

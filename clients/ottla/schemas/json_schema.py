@@ -31,7 +31,9 @@ if TYPE_CHECKING:
     from ottla.schemas.json_schema_patterns import Patterns
     from ottla.schemas.json_schema_validation import Validator
 
-_SURROGATE: Final = re.compile(r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I)
+_LONE_SURROGATE_PATTERN: Final = re.compile(
+    r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I
+)
 """Matches the escape of a lone surrogate. Group 1 matches what must stay unchanged: an escaped
 backslash, or a complete pair.
 
@@ -135,7 +137,7 @@ def value_of(payload: bytes) -> Any:
     try:
         text = str(payload, "utf-8-sig")
         if "\\u" in text:
-            text = _SURROGATE.sub(lambda match: match[1] or r"\ufffd", text)
+            text = _LONE_SURROGATE_PATTERN.sub(lambda match: match[1] or r"\ufffd", text)
         return _DECODER.decode(text)
     except (ValueError, RecursionError) as error:
         raise InvalidValue(f"the value is not JSON: {str(error)[:200]}") from None

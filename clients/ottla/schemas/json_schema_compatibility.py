@@ -36,13 +36,13 @@ from ottla.schemas.json_source import excerpt
 
 SECONDS: Final = 5.0
 """The limit of processor time for one comparison."""
-_DEPTH_MAX: Final = 40
+_DEFER_COMPARISON_AT_DEPTH: Final = 40
 """A pair that is nested deeper than this is compared later, from an empty stack.
 
 Otherwise a long chain of references could exceed Python's recursion limit.
 """
 
-_Parts = tuple[Node, ...]
+_AllOfNodes = tuple[Node, ...]
 _Incompatibilities = Iterator[Incompatibility]
 
 _FALSE_SCHEMA: Final = Node(type=[])
@@ -92,18 +92,18 @@ class _Comparison:
         self._lenient = lenient
         self._patterns = patterns
         self._deadline = Deadline(SECONDS)
-        self._results: dict[tuple[Node, _Parts], list[Incompatibility]] = {}
+        self._results: dict[tuple[Node, _AllOfNodes], list[Incompatibility]] = {}
         self._equal: set[tuple[Node, Node]] = set()
         self._unequal: set[tuple[Node, Node]] = set()
         self._discriminator_cache: dict[Node, dict[str, set[str]]] = {}
-        self._postponed: list[tuple[Node, _Parts]] = []
+        self._postponed: list[tuple[Node, _AllOfNodes]] = []
         self._depth = 0
 
     def run(self, reader: Subschema, writer: Subschema) -> list[Incompatibility]:
         """Compare two schemas.
 
-        A pair that is postponed because of `_DEPTH_MAX` is first assumed to be compatible. If it
-        turns out to be incompatible, the comparison starts again.
+        A pair that is postponed because of `_DEFER_COMPARISON_AT_DEPTH` is first assumed to be
+        compatible. If it turns out to be incompatible, the comparison starts again.
         """
         while not (problems := self.compare([reader], [writer])) and self._postponed:
             while self._postponed:
@@ -118,12 +118,12 @@ class _Comparison:
     ) -> list[Incompatibility]:
         return self._compare_parts(_flatten_all_of(readers), _flatten_all_of(writers))
 
-    def _compare_parts(self, readers: _Parts, writer: _Parts) -> list[Incompatibility]:
+    def _compare_parts(self, readers: _AllOfNodes, writer: _AllOfNodes) -> list[Incompatibility]:
         problems: list[Incompatibility] = []
         for reader in readers:
             self._deadline.check()
             pair = reader, writer
-            if pair not in self._results and self._depth >= _DEPTH_MAX:
+            if pair not in self._results and self._depth >= _DEFER_COMPARISON_AT_DEPTH:
                 self._postponed.append(pair)
                 continue
             if pair not in self._results:
@@ -148,7 +148,7 @@ class _Comparison:
         later = [self._results.popitem() for _ in range(len(self._results) - count)]
         self._results.update(entry for entry in later if entry[1])
 
-    def _compare_pair(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
+    def _compare_pair(self, reader: Node, writer: _AllOfNodes) -> list[Incompatibility]:
         """Compare a pair. If needed, compare each of the writer's alternatives separately."""
         if not _allowed_types(writer) or any(self._are_equal(reader, part) for part in writer):
             return []
@@ -193,7 +193,7 @@ class _Comparison:
         self._equal.update(parents)
         return True
 
-    def _compare_keywords(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+    def _compare_keywords(self, reader: Node, writer: _AllOfNodes) -> _Incompatibilities:
         """Yield a problem for each keyword of the reader that rejects a value of the writer."""
         if _branches(reader):
             yield from self._compare_branches(reader, writer)
@@ -230,7 +230,7 @@ class _Comparison:
         if "object" in types:
             yield from self._compare_objects(reader, writer)
 
-    def _compare_branches(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
+    def _compare_branches(self, reader: Node, writer: _AllOfNodes) -> list[Incompatibility]:
         """Compare a reader that has branches.
 
         One branch must accept the whole writer, or else each of the writer's types and values must
@@ -277,7 +277,7 @@ class _Comparison:
             ]
         return self._compare_cases(reader, writer, cases)
 
-    def _discriminators(self, parts: _Parts) -> dict[str, set[str]]:
+    def _discriminators(self, parts: _AllOfNodes) -> dict[str, set[str]]:
         """Return the properties that have an `enum`, with their values.
 
         Such properties usually distinguish kinds of events.
@@ -302,7 +302,7 @@ class _Comparison:
     ) -> _Incompatibilities:
         return (problem.inside(step) for problem in self.compare(readers, writers))
 
-    def _compare_arrays(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+    def _compare_arrays(self, reader: Node, writer: _AllOfNodes) -> _Incompatibilities:
         if reader.get("uniqueItems") and not any(part.get("uniqueItems") for part in writer):
             yield _stricter_keyword_problem(reader, writer, "uniqueItems")
         nodes = _relevant_nodes(reader, writer, "unevaluatedItems")
@@ -315,7 +315,7 @@ class _Comparison:
                 step, [_item_schema(reader, index, is_reader=True)], items
             )
 
-    def _compare_objects(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+    def _compare_objects(self, reader: Node, writer: _AllOfNodes) -> _Incompatibilities:
         nodes = _relevant_nodes(reader, writer, "unevaluatedProperties")
         required = {name for part in writer for name in part.get("required", ())}
         for name in reader.get("required", ()):
@@ -349,7 +349,7 @@ class _Comparison:
                 yield _property_added_problem(name)
             else:
                 yield from problems
-        yield from self._compare_undeclared(reader, writer)
+        yield from self._compare_undeclared_properties(reader, writer)
         if "propertyNames" in reader:
             writers = [
                 _SCHEMA_BY_TYPE["string"],
@@ -374,7 +374,7 @@ class _Comparison:
             return declared
         if "additionalProperties" not in node and any(
             self._declared_schemas(evaluator, name)
-            for evaluator in _evaluators(node, "unevaluatedProperties")
+            for evaluator in _nodes_evaluating_members(node, "unevaluatedProperties")
         ):
             return []
         return [_additional_properties(node, is_reader=is_reader)]
@@ -391,7 +391,9 @@ class _Comparison:
             else pattern_schemas
         )
 
-    def _compare_undeclared(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+    def _compare_undeclared_properties(
+        self, reader: Node, writer: _AllOfNodes
+    ) -> _Incompatibilities:
         """Compare the properties that neither schema declares by name.
 
         Two different patterns are assumed to match no common name.
@@ -420,7 +422,7 @@ class _Comparison:
                 yield from problems
 
 
-def _flatten_all_of(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
+def _flatten_all_of(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _AllOfNodes:
     """Return the nodes and all entries of their `allOf`.
 
     Nodes without another keyword are left out, unless `with_empty` is set.
@@ -467,7 +469,7 @@ def _select_keywords(node: Node, keywords: Iterable[str]) -> Node:
     return Node({key: node[key] for key in keywords if key in node})
 
 
-def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
+def _nodes_evaluating_members(node: Node, keyword: str, *, certain: bool = False) -> _AllOfNodes:
     """Return the nodes that can exempt members from an `unevaluated…` keyword by evaluating them.
 
     With `certain`, return only the nodes that apply to every value.
@@ -489,19 +491,19 @@ def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
     return tuple(reached[1:])
 
 
-def _relevant_nodes(reader: Node, writer: _Parts, keyword: str) -> _Parts:
-    """Return the reader, the writer's parts, and the `_evaluators` of those parts."""
+def _relevant_nodes(reader: Node, writer: _AllOfNodes, keyword: str) -> _AllOfNodes:
+    """Return the reader, the writer's parts, and the `_nodes_evaluating_members` of those parts."""
     return (
         reader,
         *writer,
-        *(evaluator for part in writer for evaluator in _evaluators(part, keyword)),
+        *(evaluator for part in writer for evaluator in _nodes_evaluating_members(part, keyword)),
     )
 
 
 def _additional_properties(node: Node, *, is_reader: bool = False) -> Subschema:
     """Return the subschema for the properties that a node does not declare."""
     fallback: Subschema = node.get("unevaluatedProperties", True)
-    for evaluator in _evaluators(node, "unevaluatedProperties", certain=is_reader):
+    for evaluator in _nodes_evaluating_members(node, "unevaluatedProperties", certain=is_reader):
         if "additionalProperties" in evaluator or "unevaluatedProperties" in evaluator:
             fallback = True
     return cast(Subschema, node.get("additionalProperties", fallback))
@@ -510,7 +512,10 @@ def _additional_properties(node: Node, *, is_reader: bool = False) -> Subschema:
 def _item_schema(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
     """Return the subschema that a node applies to the array item at `index`."""
     fallback: Subschema = node.get("unevaluatedItems", True)
-    for evaluator in (node, *_evaluators(node, "unevaluatedItems", certain=is_reader)):
+    for evaluator in (
+        node,
+        *_nodes_evaluating_members(node, "unevaluatedItems", certain=is_reader),
+    ):
         evaluates_all = "items" in evaluator or (
             evaluator is not node and "unevaluatedItems" in evaluator
         )
@@ -566,7 +571,7 @@ def _narrowed_type_problem(written: set[str], lost: set[str], allowed: set[str])
     )
 
 
-def _compare_enums(reader: Node, writer: _Parts, types: set[str]) -> _Incompatibilities:
+def _compare_enums(reader: Node, writer: _AllOfNodes, types: set[str]) -> _Incompatibilities:
     values = _enum_values(writer)
     if values is None and types <= {"null", "boolean"}:
         values = {identity(value): value for value in (None, True, False)}
@@ -589,7 +594,7 @@ def _compare_enums(reader: Node, writer: _Parts, types: set[str]) -> _Incompatib
         )
 
 
-def _compare_numbers(reader: Node, writer: _Parts, types: set[str]) -> _Incompatibilities:
+def _compare_numbers(reader: Node, writer: _AllOfNodes, types: set[str]) -> _Incompatibilities:
     for sign, inclusive, exclusive in (
         (1, "maximum", "exclusiveMaximum"),
         (-1, "minimum", "exclusiveMinimum"),
@@ -618,7 +623,7 @@ def _compare_numbers(reader: Node, writer: _Parts, types: set[str]) -> _Incompat
             yield _stricter_keyword_problem(reader, writer, "multipleOf")
 
 
-def _compare_size_bound(reader: Node, writer: _Parts, key: str) -> _Incompatibilities:
+def _compare_size_bound(reader: Node, writer: _AllOfNodes, key: str) -> _Incompatibilities:
     sign = 1 if key.startswith("max") else -1
     writer_bounds = [part[key] for part in writer if key in part]
     if sign < 0:
@@ -627,7 +632,7 @@ def _compare_size_bound(reader: Node, writer: _Parts, key: str) -> _Incompatibil
         yield _stricter_keyword_problem(reader, writer, key)
 
 
-def _stricter_keyword_problem(reader: Node, writer: _Parts, key: str) -> Incompatibility:
+def _stricter_keyword_problem(reader: Node, writer: _AllOfNodes, key: str) -> Incompatibility:
     def shown(value: Any) -> str:
         return f'"{key}"' + ("" if isinstance(value, dict) else f": {excerpt(value)}")
 

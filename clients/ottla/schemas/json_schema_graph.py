@@ -37,14 +37,14 @@ LINK_SECONDS: Final = 5.0
 """The limit of processor time for building one graph."""
 _DEFAULT_DRAFT: Final = 7
 """The draft of a schema that names none, as in Confluent's registry."""
-_DRAFTS: Final = {
+_URL_BY_DRAFT: Final = {
     4: "http://json-schema.org/draft-04/schema",
     6: "http://json-schema.org/draft-06/schema",
     7: "http://json-schema.org/draft-07/schema",
     2019: "https://json-schema.org/draft/2019-09/schema",
     2020: "https://json-schema.org/draft/2020-12/schema",
 }
-_DRAFT: Final = re.compile(r"json-schema\.org/draft(?:-0([467])|/(2019|2020))")
+_DRAFT_URL_PATTERN: Final = re.compile(r"json-schema\.org/draft(?:-0([467])|/(2019|2020))")
 _COPIED_KEYWORDS: Final = (
     *("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf", "required"),
     *("minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"),
@@ -106,7 +106,7 @@ def link(
 ) -> tuple[Subschema, Patterns]:
     """Build the graph of a schema, and return its root and its patterns. Raises InvalidSchema."""
     try:
-        linker = _Linker(document, references, patterns or Patterns())
+        linker = _SchemaGraphBuilder(document, references, patterns or Patterns())
         return linker.run(), linker.patterns
     except TimeoutError:
         raise Undecided(
@@ -128,7 +128,7 @@ def same_value_nodes(node: Node) -> Iterator[Node]:
     return (schema for schema in subschemas if isinstance(schema, Node))
 
 
-class _Linker:
+class _SchemaGraphBuilder:
     """Builds the graph.
 
     `_node_for` creates an empty node, and `_fill_node` fills it later, so that references may form
@@ -288,7 +288,9 @@ def _upgrade_keywords(source: dict[str, Any], draft: int) -> dict[str, Any]:
 
 
 def _draft_of(document: Any, default: int) -> int:
-    draft_match = isinstance(document, dict) and _DRAFT.search(str(document.get("$schema")))
+    draft_match = isinstance(document, dict) and _DRAFT_URL_PATTERN.search(
+        str(document.get("$schema"))
+    )
     return int(draft_match[1] or draft_match[2]) if draft_match else default
 
 
@@ -316,7 +318,9 @@ def _detect_later_draft(document: Any) -> int | None:
     )
     if not is_later or "dependencies" in keywords:  # later drafts would ignore `dependencies`
         return None
-    return next((draft for draft in (2020, 2019) if _metaschema(draft).is_valid(document)), None)
+    return next(
+        (draft for draft in (2020, 2019) if _metaschema_validator(draft).is_valid(document)), None
+    )
 
 
 def _id_of(document: Any, draft: int) -> str:
@@ -327,20 +331,20 @@ def _id_of(document: Any, draft: int) -> str:
 
 
 def _resource(document: Any, draft: int) -> Any:
-    return referencing.jsonschema.specification_with(_DRAFTS[draft]).create_resource(document)
+    return referencing.jsonschema.specification_with(_URL_BY_DRAFT[draft]).create_resource(document)
 
 
 @cache
-def _metaschema(draft: int) -> Any:
-    schema = {"$schema": _DRAFTS[draft], "$ref": _DRAFTS[draft]}
+def _metaschema_validator(draft: int) -> Any:
+    schema = {"$schema": _URL_BY_DRAFT[draft], "$ref": _URL_BY_DRAFT[draft]}
     return jsonschema_rs.validator_for(schema, validate_formats=False, offline=True)
 
 
 def _check_against_metaschema(document: Any, draft: int, what: str) -> None:
-    if _metaschema(draft).is_valid(document):
+    if _metaschema_validator(draft).is_valid(document):
         return
     try:
-        _metaschema(draft).validate(document)
+        _metaschema_validator(draft).validate(document)
     except jsonschema_rs.ValidationError as error:
         path = "".join(f"/{step}" for step in error.instance_path)
         reason = error.message if len(error.message) < 200 else f"… {error.message[-150:]}"

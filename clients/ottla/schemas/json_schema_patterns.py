@@ -24,13 +24,13 @@ UNROLLED_MAX: Final = 200_000
 Each `x{n}` counts as n more x, and `x+` as one more.
 """
 
-_ESCAPE: Final = r"\\(?:[pPux]\{[\w=]*\}|c[A-Za-z]|k<\w+>|.)"
-_TOKEN: Final = re.compile(
-    rf"{_ESCAPE}|\[(?:\\.|[^]\\])*+\]?|\{{(?P<count>[0-9]+)(?:,[0-9]*)?\}}"
+_ESCAPE_PATTERN: Final = r"\\(?:[pPux]\{[\w=]*\}|c[A-Za-z]|k<\w+>|.)"
+_REGEX_TOKEN_PATTERN: Final = re.compile(
+    rf"{_ESCAPE_PATTERN}|\[(?:\\.|[^]\\])*+\]?|\{{(?P<count>[0-9]+)(?:,[0-9]*)?\}}"
     r"|\(\?(?:[:=!>]|<[=!]|P?<\w+>|[-imsu]+[:)])|\(\?|.",
     re.S,
 )
-_CHARACTER_CLASS_TOKEN: Final = re.compile(rf"{_ESCAPE}|\[", re.S)
+_CHARACTER_CLASS_TOKEN: Final = re.compile(rf"{_ESCAPE_PATTERN}|\[", re.S)
 _ASCII_CLASSES: Final = {r"\d": "0-9", r"\w": "0-9A-Za-z_"}
 _PYTHON_REGEX_BY_TOKEN: Final = {
     **{escape: f"[{members}]" for escape, members in _ASCII_CLASSES.items()},
@@ -99,7 +99,7 @@ def _translate(pattern: str) -> tuple[str, int]:
     pieces = []
     group_sizes = [0]  # the size of each open group
     last_size = 0  # the size of what a repeat applies to
-    for token_match in _TOKEN.finditer(pattern):
+    for token_match in _REGEX_TOKEN_PATTERN.finditer(pattern):
         token = token_match[0]
         if token == "(?":
             raise ValueError(f"the group at position {token_match.start()} is of an unknown kind")

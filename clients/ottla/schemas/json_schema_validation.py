@@ -7,7 +7,7 @@ The library cannot be interrupted, and a deep recursion in it ends the process. 
 recursion limit prevents a crash.
 
 A second custom keyword, `ownKeywords`, checks in Python the keywords that the library cannot handle
-(`_PYTHON_KEYWORDS`). `format` is an annotation, as the specification says.
+(`_KEYWORDS_CHECKED_IN_PYTHON`). `format` is an annotation, as the specification says.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ from ottla.schemas.json_source import excerpt
 SECONDS: Final = 5.0
 """The processor time for one value. Each `BYTES_PER_SECOND` bytes of the value add a second."""
 BYTES_PER_SECOND: Final = 100_000
-_TREE_SIZE_MAX: Final = 4_000
+_KEYWORDS_PER_SUBTREE_MAX: Final = 4_000
 """The most keywords and keyword entries in one tree. Only the root of a tree may exceed this."""
 _TREE_DEPTH_MAX: Final = 8
-_PYTHON_KEYWORDS: Final = frozenset(
+_KEYWORDS_CHECKED_IN_PYTHON: Final = frozenset(
     {
         # The library rejects some patterns that ECMA-262 allows. It also reports a value as invalid
         # if matching a pattern takes too long.
@@ -59,7 +59,7 @@ _ITERATING_KEYWORDS: Final = ("items", "contains", "additionalProperties")
 _Path = tuple[str | int, ...]
 
 
-class _Fault(NamedTuple):
+class _SchemaViolation(NamedTuple):
     path: _Path
     reason: str
 
@@ -79,13 +79,13 @@ class Validator:
 
     def validate(self, value: Any, size_bytes: int, seconds: float | None = None) -> None:
         """Raise InvalidValue if the value violates the schema, or Undecided after `seconds`."""
-        check = _Check(self, Deadline(seconds or SECONDS + size_bytes / BYTES_PER_SECOND))
+        check = _ValueValidation(self, Deadline(seconds or SECONDS + size_bytes / BYTES_PER_SECOND))
         token = _current_check.set(check)
         fault = None
         try:
             if not check.fits(self._root, value):
                 # This general fault is reported if `explain` runs out of time.
-                fault = _Fault((), "the value breaks the schema")
+                fault = _SchemaViolation((), "the value breaks the schema")
                 fault = check.explain(self._root, value)
         except TimeoutError:
             if fault is None:
@@ -109,8 +109,13 @@ class Validator:
         """Return the library's validator for `root` and at most `depth` levels below it."""
         if (compiled := self._trees.get((root, depth))) is None:
             compiled = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
-                root if isinstance(root, bool) else self._build_tree(root, depth, [_TREE_SIZE_MAX]),
-                keywords={"nextTree": _SubtreeValidationKeyword, "ownKeywords": _PythonKeywords},
+                root
+                if isinstance(root, bool)
+                else self._build_tree(root, depth, [_KEYWORDS_PER_SUBTREE_MAX]),
+                keywords={
+                    "nextTree": _SubtreeValidationKeyword,
+                    "ownKeywords": _PythonKeywordValidator,
+                },
                 offline=True,
             )
         return compiled
@@ -138,7 +143,7 @@ class Validator:
         self.nodes[id(node)] = node
         tree: dict[str, Any] = {}
         for key, part in node.items():
-            if key in _PYTHON_KEYWORDS or (
+            if key in _KEYWORDS_CHECKED_IN_PYTHON or (
                 key == "additionalProperties" and "patternProperties" in node
             ):
                 tree["ownKeywords"] = id(node)
@@ -154,7 +159,7 @@ class Validator:
 
 
 @dataclass(slots=True)
-class _Check:
+class _ValueValidation:
     """The check of one value."""
 
     validator: Validator
@@ -174,28 +179,28 @@ class _Check:
             raise self.interruption
         return is_valid
 
-    def explain(self, schema: Subschema, value: Any, path: _Path = ()) -> _Fault:
+    def explain(self, schema: Subschema, value: Any, path: _Path = ()) -> _SchemaViolation:
         """Return the first fault of a value that does not fit."""
         self.deadline.check()
         if isinstance(schema, bool):
-            return _Fault(path, "the schema allows no value here")
+            return _SchemaViolation(path, "the schema allows no value here")
         if branches := schema.get("anyOf") or schema.get("oneOf"):
             return self._closest_branch_fault(branches, value, path)
         if custom_fault := next(self.python_keyword_faults(schema, value), None):
             # A string is the reason. A tuple has a member's key and the schema that the member
             # violates.
             if isinstance(custom_fault, str):
-                return _Fault(path, custom_fault)
+                return _SchemaViolation(path, custom_fault)
             return self.explain(custom_fault[1], value[custom_fault[0]], (*path, custom_fault[0]))
         if "not" in schema and self.fits(schema["not"], value):
-            return _Fault(path, f'{excerpt(value)} fits the schema of "not"')
+            return _SchemaViolation(path, f'{excerpt(value)} fits the schema of "not"')
         try:
             self.validator.tree(schema, 0).validate(value)
         except jsonschema_rs.ValidationError as error:
             if self.interruption:
                 raise self.interruption from None
             if not isinstance(error.__cause__, _Mismatch):
-                return _Fault((*path, *error.instance_path), error.message)
+                return _SchemaViolation((*path, *error.instance_path), error.message)
             node, member = error.__cause__.args
             if member is not value:
                 # Find the member's key by identity. The library's error path is unreliable: it
@@ -207,12 +212,14 @@ class _Check:
             return self.explain(node, member, path)
         except ValueError:  # the library does not copy a deep value into its error
             pass
-        return _Fault(path, f"{excerpt(value)} breaks the schema")
+        return _SchemaViolation(path, f"{excerpt(value)} breaks the schema")
 
-    def _closest_branch_fault(self, branches: list[Subschema], value: Any, path: _Path) -> _Fault:
+    def _closest_branch_fault(
+        self, branches: list[Subschema], value: Any, path: _Path
+    ) -> _SchemaViolation:
         """Return the fault in the alternative that the value was probably meant for."""
         if any(self.fits(branch, value) for branch in branches):
-            return _Fault(path, f'{excerpt(value)} fits several alternatives of "oneOf"')
+            return _SchemaViolation(path, f'{excerpt(value)} fits several alternatives of "oneOf"')
         faults = {
             self.explain(branch, value, path)
             for branch in branches
@@ -221,7 +228,9 @@ class _Check:
         ranked = sorted(faults, key=lambda fault: -len(fault.path))
         if len(ranked) == 1 or (ranked and len(ranked[0].path) > len(ranked[1].path)):
             return ranked[0]
-        return _Fault(path, f"{excerpt(value)} fits none of the {len(branches)} alternatives")
+        return _SchemaViolation(
+            path, f"{excerpt(value)} fits none of the {len(branches)} alternatives"
+        )
 
     def _matches_discriminators(self, schema: Subschema, value: Any) -> bool:
         """Return whether the value matches the schema's constant properties, such as a fixed
@@ -241,7 +250,7 @@ class _Check:
     def python_keyword_faults(
         self, node: Node, value: Any
     ) -> Iterator[str | tuple[str | int, Subschema]]:
-        """Yield the faults of a value under `_PYTHON_KEYWORDS`.
+        """Yield the faults of a value under `_KEYWORDS_CHECKED_IN_PYTHON`.
 
         Each fault is a reason, or the key of a member with the schema that this member violates.
         """
@@ -310,7 +319,7 @@ class _Check:
         return self.validator.patterns.matches(pattern, text, self.deadline)
 
 
-_current_check: ContextVar[_Check] = ContextVar("check")
+_current_check: ContextVar[_ValueValidation] = ContextVar("check")
 
 
 class _Mismatch(Exception):
@@ -335,14 +344,14 @@ class _SubtreeValidationKeyword:
             check.interruption = error
         raise _Mismatch(self._node, instance)
 
-    def _is_valid(self, check: _Check, value: Any) -> bool:
+    def _is_valid(self, check: _ValueValidation, value: Any) -> bool:
         return check.fits(self._node, value)
 
 
-class _PythonKeywords(_SubtreeValidationKeyword):
-    """The custom keyword `ownKeywords`, which checks a node's `_PYTHON_KEYWORDS`."""
+class _PythonKeywordValidator(_SubtreeValidationKeyword):
+    """The custom keyword `ownKeywords`, which checks a node's `_KEYWORDS_CHECKED_IN_PYTHON`."""
 
-    def _is_valid(self, check: _Check, value: Any) -> bool:
+    def _is_valid(self, check: _ValueValidation, value: Any) -> bool:
         return not any(check.python_keyword_faults(self._node, value))
 
 

@@ -41,7 +41,7 @@ _PROTOC_ARGUMENTS: Final = (
     "--experimental_editions",  # edition 2024 in protoc 31
     FILE_NAME,
 )
-_WARNING: Final = re.compile(r"\S* warning: |WARNING: |W\d{4} ")
+_PROTOC_WARNING_PATTERN: Final = re.compile(r"\S* warning: |WARNING: |W\d{4} ")
 _ERRORS_MAX: Final = 100
 """The most errors that are read. protoc continues after an error, and may take long to report all
 errors.
@@ -80,7 +80,7 @@ def _format_error(error: str) -> str:
     return error[:300].rstrip(".").replace(FILE_NAME, "this schema")
 
 
-class _Worker:
+class _ProtocProcess:
     """The child process. It compiles one file at a time."""
 
     def __init__(self) -> None:
@@ -119,7 +119,7 @@ class _Worker:
                     started = line == "started"
                 elif complete := line in ("exit 0", "exit 1"):
                     return [] if line == "exit 0" else errors or ["the schema is not valid"]
-                elif not _WARNING.match(line):
+                elif not _PROTOC_WARNING_PATTERN.match(line):
                     errors.append(line)
                     if len(errors) == _ERRORS_MAX:
                         return errors
@@ -156,6 +156,6 @@ class _Worker:
         )
 
 
-_worker: Final = _Worker()
+_worker: Final = _ProtocProcess()
 atexit.register(_worker.stop)
 after_fork_in_child(_worker.forget)

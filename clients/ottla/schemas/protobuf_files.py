@@ -34,8 +34,8 @@ REPAIRS_MAX: Final = 50
 """The most repairs for a schema with all its references. Each repair costs a compilation."""
 _CACHED_CHARACTERS_MAX: Final = 20_000
 
-_BASE64: Final = re.compile(r"[A-Za-z0-9+/\r\n]++={0,2}")
-_TOKEN: Final = re.compile(
+_BASE64_PATTERN: Final = re.compile(r"[A-Za-z0-9+/\r\n]++={0,2}")
+_TOKEN_PATTERN: Final = re.compile(
     r"""//[^\n]*+ | /\*.*?(?:\*/|\Z)
     | (?P<string> "(?:[^"\\\n]|\\.)*+"? | '(?:[^'\\\n]|\\.)*+'? )
     | (?P<entry> option\s++map_entry\s*+=\s*+true )
@@ -174,7 +174,7 @@ def _add_to_pool(pool: DescriptorPool, descriptor: bytes) -> None:
 
 
 def _from_base64(text: str) -> FileDescriptorProto | None:
-    if not _BASE64.fullmatch(text.strip()):
+    if not _BASE64_PATTERN.fullmatch(text.strip()):
         return None
     try:
         file = FileDescriptorProto.FromString(base64.b64decode(text))
@@ -191,7 +191,7 @@ def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
     import_names, pieces = [], []
     depth = copied_end = 0
     importing = uses_meta = False
-    for token in _TOKEN.finditer(text):
+    for token in _TOKEN_PATTERN.finditer(text):
         match token.lastgroup:
             case "word" if len(token[0]) > NAME_CHARACTERS_MAX:
                 raise InvalidSchema(

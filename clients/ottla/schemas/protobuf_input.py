@@ -33,7 +33,7 @@ _STRING_FORMATS: Final = {
     "google.protobuf.FieldMask": (r".*", "id,customer.firstName"),
 }
 """The pattern and an example of each message whose JSON is a string."""
-_BASE64: Final = re.compile(r"[-_+/A-Za-z0-9\r\n]*+=*\s*")
+_BASE64_PATTERN: Final = re.compile(r"[-_+/A-Za-z0-9\r\n]*+=*\s*")
 
 FindType = Callable[[str], Descriptor]
 """A function that returns the message type for the "@type" of an Any."""
@@ -123,7 +123,7 @@ def _prepare_single_value(value: Any, field: Any, path: str, find: FindType) -> 
         case FieldDescriptor.TYPE_STRING | FieldDescriptor.TYPE_BOOL:
             return value
         case FieldDescriptor.TYPE_BYTES:
-            if not isinstance(value, str) or not _BASE64.fullmatch(value):
+            if not isinstance(value, str) or not _BASE64_PATTERN.fullmatch(value):
                 raise InvalidValue(f"{path}: expected bytes in base64, not {excerpt(value)}")
             return value
         case FieldDescriptor.TYPE_FLOAT:

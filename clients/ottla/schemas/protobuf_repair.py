@@ -13,14 +13,14 @@ from typing import Final
 from ottla.schemas.protobuf_well_known import file_of
 
 # Before Python 3.11.5, `(?:…)++` loses its position after a look-behind. `(?>…)++` keeps it.
-_TOKEN: Final = re.compile(
+_TOKEN_PATTERN: Final = re.compile(
     r"""//[^\n]*+ | /\*.*?(?:\*/|\Z)
     | ( "(?:[^"\\\n]|\\.)*+"? | '(?:[^'\\\n]|\\.)*+'? | (?>[\w.]|(?<=\d[eE])[-+])++ | \S )""",
     re.S | re.X,
 )
-_UNKNOWN_OPTION: Final = re.compile(r'Option "([^"]+)" (?:unknown|is resolved to)')
-_UNKNOWN_TYPE: Final = re.compile(r'"([\w.]+)" (?:is not defined|seems to be defined)')
-_UNKNOWN_IMPORT: Final = re.compile(r"the import '([^']+)' is not among")
+_UNKNOWN_OPTION_PATTERN: Final = re.compile(r'Option "([^"]+)" (?:unknown|is resolved to)')
+_UNKNOWN_TYPE_PATTERN: Final = re.compile(r'"([\w.]+)" (?:is not defined|seems to be defined)')
+_UNKNOWN_IMPORT_PATTERN: Final = re.compile(r"the import '([^']+)' is not among")
 _OPTION_NAME_TOKENS_MAX: Final = 32
 
 
@@ -32,18 +32,18 @@ def compact(text: str) -> str:
 def repair(text: str, error: str) -> str | None:
     """Return the text without the faults that `error` names, or None if none can be repaired."""
     tokens = _tokenize(text)
-    kept = [*_without_options(tokens, _UNKNOWN_OPTION.findall(error))]
+    kept = [*_without_options(tokens, _UNKNOWN_OPTION_PATTERN.findall(error))]
     repaired = " ".join(kept)
-    for name in _UNKNOWN_IMPORT.findall(error):
+    for name in _UNKNOWN_IMPORT_PATTERN.findall(error):
         repaired = re.sub(rf"""\bimport (?:\w+ )?["']{re.escape(name)}["'] ;""", "", repaired)
-    for file in map(file_of, _UNKNOWN_TYPE.findall(error)):
+    for file in map(file_of, _UNKNOWN_TYPE_PATTERN.findall(error)):
         if file and file not in repaired:
             repaired += f' import "{file}" ;'
     return None if repaired == " ".join(tokens) else repaired
 
 
 def _tokenize(text: str) -> list[str]:
-    return [token for token in _TOKEN.findall(text) if token]
+    return [token for token in _TOKEN_PATTERN.findall(text) if token]
 
 
 def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:

@@ -32,7 +32,7 @@ from ottla.schemas.formats import InvalidSchema
 _FIELD_NUMBER_MAX: Final = 2**29 - 1
 _ENUM_NUMBER_MAX: Final = 2**31 - 1
 _VISIBILITY: Final = ("", "local ", "export ")
-_Types = dict[str, DescriptorProto]
+_MessagesByFullName = dict[str, DescriptorProto]
 """The messages that one scope declares, by their full names with a leading dot."""
 
 
@@ -162,7 +162,7 @@ class _Printer:
             head or f"{_VISIBILITY[message.visibility]}message {message.name}", body
         )
 
-    def _field_lines(self, field: Field, inline: _Types) -> list[str]:
+    def _field_lines(self, field: Field, inline: _MessagesByFullName) -> list[str]:
         options = self._format_options(field.options)
         default_json_name = re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name)
         if field.HasField("json_name") and field.json_name != default_json_name:

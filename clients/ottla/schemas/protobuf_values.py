@@ -37,7 +37,7 @@ DECODED_FIELDS_MAX: Final = 1_000_000
 The payload's size is no bound: an empty message takes two bytes, but its JSON may have thousands of
 fields with default values.
 """
-_INDEXES_MAX: Final = 32
+_MESSAGE_INDEXES_MAX: Final = 32
 _ANY_TYPE: Final = "google.protobuf.Any"
 _JSON_ERRORS: Final = (json_format.Error, DecodeError, ArithmeticError, TypeError, ValueError)
 
@@ -72,7 +72,7 @@ class ProtobufValues:
         try:
             value = prepare_message(value, kind, kind.name, self._any_types.FindMessageTypeByName)
             json_format.ParseDict(value, message, descriptor_pool=self._any_types.as_pool())
-            if self._has_any:
+            if self._uses_any_type:
                 self._unwrap_any_of_unknown_type(message)
             data = message.SerializeToString()
         except (*_JSON_ERRORS, EncodeError, AttributeError, LookupError, RecursionError) as error:
@@ -89,7 +89,10 @@ class ProtobufValues:
         """
         message = self._parse_payload(payload)
         try:
-            if self._has_any or len(payload) * self._fields_per_message_max > DECODED_FIELDS_MAX:
+            if (
+                self._uses_any_type
+                or len(payload) * self._fields_per_message_max > DECODED_FIELDS_MAX
+            ):
                 self._prepare_for_json(message, [DECODED_FIELDS_MAX])
             value = json_format.MessageToDict(
                 message,
@@ -118,7 +121,7 @@ class ProtobufValues:
 
     def _parse_payload(self, payload: bytes) -> Message:
         count, position = _read_varint(payload, 0)
-        if count > _INDEXES_MAX:
+        if count > _MESSAGE_INDEXES_MAX:
             raise InvalidValue("the record does not start with valid message indexes")
         indexes = []
         for _ in range(count):
@@ -174,7 +177,7 @@ class ProtobufValues:
         ]
 
     @cached_property
-    def _has_any(self) -> bool:
+    def _uses_any_type(self) -> bool:
         return any(message.full_name == _ANY_TYPE for message in self._all_messages)
 
     @cached_property

@@ -31,7 +31,7 @@ DEFAULT_CONTEXT: Final = "."
 ALL_CONTEXTS: Final = ":.__GLOBAL:"
 """Confluent's name for the settings that apply if nothing else is set."""
 LAST_ID_KEY: Final = b'{"keytype":"NOOP","magic":0}'
-_EMPTY_VALUES: Final = (b"", b"null", b'""', b"{}")
+_TOMBSTONE_VALUES: Final = (b"", b"null", b'""', b"{}")
 """The values that remove an entry. Karapace writes an empty value instead of a null."""
 
 
@@ -102,7 +102,9 @@ def parse_record(key: bytes | None, value: bytes | None) -> Change:
     version = _number_field(key_fields, "version") if keytype == "SCHEMA" else None
     if subject is None and keytype in ("SCHEMA", "DELETE_SUBJECT"):
         raise InvalidRecord("the key lacks 'subject'")
-    body = None if value is None or value in _EMPTY_VALUES else _parse_json_object(value, "value")
+    body = (
+        None if value is None or value in _TOMBSTONE_VALUES else _parse_json_object(value, "value")
+    )
     return Change(keytype, subject, version, body)
 
 
@@ -292,7 +294,7 @@ class RegistryState:
         """Return the records that register a version."""
         content = version.content
         references = [reference._asdict() for reference in content.references]
-        if references and not _has_full_names(version.guid, content):
+        if references and not _has_qualified_references(version.guid, content):
             references = references_of(version)
         value = {
             "subject": version.subject,
@@ -462,14 +464,14 @@ def _parse_version(subject: str, number: int, value: dict[str, Any]) -> Version:
         reference._replace(subject=full_name(reference.subject, subject))
         for reference in references
     )
-    if qualified != references and not _has_full_names(value.get("guid"), content):
+    if qualified != references and not _has_qualified_references(value.get("guid"), content):
         content = replace(content, references=qualified)
     deleted = bool(_typed_field(value, "deleted", bool | None))
     timestamp_ms = _typed_field(value, "ts", int | None)
     return Version(subject, number, value["id"], guid, content, deleted, timestamp_ms)
 
 
-def _has_full_names(guid: str | None, stored: Content) -> bool:
+def _has_qualified_references(guid: str | None, stored: Content) -> bool:
     """Return whether Ottla stored the references, which then have full names.
 
     Confluent's references are relative to the schema's context. The GUID shows which registry
@@ -503,11 +505,11 @@ def _record_key(keytype: str, subject: str | None, version: int | None) -> bytes
     return _json_bytes({"keytype": keytype, "subject": subject, **rest})
 
 
-_ENCODE: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_ENCODE_JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def _json_bytes(value: object) -> bytes:
-    return _ENCODE(value).encode(errors="backslashreplace")  # half a surrogate pair as \udXXX
+    return _ENCODE_JSON(value).encode(errors="backslashreplace")  # half a surrogate pair as \udXXX
 
 
 def _parse_json_object(text: bytes, what: str) -> dict[str, Any]:

@@ -113,7 +113,7 @@ class HelperClient(Admin):
         with consumer:
             consumer.assign({partition: offsets.start for partition, offsets in ranges.items()})
             last_record_ms = CLOCK.now_ms()
-            while not _has_reached_ends(ranges, consumer.positions()):
+            while not _has_reached_end_offsets(ranges, consumer.positions()):
                 for record in consumer.poll(POLL_SECONDS):
                     if record.offset in ranges[record.topic, record.partition]:
                         yield record
@@ -149,7 +149,9 @@ class HelperClient(Admin):
         (delivery,) = deliveries
         error = delivery.error
         if isinstance(error, ProtocolError) and error.code is ErrorCode.INVALID_TIMESTAMP:
-            raise ProtocolError(error.code, _explain_timestamp(topic, timestamp_ms)) from error
+            raise ProtocolError(
+                error.code, _explain_rejected_timestamp(topic, timestamp_ms)
+            ) from error
         if error is not None:
             raise error
         offset = delivery.offset or 0
@@ -201,7 +203,7 @@ class HelperClient(Admin):
         return self._decoders[topic]
 
 
-def _has_reached_ends(
+def _has_reached_end_offsets(
     ranges: Mapping[TopicPartition, range], positions: Mapping[TopicPartition, int]
 ) -> bool:
     return all(positions.get(key, 0) >= offsets.stop for key, offsets in ranges.items())
@@ -215,7 +217,7 @@ def _decoded_content(shown: Shown) -> Any:
     return json.loads(getattr(shown.source, "plain", shown.source))
 
 
-def _explain_timestamp(topic: str, timestamp_ms: int) -> str:
+def _explain_rejected_timestamp(topic: str, timestamp_ms: int) -> str:
     moment = datetime.fromtimestamp(timestamp_ms / 1000, UTC)
     return (
         f"the record has the time of this test, {moment:%Y-%m-%d %H:%M} UTC, which is too far from "

@@ -16,7 +16,7 @@ from ottla.tools.local.plan import ClusterPlan, NodePlan
 from ottla.tools.local.ports import claim_ports, port_is_free
 
 PORT_MAX: Final = 65_535
-_PORT_OPTIONS: Final = "ottla_port in pytest's settings, Cluster(port=) or --port"
+_PORT_OPTIONS_HINT: Final = "ottla_port in pytest's settings, Cluster(port=) or --port"
 
 
 class FixedPorts:
@@ -67,7 +67,7 @@ def check_listeners(plan: ClusterPlan) -> None:
         if f":{node.client_port}" not in str(plan.node_settings(node, Path())["listeners"]):
             raise ConfigError(
                 f"the setting 'listeners' lacks the port of node {node.node_id}; to fix the port "
-                f"of a test cluster, use {_PORT_OPTIONS}"
+                f"of a test cluster, use {_PORT_OPTIONS_HINT}"
             )
 
 

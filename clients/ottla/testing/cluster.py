@@ -268,7 +268,7 @@ class Cluster(Faults, Helpers):
     def resume(self, node_id: int) -> None:
         """Resume a paused node with SIGCONT."""
         self._control.resume(node_id)
-        self._note_interrupted({node_id})
+        self._record_interrupted_nodes({node_id})
         self._time.age_logs()
 
     def start(self, node_id: int, *, wait: bool = True) -> None:
@@ -564,7 +564,7 @@ class Cluster(Faults, Helpers):
                 return
             except (ConfigError, OttlaError):
                 # Another program may take a free port before the node binds it.
-                if attempt == _START_TRIES_MAX or not self._local.has_taken_port():
+                if attempt == _START_TRIES_MAX or not self._local.has_port_conflict():
                     raise
                 self._local.kill_all()
                 self._local.delete()

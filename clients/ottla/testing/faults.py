@@ -162,7 +162,7 @@ class Faults:
             )
         sides = [sorted(side), sorted(other_side)]
         undo, _ = self.__add_fault("partitions", sides=sides, ports=ports)
-        self._note_interrupted(self._nodes_without_quorum())
+        self._record_interrupted_nodes(self._nodes_without_quorum())
         return Fault(f"partition between {sides[0]} and {sides[1]}", undo)
 
     def heal(self) -> None:
@@ -255,7 +255,7 @@ class Faults:
     def __check_node_ids(self, nodes: int | Iterable[int]) -> set[int]:
         return set(map(self.__check_node_id, nodes if isinstance(nodes, Iterable) else [nodes]))
 
-    def _note_interrupted(self, node_ids: set[int]) -> None:
+    def _record_interrupted_nodes(self, node_ids: set[int]) -> None:
         """Record that these nodes were paused or cut off, so their metadata may be outdated."""
         earlier = [node_id for node_id in self._interrupted_nodes if node_id not in node_ids]
         self._interrupted_nodes = earlier + sorted(node_ids)

@@ -63,7 +63,7 @@ class AssignmentWatcher:
         if group != before:
             self._stable_since_ms = CLOCK.now_ms()
         has_waited = CLOCK.now_ms() - self._stable_since_ms > FIRST_FETCH_MS_MAX
-        if not has_waited and not self._has_positions(access, group):
+        if not has_waited and not self._have_members_fetched(access, group):
             raise NotYet(f"the members of group {group.group_id!r} do not fetch their partitions")
 
     def _check_assigned(self, access: HelperClient, group: GroupDescription) -> None:
@@ -80,7 +80,7 @@ class AssignmentWatcher:
             if not topic_partitions or not partitions.issuperset(topic_partitions):
                 raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS_ADVICE}")
 
-    def _has_positions(self, access: HelperClient, group: GroupDescription) -> bool:
+    def _have_members_fetched(self, access: HelperClient, group: GroupDescription) -> bool:
         if group.type == "share":
             return assigned_partitions(group) <= finished_offsets(access, group).keys()
         # A fetch request contains a client id but no group id, and members of different groups can
@@ -116,7 +116,8 @@ class RunningConsumers:
     def note(self, access: HelperClient) -> None:
         """Record which consumers are fetching. Call this method before the reset."""
         self._fetches = (
-            _read_fetches(self._control, _CONSUMER_IDLE_AFTER_MS).keys() - self._unresumed_fetches
+            _count_observed_fetches(self._control, _CONSUMER_IDLE_AFTER_MS).keys()
+            - self._unresumed_fetches
         )
         self._groups = []
         if self._fetches:
@@ -176,10 +177,12 @@ def check_fetched(access: HelperClient, topic: str, consumers: int, since_ms: in
 
 def fetches_since(access: HelperClient, since_ms: int) -> Counter[tuple[str, TopicPartition]]:
     """Return how many consumers have fetched since `since_ms`, by client id and partition."""
-    return _read_fetches(access.control, CLOCK.now_ms() - since_ms)
+    return _count_observed_fetches(access.control, CLOCK.now_ms() - since_ms)
 
 
-def _read_fetches(control: Control, age_ms_max: int) -> Counter[tuple[str, TopicPartition]]:
+def _count_observed_fetches(
+    control: Control, age_ms_max: int
+) -> Counter[tuple[str, TopicPartition]]:
     results = control.call_all("recent_fetches", age_ms_max=age_ms_max)
     return Counter(
         (client_id, (topic, index))

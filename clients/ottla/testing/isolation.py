@@ -29,7 +29,7 @@ from ottla.tools.local.control import Control
 
 COMMIT_SECONDS_MAX: Final = 10.0
 """How long to wait for a commit, which is twice the default of auto.commit.interval.ms."""
-_PASSES_MAX: Final = 5
+_CLEAN_UP_PASSES_MAX: Final = 5
 """The most passes of one clean-up.
 
 A service that processes a record may write another record for the next service, so the clean-up
@@ -106,7 +106,7 @@ class Cleaner:
         written: dict[TopicPartition, range] = {}
         unfinished: set[TopicPartition] = set()
         subscribed: set[str] = set()
-        for _ in range(_PASSES_MAX):
+        for _ in range(_CLEAN_UP_PASSES_MAX):
             if (latest := began.written_since(control)) == written:
                 break
             written = latest
@@ -117,7 +117,7 @@ class Cleaner:
                     continue
                 if self._stuck_group_offsets.get(group.group_id) == finished_offsets(access, group):
                     unfinished |= assigned_partitions(group)
-                elif warning := self._wait_finished(access, group, began):
+                elif warning := self._wait_for_group_to_finish(access, group, began):
                     unfinished |= assigned_partitions(group)
                     yield warning
         if not written:
@@ -144,7 +144,7 @@ class Cleaner:
             access, {key: remaining_ranges[key] for key in remaining_ranges.keys() - unfinished}
         )
 
-    def _wait_finished(
+    def _wait_for_group_to_finish(
         self, access: HelperClient, group: GroupDescription, began: EndOffsetSnapshot
     ) -> str | None:
         """Wait until the group has finished the test's records.

@@ -43,7 +43,7 @@ SECONDS_MAX: Final = 60.0
 """How long `clear` keeps retrying before the reset fails."""
 _RETRY_SECONDS: Final = 0.05
 _LOG_AGEING_ROUNDS_MAX = 30
-_IDLE_ROUNDS_MAX = 8
+_IDLE_COMPACTION_ROUNDS_MAX = 8
 """`age_logs` stops after this many rounds in which no log was compacted.
 
 Replicas need a few messages to agree that a tombstone may be removed. If a replica is offline, they
@@ -88,7 +88,7 @@ class ClusterTime:
             # for other replicas.
             results = [*filter(None, self._control.call_all("age_logs").values())]
             idle_rounds = 0 if any(compacted for compacted, _ in results) else idle_rounds + 1
-            if idle_rounds == _IDLE_ROUNDS_MAX or not any(waits for _, waits in results):
+            if idle_rounds == _IDLE_COMPACTION_ROUNDS_MAX or not any(waits for _, waits in results):
                 return
             sleep(0.02)
 

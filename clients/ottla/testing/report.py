@@ -29,10 +29,12 @@ TOPICS_MAX: Final = 10
 GROUPS_MAX: Final = 50
 WARNINGS_MAX: Final = 10
 """The most warnings that are shown for each node."""
-_TAIL_OFFSETS: Final = 50
+_LAST_OFFSETS_TO_READ: Final = 50
 """How many offsets are read from the end of each partition."""
 _LOG_BYTES_MAX: Final = 1 << 20
-_WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I)
+_WARNING_LINE_PATTERN: Final = re.compile(
+    r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I
+)
 
 
 def describe_activity(
@@ -61,7 +63,7 @@ def logged_warnings(file: Path, start: int) -> list[str]:
         is_rotated = size < start
         log.seek(max(0 if is_rotated else start, size - _LOG_BYTES_MAX))
         text = log.read(_LOG_BYTES_MAX).decode(errors="replace")
-    lines = [line for line in text.splitlines() if _WARNING.match(line)]
+    lines = [line for line in text.splitlines() if _WARNING_LINE_PATTERN.match(line)]
     return [line if line.isprintable() else repr(line) for line in lines[-WARNINGS_MAX:]]
 
 
@@ -74,7 +76,10 @@ def _describe_records(
     for topic in topics[:TOPICS_MAX]:
         partitions = [key for key in access.partitions([topic]) if key in written]
         ends = access.last_stable_offsets(partitions)
-        tails = {key: range(written[key].start, end)[-_TAIL_OFFSETS:] for key, end in ends.items()}
+        tails = {
+            key: range(written[key].start, end)[-_LAST_OFFSETS_TO_READ:]
+            for key, end in ends.items()
+        }
         yield f"The last records of topic {topic!r} in this test:"
         yield from list_records(access.decode(access.read(tails)))
         if any(end < written[key].stop for key, end in ends.items()):
@@ -107,7 +112,7 @@ def _describe_groups(access: HelperClient, starts: Mapping[TopicPartition, int])
         group = describe_group(access, listing.group_id)
         lags: Counter[str] = Counter()
         for (topic, index), offsets in backlog(access, group, starts).items():
-            tail = offsets[-_TAIL_OFFSETS:]
+            tail = offsets[-_LAST_OFFSETS_TO_READ:]
             unreadable_count = len(tail) - len(list(access.read({(topic, index): tail})))
             lags[topic] += len(offsets) - unreadable_count
         lag = ", ".join(f"lag {count} on {topic!r}" for topic, count in sorted(lags.items()))

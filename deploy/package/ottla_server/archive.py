@@ -21,7 +21,7 @@ from storage.archive.stores import open_store  # noqa: E402
 
 if TYPE_CHECKING:
     from ottla.protocol.calls.backup import RestorePlan, RestorePoint, RestoreRequest
-    from storage.archive.kafka.converting import Conversion
+    from storage.archive.kafka.converting import ConversionResult
 
 OnProgress = Callable[[int, int], None]
 
@@ -32,7 +32,7 @@ def list_points(url: str, cluster_id: str | None) -> list[RestorePoint]:
 
 def verify(
     url: str, cluster_id: str | None, point: str | None, on_progress: OnProgress
-) -> verifying.Verification:
+) -> verifying.VerificationResult:
     return asyncio.run(
         verifying.verify(
             open_store(url), cluster_id=cluster_id, point=point, on_progress=on_progress
@@ -50,12 +50,16 @@ def plan(url: str, request: RestoreRequest, broker_count: int) -> RestorePlan:
     return asyncio.run(preview(open_store(url), request, broker_count))
 
 
-def convert(directories: Sequence[Path], url: str | None, on_progress: OnProgress) -> Conversion:
+def convert(
+    directories: Sequence[Path], url: str | None, on_progress: OnProgress
+) -> ConversionResult:
     """Convert Kafka's directories into an archive. Without a URL, only read and check them."""
     from broker.archive.restore import from_kafka
 
     store = _DiscardingStore() if url is None else open_store(url)
-    return asyncio.run(from_kafka.convert(directories, store, on_progress=on_progress))
+    return asyncio.run(
+        from_kafka.write_point_from_kafka(directories, store, on_progress=on_progress)
+    )
 
 
 class _DiscardingStore:

@@ -10,7 +10,7 @@ The conversion reads with blocking calls, so it runs in the command's process an
 Memory holds two objects of the archive, the list of extents, the committed offsets, and the
 transactional ids of one partition.
 
-An `ExtentScanner` describes batches as extents, and a `Packer` stores their bytes in objects.
+An `ExtentScanner` describes batches as extents, and a `ObjectPacker` stores their bytes in objects.
 """
 
 from __future__ import annotations
@@ -47,12 +47,18 @@ from storage.archive.kafka.directories import (
     PartitionKey,
     Unconvertible,
     read_directories,
-    refuse_in_use,
+    refuse_locked_directory,
 )
 from storage.archive.kafka.inventory import KafkaInventory, KafkaTopic, format_names
 from storage.archive.kafka.metadata import Metadata
 from storage.archive.kafka.replicas import Batch, PartitionSource
-from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, Packer, move_to_pages, put
+from storage.archive.packing import (
+    EXTENT_BYTES_MAX,
+    ExtentScanner,
+    ObjectPacker,
+    move_extents_to_pages,
+    put,
+)
 from storage.archive.store import Store
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition, Topic
 
@@ -61,7 +67,7 @@ _PROGRESS_INTERVAL_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Conversion:
+class ConversionResult:
     """The result of converting Kafka's directories into a restore point."""
 
     cluster_id: str
@@ -81,7 +87,7 @@ async def write_restore_point(
     timestamp_ms: int,
     encode_settings: Callable[[Metadata, list[str]], bytes],
     on_progress: Callable[[int, int], None] | None = None,
-) -> Conversion:
+) -> ConversionResult:
     """Write the Kafka directories `paths` to `store` as a restore point. Raises ArchiveError.
 
     `on_progress` receives the bytes read so far, and the total. `encode_settings` returns the
@@ -98,7 +104,7 @@ async def write_restore_point(
         )
         notes = ["Kafka's server.properties, with its defaults for topics such as the retention."]
         inventory = KafkaInventory(directories, notes)
-        packer = Packer(
+        packer = ObjectPacker(
             store, lambda: layout.data_key(cluster_id, manifest.generation, secrets.token_hex(8))
         )
         try:
@@ -113,7 +119,7 @@ async def write_restore_point(
         finally:
             packer.close()
         for directory in directories:
-            refuse_in_use(directory.path)
+            refuse_locked_directory(directory.path)
     except OSError as error:
         raise Unconvertible(f"Kafka's directories cannot be read: {error}") from error
     key = await _publish_manifest(store, manifest)
@@ -122,7 +128,7 @@ async def write_restore_point(
     ]
     partitions = [partition for topic in topics for partition in topic.partitions]
     size = sum(extent.records_bytes for partition in partitions for extent in partition.extents)
-    return Conversion(cluster_id, key, len(topics), len(partitions), size, tuple(notes))
+    return ConversionResult(cluster_id, key, len(topics), len(partitions), size, tuple(notes))
 
 
 async def _next_generation(store: Store, cluster_id: str) -> int:
@@ -155,7 +161,7 @@ async def _publish_manifest(store: Store, manifest: Manifest) -> str:
     await put(
         store, layout.head_key(cluster_id, generation), [layout.encode(Head(manifest_key=key))]
     )
-    await put(store, layout.member_key(cluster_id), [layout.encode(member)])
+    await put(store, layout.cluster_member_key(cluster_id), [layout.encode(member)])
     return key
 
 
@@ -165,7 +171,7 @@ class _TopicWriter:
     def __init__(
         self,
         manifest: Manifest,
-        packer: Packer,
+        packer: ObjectPacker,
         notes: list[str],
         on_progress: Callable[[int, int], None] | None,
     ) -> None:
@@ -252,13 +258,14 @@ class _TopicWriter:
         partition, name = scanner.partition, replica.path.name
         batches = self._read_batches(source)
         await self._pack(
-            scanner, batches if topic.is_compacted else self._note_first_gap(source, batches)
+            scanner,
+            batches if topic.is_compacted else self._pass_batches_reporting_gap(source, batches),
         )
         if partition.end_offset < replica.tail.end_offset:
             await self._pack(scanner, [_empty_batch(replica.tail.end_offset - 1)])
-        await self._pack(scanner, self._commit_markers(replica.key, partition))
+        await self._pack(scanner, self._missing_commit_markers(replica.key, partition))
         # Store long lists of extents outside the manifest, which keeps the manifest small.
-        await move_to_pages(partition, self._packer)
+        await move_extents_to_pages(partition, self._packer)
         if partition.open_transactions:
             self._add_finding("Open transactions, which are aborted", name)
         if replica.has_old_formats:
@@ -280,7 +287,9 @@ class _TopicWriter:
             self._add_finding(what, f"{source.lost_offset_count} at the end of {name}")
         return source.replica.batches(source.start_offset, self._count_progress)
 
-    def _note_first_gap(self, source: PartitionSource, batches: Iterable[Batch]) -> Iterator[Batch]:
+    def _pass_batches_reporting_gap(
+        self, source: PartitionSource, batches: Iterable[Batch]
+    ) -> Iterator[Batch]:
         """Yield the batches unchanged, and report the first gap in their offsets. In a topic that
         is not compacted, a gap suggests that somebody removed a segment.
         """
@@ -293,7 +302,7 @@ class _TopicWriter:
             offset = header.next_offset
             yield data, header
 
-    def _commit_markers(self, key: PartitionKey, partition: Partition) -> list[Batch]:
+    def _missing_commit_markers(self, key: PartitionKey, partition: Partition) -> list[Batch]:
         """Return COMMIT markers for the open transactions that Kafka's coordinator had decided to
         commit.
         """

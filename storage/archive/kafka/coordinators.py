@@ -28,10 +28,10 @@ from storage.producers.markers import read_marker
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
-OFFSETS_PARTITIONS: Final = 50
+OFFSETS_PARTITION_COUNT: Final = 50
 
-_PREPARE_COMMIT: Final = 2
-_SHARE_GROUP_KEY: Final = 11
+_PREPARE_COMMIT_STATE: Final = 2
+_SHARE_GROUP_KEY_VERSION: Final = 11
 _RECORDS_PER_BATCH: Final = 100
 
 
@@ -73,7 +73,7 @@ class DecidedTransactions:
                     latest[record.key] = record.value
         for value in latest.values():
             state, _ = decode_versioned(TransactionLogValue, value)
-            if state.transaction_status != _PREPARE_COMMIT:
+            if state.transaction_status != _PREPARE_COMMIT_STATE:
                 continue
             for topic in state.transaction_partitions or ():
                 for index in topic.partition_ids:
@@ -113,7 +113,7 @@ class CommittedOffsets:
                     target[_OffsetKey(key.group, key.topic, key.partition)] = _OffsetRecord(
                         record.offset, record.value
                     )
-                elif record.key and peek_version(record.key) == _SHARE_GROUP_KEY:
+                elif record.key and peek_version(record.key) == _SHARE_GROUP_KEY_VERSION:
                     share_key, _ = decode_versioned(ShareGroupMetadataKey, record.key)
                     group = share_key.group_id
                     (self.share_groups.add if record.value else self.share_groups.discard)(group)
@@ -131,10 +131,10 @@ class CommittedOffsets:
         self, is_kept: Callable[[str], bool], timestamp_ms: int
     ) -> Iterator[Iterator[Batch]]:
         """Return the batches of each of Ottla's partitions, for the topics that are kept."""
-        keys: list[list[_OffsetKey]] = [[] for _ in range(OFFSETS_PARTITIONS)]
+        keys: list[list[_OffsetKey]] = [[] for _ in range(OFFSETS_PARTITION_COUNT)]
         for key in self._values:
             if is_kept(key.topic):
-                keys[coordinator_partition(key.group, OFFSETS_PARTITIONS)].append(key)
+                keys[coordinator_partition(key.group, OFFSETS_PARTITION_COUNT)].append(key)
         return (self._batches(partition_keys, timestamp_ms) for partition_keys in keys)
 
     def _batches(self, keys: list[_OffsetKey], timestamp_ms: int) -> Iterator[Batch]:

@@ -31,11 +31,11 @@ from storage.vfs import OsVfs
 
 PartitionKey: TypeAlias = tuple[str, int]
 """The name of a topic, and the index of a partition."""
-Offsets: TypeAlias = Mapping[PartitionKey, int]
+OffsetsByPartition: TypeAlias = Mapping[PartitionKey, int]
 """An offset for each topic and partition."""
 
-_CLUSTER_ID: Final = re.compile(r"(?m)^cluster\.id=(?P<id>[\w-]+)\s*$", re.ASCII)
-_NODE_ID: Final = re.compile(r"(?m)^(?:node|broker)\.id=(?P<id>\d+)\s*$", re.ASCII)
+_CLUSTER_ID_PATTERN: Final = re.compile(r"(?m)^cluster\.id=(?P<id>[\w-]+)\s*$", re.ASCII)
+_NODE_ID_PATTERN: Final = re.compile(r"(?m)^(?:node|broker)\.id=(?P<id>\d+)\s*$", re.ASCII)
 
 
 class Unconvertible(ArchiveError):
@@ -50,10 +50,10 @@ class Directory:
     cluster_id: str
     node_id: int
     stopped_cleanly: bool
-    recovery_points: Offsets
-    start_offsets: Offsets
-    high_watermarks: Offsets
-    clean_offsets: Offsets
+    recovery_points: OffsetsByPartition
+    start_offsets: OffsetsByPartition
+    high_watermarks: OffsetsByPartition
+    clean_offsets: OffsetsByPartition
 
 
 def read_directories(paths: Iterable[Path]) -> list[Directory]:
@@ -72,10 +72,10 @@ def read_directories(paths: Iterable[Path]) -> list[Directory]:
     return directories
 
 
-def refuse_in_use(path: Path) -> None:
+def refuse_locked_directory(path: Path) -> None:
     """Raise Unconvertible if a running Kafka node has locked the directory."""
     try:
-        with open(path / names.LOCK, "rb") as file:
+        with open(path / names.LOCK_FILE, "rb") as file:
             fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except FileNotFoundError:
         pass  # a clean stop removes the file
@@ -94,15 +94,15 @@ def _read_directory(path: Path) -> Directory:
         )
     if (path / names.STOP_MARK_FILE).exists():
         raise Unconvertible(f"{path} is a log directory of Ottla; give those of Kafka")
-    refuse_in_use(path)
+    refuse_locked_directory(path)
     text = meta.read_text("latin-1")
-    cluster_id, node_id = _CLUSTER_ID.search(text), _NODE_ID.search(text)
+    cluster_id, node_id = _CLUSTER_ID_PATTERN.search(text), _NODE_ID_PATTERN.search(text)
     if not cluster_id or not node_id:
         raise Unconvertible(
             f"{meta} lacks a valid cluster.id or node.id; start and stop Kafka 2.4 or later on it"
         )
 
-    def offsets(name: str) -> Offsets:
+    def offsets(name: str) -> OffsetsByPartition:
         return read_checkpoint(OsVfs(), str(path / name))
 
     return Directory(

@@ -28,11 +28,16 @@ from storage.archive.kafka.metadata import (
     TopicState,
     read_metadata,
 )
-from storage.archive.kafka.replicas import PartitionSource, Replica, choose_source, replicas_in
+from storage.archive.kafka.replicas import (
+    PartitionSource,
+    Replica,
+    choose_source_replica,
+    replicas_in,
+)
 
 SKIPPED_TOPICS: Final = frozenset({METADATA_TOPIC, "__share_group_state", "__remote_log_metadata"})
 _SCHEMAS_TOPIC: Final = "_schemas"
-_NAMES_SHOWN: Final = 10
+_NAMES_SHOWN_MAX: Final = 10
 _DROPPED_SETTING_PREFIXES: Final = (
     *("remote.", "local.retention."),
     *(LEADER_THROTTLED_REPLICAS, FOLLOWER_THROTTLED_REPLICAS),
@@ -65,7 +70,7 @@ class KafkaInventory:
         for replica in replicas_in(directories):
             replicas_by_topic.setdefault(replica.topic, []).append(replica)
         copies = replicas_by_topic.get(METADATA_TOPIC)
-        self.metadata = read_metadata(choose_source(copies).replica) if copies else None
+        self.metadata = read_metadata(choose_source_replica(copies).replica) if copies else None
         replicas_by_topic = {
             name: replicas
             for name, replicas in replicas_by_topic.items()
@@ -159,7 +164,7 @@ class KafkaInventory:
                 not complete_broker_ids or replica.directory.node_id in complete_broker_ids
                 for replica in candidates
             ):
-                sources.append(choose_source(candidates, is_tiered=is_tiered))
+                sources.append(choose_source_replica(candidates, is_tiered=is_tiered))
             else:
                 what = "an in-sync replica of " if candidates else ""
                 where = (
@@ -211,5 +216,5 @@ class KafkaInventory:
 
 
 def format_names(names: Collection[str]) -> str:
-    more = len(names) - _NAMES_SHOWN
-    return ", ".join(sorted(names)[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    more = len(names) - _NAMES_SHOWN_MAX
+    return ", ".join(sorted(names)[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -22,14 +22,14 @@ from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.protocol.wire import read_tag, read_uvarint
 from ottla.record.batch import iter_records
 from storage.archive.kafka.directories import Unconvertible
-from storage.archive.kafka.replicas import Replica, read_file
+from storage.archive.kafka.replicas import Replica, iter_file_batches
 
 METADATA_TOPIC: Final = "__cluster_metadata"
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 """The kinds of resources that have settings."""
 QuotaEntity: TypeAlias = frozenset[tuple[str, str | None]]
 
-_SNAPSHOT_NAME: Final = re.compile(r"(\d{20})-\d{10}\.checkpoint")
+_SNAPSHOT_NAME_PATTERN: Final = re.compile(r"(\d{20})-\d{10}\.checkpoint")
 _BEGIN_TRANSACTION, _END_TRANSACTION, _ABORT_TRANSACTION = 23, 24, 25
 _NO_LEADER_CHANGE: Final = -2
 
@@ -135,7 +135,7 @@ class Metadata:
             case 9:  # RemoveTopicRecord
                 self.configs.pop((TOPIC, self.topics.pop(read.fixed("16s")).name), None)
             case 10:
-                self._apply_token(read)
+                self._apply_delegation_token(read)
             case 11:  # UserScramCredentialRecord
                 user = (read.text(), ScramMechanism(read.fixed("b")))
                 self.credentials[user] = ScramCredential(
@@ -175,7 +175,7 @@ class Metadata:
         if 1 in tags and tags[1].fixed("i") != _NO_LEADER_CHANGE:
             state.leader_epoch += 1
 
-    def _apply_token(self, read: _FieldReader) -> None:
+    def _apply_delegation_token(self, read: _FieldReader) -> None:
         read.text(), read.text()  # owner, requester
         for _ in range(read.varint() - 1):  # renewers
             read.text()
@@ -219,13 +219,13 @@ def read_metadata(replica: Replica) -> Metadata:
 
 def _iter_record_values(replica: Replica) -> Iterator[bytes]:
     snapshots = sorted(
-        file for file in replica.path.iterdir() if _SNAPSHOT_NAME.fullmatch(file.name)
+        file for file in replica.path.iterdir() if _SNAPSHOT_NAME_PATTERN.fullmatch(file.name)
     )
     offset = int(snapshots[-1].name[:20]) if snapshots else 0
     if replica.first_offset > offset:
         raise DecodeError(f"no snapshot has the records before offset {replica.first_offset}")
     snapshot_batches = (
-        (data, header, 0) for file in snapshots[-1:] for data, header, _ in read_file(file)
+        (data, header, 0) for file in snapshots[-1:] for data, header, _ in iter_file_batches(file)
     )
     log_batches = ((data, header, offset) for data, header in replica.batches(offset))
     for data, header, first in chain(snapshot_batches, log_batches):

@@ -26,7 +26,7 @@ from ottla.record.batch import (
 from ottla.record.build import BatchBuilder
 from ottla.record.compression import Compression, RewriteError, decompress
 
-_MESSAGE_PREFIX: Final = struct.Struct(">qiIbb")
+_MESSAGE_PREFIX_STRUCT: Final = struct.Struct(">qiIbb")
 _MAGIC_POSITION: Final = 16
 
 
@@ -39,7 +39,7 @@ class _Message(NamedTuple):
     value: bytes | None
 
 
-def upgrade(data: bytes) -> bytearray:
+def convert_old_message_to_batch(data: bytes) -> bytearray:
     """Return a batch with the records, offsets, timestamps and codec of one old message.
 
     Raises DecodeError.
@@ -92,9 +92,9 @@ def _parse_messages(data: bytes) -> list[_Message]:
     messages = []
     position = 0
     while position < len(data):
-        offset, size, crc, magic, attributes = _MESSAGE_PREFIX.unpack_from(data, position)
+        offset, size, crc, magic, attributes = _MESSAGE_PREFIX_STRUCT.unpack_from(data, position)
         end = position + LENGTH_OVERHEAD + size
-        cursor = position + _MESSAGE_PREFIX.size
+        cursor = position + _MESSAGE_PREFIX_STRUCT.size
         if end < cursor or zlib.crc32(data[position + _MAGIC_POSITION : end]) != crc:
             raise DecodeError("a message of an old format has a wrong CRC")
         (timestamp,) = struct.unpack_from(">q", data, cursor) if magic else (-1,)

@@ -26,9 +26,9 @@ from storage.vfs import OsVfs
 
 Batch: TypeAlias = tuple[bytes | bytearray, BatchHeader]
 
-_BATCH_PREFIX: Final = struct.Struct(">qiib")
+_BATCH_PREFIX_STRUCT: Final = struct.Struct(">qiib")
 """Offset, size, leader epoch or CRC, and magic. All formats have these at the same positions."""
-_INDEX_ENTRY: Final = struct.Struct(">II")
+_INDEX_ENTRY_STRUCT: Final = struct.Struct(">II")
 _BATCH_BYTES_MAX: Final = 1 << 30
 
 
@@ -126,7 +126,7 @@ class Replica:
                 raise self._damage_error(self._segment_path(base), error) from error
 
     def _read_segment(self, base: int, position: int = 0) -> Iterator[Batch]:
-        for data, header, is_old in read_file(self._segment_path(base), position):
+        for data, header, is_old in iter_file_batches(self._segment_path(base), position):
             self.has_old_formats |= is_old
             yield data, header
 
@@ -136,10 +136,12 @@ class Replica:
         """
         try:
             with open(self._segment_path(base).with_suffix(names.INDEX_SUFFIX), "rb") as file:
-                file.seek(-_INDEX_ENTRY.size, 2)
+                file.seek(-_INDEX_ENTRY_STRUCT.size, 2)
                 position: int
-                _, position = _INDEX_ENTRY.unpack(file.read())
-            return position if next(read_file(self._segment_path(base), position), None) else 0
+                _, position = _INDEX_ENTRY_STRUCT.unpack(file.read())
+            return (
+                position if next(iter_file_batches(self._segment_path(base), position), None) else 0
+            )
         except (OSError, DecodeError):
             return 0
 
@@ -153,7 +155,7 @@ class Replica:
         )
 
 
-def read_file(
+def iter_file_batches(
     path: Path, position: int = 0
 ) -> Iterator[tuple[bytes | bytearray, BatchHeader, bool]]:
     """Yield each checked batch, its header, and whether it had an old format.
@@ -164,13 +166,15 @@ def read_file(
     with open(path, "rb", buffering=1 << 16) as file:
         file.seek(position)
         while position < end:
-            start = file.read(_BATCH_PREFIX.size)
-            _, size, _, magic = _BATCH_PREFIX.unpack(start.ljust(_BATCH_PREFIX.size, b"\0"))
+            start = file.read(_BATCH_PREFIX_STRUCT.size)
+            _, size, _, magic = _BATCH_PREFIX_STRUCT.unpack(
+                start.ljust(_BATCH_PREFIX_STRUCT.size, b"\0")
+            )
             size += LENGTH_OVERHEAD
-            if not _BATCH_PREFIX.size < size <= min(end - position, _BATCH_BYTES_MAX):
+            if not _BATCH_PREFIX_STRUCT.size < size <= min(end - position, _BATCH_BYTES_MAX):
                 raise DecodeError(f"the batch at byte {position} is incomplete")
-            raw = start + file.read(size - _BATCH_PREFIX.size)
-            data = old_formats.upgrade(raw) if magic in (0, 1) else raw
+            raw = start + file.read(size - _BATCH_PREFIX_STRUCT.size)
+            data = old_formats.convert_old_message_to_batch(raw) if magic in (0, 1) else raw
             header = read_header(data)
             if not crc_matches(data, 0, header):
                 raise DecodeError(f"the batch at byte {position} has a wrong CRC")
@@ -185,7 +189,7 @@ def replicas_in(directories: Iterable[Directory]) -> Iterator[Replica]:
     """
     for directory in directories:
         for path in sorted(directory.path.iterdir()):
-            if (key := names.parse_folder(path.name)) and path.is_dir():
+            if (key := names.parse_log_folder_name(path.name)) and path.is_dir():
                 yield Replica(directory, path, *key)
 
 
@@ -203,7 +207,9 @@ class PartitionSource:
     """
 
 
-def choose_source(replicas: Sequence[Replica], *, is_tiered: bool = False) -> PartitionSource:
+def choose_source_replica(
+    replicas: Sequence[Replica], *, is_tiered: bool = False
+) -> PartitionSource:
     """Choose the replica to copy: the highest leader epoch of the last batch wins, then the longest
     log.
 

@@ -17,14 +17,14 @@ Steps: TypeAlias = Generator[None, None, T]
 """A generator that yields after about TURN_MS of work. Small work never yields."""
 
 ITEMS_PER_TURN: Final = 250
-"""`for_each` also ends a slice after this many items.
+"""`for_each_in_slices` also ends a slice after this many items.
 
 In tests with a simulated clock, time does not advance during a slice, so the time limit would never
 end it.
 """
 
 
-async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
+async def for_each_in_slices(items: Iterable[T], work: Callable[[T], object]) -> None:
     """Call `work` with each item, and let other tasks run after each slice.
 
     The items are copied at the call, so `work` must expect an item to be out of date.
@@ -38,7 +38,7 @@ async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
             slice_end = now() + TURN_MS / 1000
 
 
-def run_all_steps(steps: Steps[T]) -> T:
+def run_steps_without_pausing(steps: Steps[T]) -> T:
     """Run all steps at once, and return their result."""
     while True:
         try:
@@ -48,7 +48,7 @@ def run_all_steps(steps: Steps[T]) -> T:
             return result
 
 
-async def run_steps(steps: Steps[T]) -> T:
+async def run_one_step_per_loop_turn(steps: Steps[T]) -> T:
     """Run one step in each turn of the event loop, and return the result."""
     while True:
         try:

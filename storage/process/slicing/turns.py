@@ -27,7 +27,7 @@ needs about ten turns on three brokers, and each of those turns is delayed by on
 """
 RESUMED_PER_TURN_MAX: Final = 4
 """How many short computations, and how many long ones, are resumed in one turn."""
-SHORT_WORK_MS: Final = 20
+SHORT_WORK_THRESHOLD_MS: Final = 20
 """Work is *short* until it has been granted this much time, and *long* afterwards.
 
 Short work is resumed round-robin. At most RESUMED_PER_TURN_MAX long computations proceed at a time,
@@ -38,7 +38,7 @@ on_paused_work: Callable[[bool], None] | None = None
 """Called with True when work begins to wait for a slice, and with False when none waits."""
 
 
-class SharedTurns:
+class SharedLoopTimeBudget:
     """Limits a group of tasks that wake together to a total of TURN_MS in each turn."""
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class SharedTurns:
         self._ends_ms = None
 
 
-class TurnScheduler:
+class TimeSliceScheduler:
     """Divides the turns of one event loop among its work."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:

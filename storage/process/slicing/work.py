@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 
 from ottla.core.errors import InvariantError
 from storage.process.slicing import guard
-from storage.process.slicing.turns import SHORT_WORK_MS, TurnScheduler
+from storage.process.slicing.turns import SHORT_WORK_THRESHOLD_MS, TimeSliceScheduler
 
 if TYPE_CHECKING:
     from greenlet import greenlet
@@ -65,7 +65,7 @@ def wait(awaitable: Awaitable[T]) -> T:
     return cast(T, _thread_state.work.wait(awaitable))
 
 
-def paced_sorted(items: Iterable[str]) -> Iterable[str]:
+def sorted_with_pauses(items: Iterable[str]) -> Iterable[str]:
     """Return a sorted copy of the items, with pauses."""
     copied = [*items]
     if _thread_state.work is None or len(copied) <= _SORT_RUN_ITEMS:
@@ -148,7 +148,7 @@ class Work(Generic[T]):
         self._steps = 0
         self._granted_ms = 0.0
         self._has_run_as_long_work = False  # whether it has run a slice as long work (turns.py)
-        self._turns: TurnScheduler | None = None
+        self._turns: TimeSliceScheduler | None = None
         self._slice_deadline: float | None = None
         """The end of the current slice, or None if the work uses the slice that all newly started
         work shares.
@@ -164,7 +164,7 @@ class Work(Generic[T]):
             turns = self._turns = self._turns or _get_turn_scheduler()
             is_over = turns.now() >= (self._slice_deadline or turns.new_work_deadline())
             if is_over and _thread_state.work is self and guard.may_pause():
-                is_long = self._granted_ms >= SHORT_WORK_MS
+                is_long = self._granted_ms >= SHORT_WORK_THRESHOLD_MS
                 slice_ms = self.wait(
                     turns.next_slice(is_long, has_begun=self._has_run_as_long_work)
                 )
@@ -241,7 +241,7 @@ class Work(Generic[T]):
 class _ThreadState(threading.local):
     work: Work[Any] | None = None
     """The work that runs at this moment."""
-    turns: TurnScheduler | None = None
+    turns: TimeSliceScheduler | None = None
 
     def __init__(self) -> None:
         self.idle: list[greenlet] = []
@@ -251,10 +251,10 @@ class _ThreadState(threading.local):
 _thread_state = _ThreadState()
 
 
-def _get_turn_scheduler() -> TurnScheduler:
+def _get_turn_scheduler() -> TimeSliceScheduler:
     loop = asyncio.get_running_loop()
     if _thread_state.turns is None or _thread_state.turns.loop is not loop:
-        _thread_state.turns = TurnScheduler(loop)
+        _thread_state.turns = TimeSliceScheduler(loop)
     return _thread_state.turns
 
 
@@ -278,7 +278,7 @@ def _iter_with_pauses(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
         yield item
 
 
-class _Yielded:
+class _ForwardingAwaitable:
     """An awaitable that forwards one value, which a nested coroutine has yielded, to the asyncio
     task.
     """
@@ -299,7 +299,7 @@ def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
         yielded = coroutine.send(None)
         while True:
             try:
-                work.wait(_Yielded(yielded))
+                work.wait(_ForwardingAwaitable(yielded))
             except BaseException as error:
                 yielded = coroutine.throw(error)
             else:

@@ -5,7 +5,7 @@ import shutil
 
 import confluent_kafka
 
-from broker.node.recovery.metadata_copy import COPY_NAME
+from broker.node.recovery.metadata_copy import COPY_FILE_NAME
 from ottla.client.model import NewTopic
 from ottla.core.health.steps import Action
 from ottla.protocol.calls.backup import RestoreRequest
@@ -74,7 +74,7 @@ def tombstones_wait_for_a_broker_that_is_down(site):
 
 @case("scrub_overdue", **ALONE)
 def a_scrub_cannot_read_a_file(site):
-    copy = site.log_directory(1) / COPY_NAME
+    copy = site.log_directory(1) / COPY_FILE_NAME
 
     def replace_with_folder():
         copy.unlink(missing_ok=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from controller.quorum.remedies import mount_steps, recovery_steps
+from controller.quorum.remedies import mount_disk_steps, quorum_recovery_steps
 from ottla.core.health.steps import Action, manual_step
 from tests.advice.case import case
 from tests.support.machine.mounts import RemovableDisk
@@ -103,7 +103,7 @@ def a_journal_is_damaged_without_auto_join(site):
 @case("damaged_voter", brokers=2, controllers=2, replication_factor=2, auto_join=True)
 def a_journal_of_one_of_two_controllers_is_damaged(site):
     start_with_damaged_journal(site, last_controller(site))
-    site.expect_exit(2, "damaged_voter", *recovery_steps(1))
+    site.expect_exit(2, "damaged_voter", *quorum_recovery_steps(1))
     shutil.rmtree(metadata(site, 2))
     allow_recovery(site)
 
@@ -148,7 +148,7 @@ def a_controller_without_auto_join_starts_before_its_disk_is_mounted(site):
     site.stop(node_id)
     disk.unmount()
     site.start(node_id)
-    site.expect_exit(node_id, "empty_folder", *mount_steps(node_id, str(disk.path))[1:])
+    site.expect_exit(node_id, "empty_folder", *mount_disk_steps(node_id, str(disk.path))[1:])
     site.on(Action.MOUNT_DISK, lambda _: disk.mount())
 
 

@@ -25,18 +25,18 @@ from typing import Any, Final, TypeAlias, cast
 from broker.archive.refill.refill_copy import RefillCopy
 from broker.archive.uploads.uploader import Uploader
 from broker.coordinators.groups import records
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.coordinators.runtime.loading import replay_log
 from broker.generated import archiving_pb2 as pb
 from broker.mirror.copying.cursor import OffsetRange
 from broker.mirror.copying.partition_copy import FetchedPartition, PartitionCopy
-from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from broker.replication.leader.copied_batches import append_mirrored, start_log_at
 from broker.replication.partition import Partition
 from ottla.record.build import build_batch
 from storage.archive.folder_store import FolderStore
-from storage.archive.manifests import read_location
+from storage.archive.manifests import read_bytes_at_location
 from storage.archive.seeding import SeededLogBuilder
 from storage.archive.store import DamagedObject, Store
 from storage.config import LogConfig
@@ -118,7 +118,7 @@ async def old_partition(host: Host, index: int, batches: list[bytearray]) -> Par
 async def upload(partition: Partition, store: Store) -> Archived:
     replicas: Any = SimpleNamespace(partition_by_id=lambda *_: partition)
     wanted = pb.Range(topic_id=TOPIC_ID, index=partition.index, to_offset=partition.log_end_offset)
-    with contextlib.closing(ColdReads()) as reader:
+    with contextlib.closing(ThreadedSliceReader()) as reader:
         uploader = Uploader(
             store,
             replicas,
@@ -152,7 +152,7 @@ class Backlog:
     def load(self, _: Host) -> Walk:
         async def walk() -> None:
             loaded = await replay_log(
-                GroupMachine(SETTINGS),
+                GroupStateMachine(SETTINGS),
                 self.commits,
                 0,
                 is_compacted=True,
@@ -208,7 +208,7 @@ class Backlog:
             seed = SeededLogBuilder(host.logs, host.clock, "topic", 0, TOPIC_ID)
             await asyncio.to_thread(seed.begin, LogConfig(), 0, 0)
             for extent in self.archived.extents:
-                data = await read_location(self.store, extent.location)
+                data = await read_bytes_at_location(self.store, extent.location)
                 await asyncio.to_thread(seed.append, extent.location.key, data)
             await asyncio.to_thread(seed.install)
 

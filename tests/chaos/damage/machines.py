@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 from unittest.mock import patch
 
-from controller.quorum.bootstrap import format_joiner
+from controller.quorum.bootstrap import format_joining_voter
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from ottla.tools.local.launcher import shared_launcher
@@ -87,7 +87,7 @@ class Machines(Cluster):
         plan = self._cluster.plan
         folder = self.folders[node] / "metadata"
         shutil.rmtree(folder)
-        mark = format_joiner(str(folder), plan.cluster_id, node)  # as --join does
+        mark = format_joining_voter(str(folder), plan.cluster_id, node)  # as --join does
         self.start(node)
         ports = plan.node(node)
         with Admin(self.bootstrap, timeout_seconds=60) as admin:

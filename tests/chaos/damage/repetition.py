@@ -12,7 +12,7 @@ from typing import assert_never
 from aiokafka.errors import KafkaError
 
 from ottla.core.errors import OttlaError
-from storage.names import CHECKPOINTS
+from storage.names import CHECKPOINTS_FOLDER
 from tests.chaos.damage import files
 from tests.chaos.damage.load import Load
 from tests.chaos.damage.machines import NODES, Machines
@@ -109,7 +109,7 @@ class Repetition:
         with self._outage():
             foreign = [*map(files.contents, reversed(logs))]
             if self._plan.loses_checkpoints:
-                shutil.rmtree(cluster.folders[self._victim] / "log" / CHECKPOINTS)
+                shutil.rmtree(cluster.folders[self._victim] / "log" / CHECKPOINTS_FOLDER)
                 story.append("remove the checkpoints")
             for _ in range(1 if self._plan.loses_checkpoints else 2):
                 for copies in zip(logs, older, foreign, strict=True):

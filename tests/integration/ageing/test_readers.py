@@ -13,7 +13,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.header import RequestHeader
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.testing import Cluster
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from tests.support.http import web
 from tests.support.storage import rot
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -42,7 +42,7 @@ def cluster():
                 producer.produce(topic, value)
         assert producer.flush(SECONDS_MAX) == 0
         del producer
-        time.sleep(UNCHECKED_AFTER_APPEND_MS / 1000)  # younger records are sent unchecked
+        time.sleep(SKIP_CRC_AFTER_APPEND_MS / 1000)  # younger records are sent unchecked
         yield made
         web.check_no_errors(made)
 

@@ -243,7 +243,7 @@ def test_a_record_that_kills_its_workers_is_the_only_dead_letter(cluster):
 
 def test_no_record_is_lost_when_a_broker_is_killed(cluster, monkeypatch):
     """It ends the cluster, so it is the last test."""
-    monkeypatch.setattr("ottla.app.queues.runner._PROBE_SECONDS", 0.3)
+    monkeypatch.setattr("ottla.app.queues.runner._CLUSTER_PROBE_SECONDS", 0.3)
     scene = Scene(cluster, partitions=3)
     scene.send(range(200))
     calls, killed = [], threading.Event()

@@ -6,7 +6,7 @@ import json
 import shutil
 from pathlib import Path
 
-from broker.node.recovery.metadata_copy import COPY_NAME
+from broker.node.recovery.metadata_copy import COPY_FILE_NAME
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import User, first_port
 from tests.support.kafka.kafka_directories import KafkaFolder, batch
@@ -74,14 +74,14 @@ def test_a_cluster_that_is_recovered_from_older_metadata_keeps_its_archive(
     user.well("produce", "orders", stdin="a\n")
     user.well("backup", "create", "first")
     user.well("down")
-    older = (node / "log" / COPY_NAME).read_bytes()
+    older = (node / "log" / COPY_FILE_NAME).read_bytes()
     user.well("up", "--detach")
     user.well("produce", "orders", stdin="b\n")
     user.well("backup", "create", "second")
     user.well("backup", "prune")
     user.well("down")
     shutil.rmtree(node / "metadata")
-    (node / "log" / COPY_NAME).write_bytes(older)
+    (node / "log" / COPY_FILE_NAME).write_bytes(older)
 
     user.well("recover", "brokers", "--execute")
     user.well("up", "--detach")

@@ -11,7 +11,7 @@ import grpc.aio
 import pytest
 
 from broker.control.client import NewPartitions, NewTopic
-from broker.control.requests import LogPosition, ReplicaState
+from broker.control.requests import LogEndPosition, ReplicaState
 from controller import image as image_module
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
@@ -392,8 +392,10 @@ def test_after_a_power_cut_of_all_the_longest_log_leads() -> None:
             await async_wait_until(lambda: all(b.fenced for b in plane.brokers_of_image().values()))
             ends = {1: (0, 5), 2: (0, 9), 3: (0, 7)}
 
-            def positions(broker_id: int, wanted: Sequence[tuple[Uuid, int]]) -> list[LogPosition]:
-                return [LogPosition(topic, index, *ends[broker_id]) for topic, index in wanted]
+            def positions(
+                broker_id: int, wanted: Sequence[tuple[Uuid, int]]
+            ) -> list[LogEndPosition]:
+                return [LogEndPosition(topic, index, *ends[broker_id]) for topic, index in wanted]
 
             restarted = [
                 await plane.start_broker(

@@ -12,12 +12,12 @@ from pathlib import Path
 import grpc
 import pytest
 
-from controller.callers import WARNINGS_MAX
+from controller.callers import WARNINGS_PER_INTERVAL_MAX
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum import auto_join, dialing, voter_changes
-from controller.quorum.bootstrap import format_joiner, format_voter
-from controller.quorum.inbox import AdmitVoter
-from controller.quorum.listening import CALLS_MAX, RaftListener
+from controller.quorum.bootstrap import format_initial_voter, format_joining_voter
+from controller.quorum.inbox import VoterJoinRequest
+from controller.quorum.listening import INCOMING_CALLS_MAX, RaftListener
 from controller.quorum.messages import AppendEntries
 from controller.quorum.metadata_log import Leadership, NotLeader
 from controller.quorum.raft_log import RaftMetadataLog
@@ -53,11 +53,11 @@ class Voters:
 
     def format(self, voter_id: int, name: str | None = None) -> None:
         folder = str(self.folder / (name or str(voter_id)))
-        format_voter(folder, "test", voter_id, self.addresses)
+        format_initial_voter(folder, "test", voter_id, self.addresses)
 
     def format_joiner(self, voter_id: int, name: str | None = None) -> bytes:
         folder = str(self.folder / (name or str(voter_id)))
-        return format_joiner(folder, "test", voter_id).directory_id
+        return format_joining_voter(folder, "test", voter_id).directory_id
 
     def start(
         self, voter_id: int, name: str | None = None, known: Sequence[int] | None = None
@@ -371,11 +371,11 @@ def test_an_address_that_leads_to_another_quorum_ends_no_voter(
             await voters.commit("one")
             await voters.applied_everywhere("one")
             await voters.stop(3)
-            format_voter(str(tmp_path / "foreign"), cluster_id, 3, voters.addresses)
+            format_initial_voter(str(tmp_path / "foreign"), cluster_id, 3, voters.addresses)
             voters.start(3, "foreign")
             transport = voters.logs[1]._voter._transport
             assert transport is not None
-            await async_wait_until(lambda: bool(transport.refusal_of(3)))
+            await async_wait_until(lambda: bool(transport.last_refusal_reason_of(3)))
             expected = [ProblemKind.FOREIGN_CONTROLLER] if cluster_id == "other" else []
             assert _kinds(voters.logs[1]) == expected
             await voters.commit("two")
@@ -491,8 +491,8 @@ def test_garbage_and_silence_change_nothing_and_occupy_little(
                 # No call, no thread, no state came of any of them.
                 assert listener._incoming_calls == links
                 assert listener._pool._work_queue.qsize() == 0
-                assert len(listener._pool._threads) <= CALLS_MAX
-            assert refusals(caplog) <= WARNINGS_MAX
+                assert len(listener._pool._threads) <= INCOMING_CALLS_MAX
+            assert refusals(caplog) <= WARNINGS_PER_INTERVAL_MAX
             assert voters.leaderships[target] == Leadership(target, term, True)
 
     asyncio.run(story())
@@ -507,7 +507,7 @@ def test_a_flood_of_refused_calls_leaves_little_behind(
             target = await voters.leader()
             listener = _listener_of(voters.logs[target])
             term = voters.leaderships[target].term
-            for number in range(2 * WARNINGS_MAX):
+            for number in range(2 * WARNINGS_PER_INTERVAL_MAX):
                 hello = raft_pb2.Hello(
                     protocol_version=1,
                     cluster_id=f"other {number}",
@@ -516,7 +516,7 @@ def test_a_flood_of_refused_calls_leaves_little_behind(
                 )
                 code = await asyncio.to_thread(_call, voters.addresses[target], hello)
                 assert code == grpc.StatusCode.PERMISSION_DENIED
-            assert 0 < refusals(caplog) <= WARNINGS_MAX
+            assert 0 < refusals(caplog) <= WARNINGS_PER_INTERVAL_MAX
             assert set(listener._incoming_calls) <= {1, 2, 3}
             await voters.commit("two")
             assert voters.leaderships[target] == Leadership(target, term, True)
@@ -636,7 +636,7 @@ def test_a_controller_at_another_address_replaces_only_a_stopped_voter(
     admissions, post = [], VoterThread.post
 
     def record(thread, event):
-        if isinstance(event, AdmitVoter):
+        if isinstance(event, VoterJoinRequest):
             admissions.append((thread, event))
         return post(thread, event)
 

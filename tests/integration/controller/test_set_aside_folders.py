@@ -153,8 +153,8 @@ async def test_a_broker_with_a_folder_of_committed_records_is_not_called_empty(e
 
 
 def goals_ignore_folders(monkeypatch):
-    monkeypatch.setattr(operator_goals, "folder_obstacle", lambda *_: None)
-    monkeypatch.setattr(goal_commands, "folders_not_given_up", lambda *_: [])
+    monkeypatch.setattr(operator_goals, "set_aside_folder_obstacle", lambda *_: None)
+    monkeypatch.setattr(goal_commands, "folders_with_unaccepted_loss", lambda *_: [])
 
 
 def a_broker_serves_before_it_reports(monkeypatch):

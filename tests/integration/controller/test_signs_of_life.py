@@ -13,7 +13,7 @@ import pytest
 
 from broker.rpc.server import GrpcServer
 from controller.active.active_controller import ActiveController
-from controller.active.fencing import responds
+from controller.active.fencing import process_responds
 from controller.channels import KEEPALIVE_MS, PING_TIMEOUT_MS
 from ottla.testing import Cluster
 from tests.support.cluster.topics import create_topic
@@ -89,13 +89,13 @@ async def test_the_controller_pings_its_brokers_over_their_sessions(monkeypatch)
 async def test_a_port_responds_only_if_a_running_process_serves_it() -> None:
     server = await asyncio.start_server(close_at_the_end, "127.0.0.1", 0)
     async with server:
-        assert await responds(*server.sockets[0].getsockname())
+        assert await process_responds(*server.sockets[0].getsockname())
     with socket.socket() as paused:
         paused.bind(("127.0.0.1", 0))
-        assert not await responds(*paused.getsockname())
+        assert not await process_responds(*paused.getsockname())
         paused.listen()
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(responds(*paused.getsockname()), 0.1)
+            await asyncio.wait_for(process_responds(*paused.getsockname()), 0.1)
 
 
 async def close_at_the_end(reader, writer) -> None:

@@ -18,8 +18,8 @@ from controller.active import voter_watch
 from controller.active.sessions import BrokerSession
 from controller.generated import metadata_pb2
 from controller.quorum import disk_probe, peers, raft_log
-from controller.quorum.bootstrap import format_voter
-from controller.quorum.metadata_log import NotLeader, ProposalLost
+from controller.quorum.bootstrap import format_initial_voter
+from controller.quorum.metadata_log import NotLeader, ProposalOutcomeUnknown
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
@@ -59,7 +59,7 @@ class Controller:
         loop = asyncio.get_running_loop()
         self.node_id = node_id
         self.disk = HangingVfs()
-        format_voter("/q", CLUSTER_ID, node_id, voters, vfs=self.disk)
+        format_initial_voter("/q", CLUSTER_ID, node_id, voters, vfs=self.disk)
         crossing = EventBridge(loop)
         machine = MetadataStateMachine(crossing)
         self.log = RaftMetadataLog(node_id, voters, voters[node_id], "/q", machine, loop, self.disk)
@@ -130,7 +130,7 @@ async def test_a_replaced_controller_resigns_without_waiting_for_the_limit(
     async with quorum_of(3) as (stuck, *others):
         session = stuck.begin_session()
         stuck.disk.responds.clear()
-        with contextlib.suppress(ProposalLost):
+        with contextlib.suppress(ProposalOutcomeUnknown):
             await stuck.write(timeout_ms=1)
         await async_wait_until(lambda: session.ended is not None)
         assert session.ended is not None
@@ -187,7 +187,7 @@ async def test_a_quorum_thread_that_is_stuck_on_a_healthy_disk_is_named(
     async with quorum_of(1) as (only,):
         released = threading.Event()
         monkeypatch.setattr(MetadataStateMachine, "_check_level", lambda _: released.wait(60))
-        with contextlib.suppress(ProposalLost):
+        with contextlib.suppress(ProposalOutcomeUnknown):
             await only.write(timeout_ms=1)
         await async_wait_until(lambda: any("quorum thread" in p.cause for p in only.problems))
         assert not only.is_active
@@ -207,7 +207,7 @@ async def test_a_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(raft_log, "STOP_SECONDS_MAX", 0.2)
     async with quorum_of(3) as (stuck, *others):
         stuck.disk.responds.clear()
-        with contextlib.suppress(ProposalLost):
+        with contextlib.suppress(ProposalOutcomeUnknown):
             await stuck.write(timeout_ms=1)
         async with asyncio.timeout(SECONDS_MAX):
             await stuck.stop()

@@ -11,7 +11,7 @@ import confluent_kafka as ck
 import pytest
 
 from broker.api.network.proxy_protocol import POOLS_CONNECTIONS_SETTING
-from broker.coordinators.transactions.connections import LATE_REQUESTS_MAX
+from broker.coordinators.transactions.connections import REFUSALS_BEFORE_POOLED
 from ottla.protocol.api import ApiKey
 from ottla.testing import Cluster
 from tests.support.kafka.proxy import HOST, KafkaProxy
@@ -167,7 +167,7 @@ def commit_through_a_pool(cluster: Cluster, count: int) -> SerialProxy:
 
 def test_a_pool_keeps_its_connections_and_the_log_names_the_setting(cluster: Cluster) -> None:
     # Each close doubles librdkafka's pause before it connects again, by default up to 10 s.
-    assert commit_through_a_pool(cluster, 4).refusals <= 2 * LATE_REQUESTS_MAX
+    assert commit_through_a_pool(cluster, 4).refusals <= 2 * REFUSALS_BEFORE_POOLED
     assert f"listener.name.plaintext.{POOLS_CONNECTIONS_SETTING}=true" in cluster.log(1)
 
 

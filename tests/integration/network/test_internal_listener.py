@@ -20,7 +20,7 @@ from broker.rpc.messages import Message
 from broker.rpc.server import GrpcServer
 from broker.rpc.settings import NodeTlsSettings
 from broker.rpc.stream import StreamClosed
-from broker.rpc.tls import dialling_context, listening_context
+from broker.rpc.tls import client_tls_context, server_tls_context
 from ottla.testing import Cluster
 from ottla.tools.local.ports import free_ports
 from tests.support.cluster.topics import create_topic
@@ -205,9 +205,9 @@ def test_with_tls_both_ends_show_a_certificate(tmp_path: Path) -> None:
     misplaced = settings_with(authority.sign("node-2", "DNS:node-2"))
 
     async def story() -> None:
-        tls = dialling_context(ours)
+        tls = client_tls_context(ours)
         assert tls is not None
-        async with our_server(listening_context(ours)) as server:
+        async with our_server(server_tls_context(ours)) as server:
             async with our_call(server.port, tls) as call:
                 await exchange(call)
             credentials = grpc.ssl_channel_credentials(
@@ -230,10 +230,10 @@ def test_with_tls_both_ends_show_a_certificate(tmp_path: Path) -> None:
                 await exchange(channel.stream_stream("/test.Echo/Stream")())
             # In the clear, with a certificate of another authority, with none.
             bare = ssl.create_default_context(cafile=ours.authority)
-            for context in (None, dialling_context(stranger), bare):
+            for context in (None, client_tls_context(stranger), bare):
                 with pytest.raises(StreamClosed):
                     await hello(server.port, context)
-        async with our_server(listening_context(misplaced)) as server:
+        async with our_server(server_tls_context(misplaced)) as server:
             with pytest.raises(StreamClosed, match="certificate"):
                 async with our_call(server.port, tls):
                     pass
@@ -253,20 +253,20 @@ def test_a_renewed_certificate_is_for_new_connections(run: Any, tmp_path: Path) 
         server = GrpcServer(message_bytes_max=BYTES_MAX)
         server.registry.add_generic_rpc_handlers((Echo().generic(),))
         (port,) = free_ports(1)
-        await server.start("localhost", port, listening_context(old))
-        async with our_call(port, dialling_context(old)) as call:
+        await server.start("localhost", port, server_tls_context(old))
+        async with our_call(port, client_tls_context(old)) as call:
             for renewed, refused in ((new, old), (old, new)):
-                await server.renew_tls(listening_context(renewed))
+                await server.renew_tls(server_tls_context(renewed))
                 assert server.port == port
-                async with our_call(port, dialling_context(renewed)) as other:
+                async with our_call(port, client_tls_context(renewed)) as other:
                     await exchange(other)
                 with pytest.raises(StreamClosed):
-                    async with our_call(port, dialling_context(refused)) as other:
+                    async with our_call(port, client_tls_context(refused)) as other:
                         await exchange(other)
             await exchange(call)
         await server.stop(0)
         with pytest.raises(StreamClosed, match="cannot connect"):
-            async with our_call(port, dialling_context(old)):
+            async with our_call(port, client_tls_context(old)):
                 pass
 
     run(story())

@@ -125,7 +125,9 @@ class Handlers:
     def specs(self) -> list[HandlerSpec]:
         return [
             HandlerSpec(ApiKey.HEARTBEAT, 0, 4, self.heartbeat, access=()),
-            HandlerSpec(ApiKey.PRODUCE, 3, 13, self.produce, access=(), borrows_records=True),
+            HandlerSpec(
+                ApiKey.PRODUCE, 3, 13, self.produce, access=(), borrows_receive_buffer=True
+            ),
             HandlerSpec(
                 ApiKey.FETCH,
                 4,
@@ -587,7 +589,7 @@ def test_connections_are_limited_in_total_and_by_address() -> None:
 
 def test_idle_connections_are_closed_and_waiting_ones_are_not() -> None:
     async def test() -> None:
-        limits = replace(LIMITS, idle_ms_max=100, partial_frame_ms_max=100)
+        limits = replace(LIMITS, idle_ms_max=100, mid_frame_pause_ms_max=100)
         clock = ManualClock()
 
         def sweep_later() -> int:

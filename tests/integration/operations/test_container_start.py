@@ -122,8 +122,8 @@ def test_declared_topics_exist_at_the_line_and_a_restart_changes_none(tmp_path):
 
 def test_a_client_that_is_first_creates_the_topic_as_it_is_declared(tmp_path):
     never = (
-        "from broker.node.roles.parts import NodeParts; "
-        "NodeParts.has_joined_cluster = lambda _: False"
+        "from broker.node.roles.parts import SharedNodeComponents; "
+        "SharedNodeComponents.has_joined_cluster = lambda _: False"
     )
     node = Container(tmp_path)
     with node.running(never, create_topics="a:3:1"):

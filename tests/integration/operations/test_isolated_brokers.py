@@ -10,7 +10,7 @@ from ottla.client.administration.isolation import serve_reads
 from ottla.client.model import NewTopic
 from ottla.client.options import ClientOptions
 from ottla.testing import Cluster
-from ottla.tools.local.isolation import isolation_at
+from ottla.tools.local.isolation import read_isolation_report
 from ottla.tools.local.probes import brokers_seen
 from tests.support.cluster.operating import documented, is_isolated, ottla, reported, write
 from tests.support.http.web import client
@@ -109,7 +109,7 @@ def test_a_secure_survivor_checks_the_rights_to_serve_reads_without_a_controller
         cluster.pause(2)
         cluster.pause(3)
         options = ClientOptions.make(SECONDS_MAX, security=cluster.security)
-        wait_until(lambda: isolation_at(cluster.address(1), options.security))
+        wait_until(lambda: read_isolation_report(cluster.address(1), options.security))
         serve_reads(cluster.address(1), options, 1, validate_only=False)
         wait_until(lambda: "declares the silent brokers dead" in cluster.log(1))
 

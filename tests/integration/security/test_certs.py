@@ -13,7 +13,7 @@ from broker.rpc.dialing import open_call
 from broker.rpc.server import GrpcServer
 from broker.rpc.settings import NodeTlsSettings
 from broker.rpc.stream import StreamClosed
-from broker.rpc.tls import dialling_context, listening_context
+from broker.rpc.tls import client_tls_context, server_tls_context
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.support.cluster.shell import run_in_child
@@ -84,13 +84,13 @@ def test_a_client_cannot_act_as_a_node(created: Any) -> None:
 
     async def connect(listening: NodeTlsSettings, dialling: NodeTlsSettings) -> None:
         server = GrpcServer(message_bytes_max=1_000)
-        await server.start("127.0.0.1", 0, listening_context(listening))
+        await server.start("127.0.0.1", 0, server_tls_context(listening))
         try:
             async with open_call(
                 "127.0.0.1",
                 server.port,
                 "/test/Nothing",
-                tls=dialling_context(dialling),
+                tls=client_tls_context(dialling),
                 connect_seconds_max=SECONDS_MAX,
                 window_bytes=1 << 16,
                 message_bytes_max=1_000,

@@ -23,8 +23,8 @@ from broker.api.network.listener import Listener, Server
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.guesses import PasswordGuessLimiter
 from broker.api.security.sasl.authentication import SaslListener
-from broker.api.security.sasl.credentials import Credentials
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.credentials import CredentialLookup
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.settings import SaslSettings
 from broker.control.metadata_cache import MetadataCache
 from ottla.core.clock import Clock, ManualClock, SystemClock
@@ -75,7 +75,10 @@ async def serving(
     )
     handlers = [*sasl.HANDLERS, HandlerSpec(ApiKey.HEARTBEAT, 0, 4, heartbeat, access=())]
     listener = SaslListener(
-        "SAFE", "SASL_PLAINTEXT", offered, Mechanisms(Credentials(cache)).offered(offered)
+        "SAFE",
+        "SASL_PLAINTEXT",
+        offered,
+        SaslMechanismFactory(CredentialLookup(cache)).offered(offered),
     )
     server = Server(
         [Listener("SAFE", "127.0.0.1", 0, sasl=listener)],

@@ -20,7 +20,7 @@ from broker.rpc.dialing import open_call
 from broker.rpc.server import GrpcServer
 from broker.rpc.settings import NodeTlsSettings
 from broker.rpc.stream import StreamClosed
-from broker.rpc.tls import dialling_context, listening_context
+from broker.rpc.tls import client_tls_context, server_tls_context
 from controller import channels
 from controller.quorum import listening
 from controller.quorum.listening import RaftListener
@@ -71,7 +71,7 @@ class Listening:
         self.server = GrpcServer(message_bytes_max=1_000)
 
     async def __aenter__(self) -> Listening:
-        await self.server.start("127.0.0.1", 0, listening_context(self._settings))
+        await self.server.start("127.0.0.1", 0, server_tls_context(self._settings))
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -84,7 +84,7 @@ class Listening:
                 "127.0.0.1",
                 self.server.port,
                 "/test/Nothing",
-                tls=tls or dialling_context(self._settings),
+                tls=tls or client_tls_context(self._settings),
                 connect_seconds_max=SECONDS_MAX,
                 window_bytes=1 << 16,
                 message_bytes_max=1_000,

@@ -127,7 +127,7 @@ process.logger.addFilter(freeze)
 def test_a_signal_during_the_start_has_the_same_bound_and_exit_code(start):
     never_joins = """
 from ottla.app.engine import group_runner, session
-group_runner._JOIN_SECONDS, session.Session.has_joined = 600, False
+group_runner._JOIN_REJECTION_WAIT_SECONDS, session.Session.has_joined = 600, False
 """
     terminal = start("--stop-timeout", "0.1", source=SOURCE + never_joins)
     terminal.wait_for("began first")

@@ -9,7 +9,7 @@ import confluent_kafka
 import pytest
 
 from broker.http.site.messages import BODY_BYTES_MAX
-from broker.web.api.app import READERS_MAX
+from broker.web.api.app import READ_REQUESTS_PER_USER_MAX
 from ottla.client import Admin, Producer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
 from ottla.core.hashing import partition_for_key
@@ -268,7 +268,9 @@ def test_a_reader_decompresses_one_batch_at_a_time_and_starves_no_partition(clus
 def test_readers_are_limited_and_end_with_their_connections(cluster, http, topic):
     host, port = cluster.http_address(1).split(":")
     request = f"GET /v1/topics/{topic}/events?partition=0 HTTP/1.1\r\nhost: {host}\r\n\r\n"
-    streams = [socket.create_connection((host, int(port)), 30) for _ in range(READERS_MAX)]
+    streams = [
+        socket.create_connection((host, int(port)), 30) for _ in range(READ_REQUESTS_PER_USER_MAX)
+    ]
     for one in streams:
         one.sendall(request.encode())
     assert {one.recv(12) for one in streams} == {b"HTTP/1.1 200"}

@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from broker.web.console.exporting import csv_rows
+from broker.web.console.exporting import encode_csv_rows
 from ottla.client import Admin, ClientOptions, Producer, TransactionalProducer
 from ottla.dead_letters import retry
 from ottla.record.json_format import parse_record
@@ -138,7 +138,7 @@ def test_an_export_has_every_match_with_its_stored_bytes(cluster, http):
     ],
 )
 def test_no_cell_of_an_export_is_a_formula(text, cell):
-    assert [*csv.reader(io.StringIO(csv_rows([[text]]).decode(), newline=""))] == [[cell]]
+    assert [*csv.reader(io.StringIO(encode_csv_rows([[text]]).decode(), newline=""))] == [[cell]]
 
 
 def link_of(page, label):

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from broker.http.needs import NEEDS_CONFIRMATION, path_section
+from broker.http.needs import NEEDS_CURRENT_METADATA_BY_SECTION, path_section
 from broker.http.routes import REGISTRY_MEDIA_TYPE
 from ottla.testing import Cluster
 from ottla.tools.local.probes import brokers_seen
@@ -69,9 +69,9 @@ def test_a_cut_off_broker_refuses_every_route_that_reads_its_own_state(cluster):
         for path in ("/health/live", "/openapi.json", "/console/static/console.css"):
             assert cut_off.get(path).status_code == 200
         own_paths = cut_off.get("/none").text.partition("known paths: ")[2].strip().split(", ")
-        assert [NEEDS_CONFIRMATION[path_section(path)] for path in own_paths] == [False] * len(
-            own_paths
-        )
+        assert [NEEDS_CURRENT_METADATA_BY_SECTION[path_section(path)] for path in own_paths] == [
+            False
+        ] * len(own_paths)
         assert metric(cut_off, 'ottla_broker_confirmation{state="isolated"}') == 1
         assert metric(cut_off, "ottla_broker_confirmation_waits_total") > 0
 

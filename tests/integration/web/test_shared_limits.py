@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from broker.web.api.app import READERS_MAX
+from broker.web.api.app import READ_REQUESTS_PER_USER_MAX
 from ottla.client import Admin
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
@@ -92,8 +92,11 @@ def is_served(link):
 def test_the_streams_of_one_user_leave_readers_for_others(cluster, stack):
     board, admin = basic("board", "secret"), basic("admin", cluster.security.password)
     wait_until(lambda: get(stack, cluster, "/v1/topics/news", board).status == 200)
-    streams = [get(stack, cluster, "/v1/topics/news/events", board) for _ in range(READERS_MAX + 1)]
-    assert [one.status for one in streams] == [200] * READERS_MAX + [503]
+    streams = [
+        get(stack, cluster, "/v1/topics/news/events", board)
+        for _ in range(READ_REQUESTS_PER_USER_MAX + 1)
+    ]
+    assert [one.status for one in streams] == [200] * READ_REQUESTS_PER_USER_MAX + [503]
     assert get(stack, cluster, "/v1/topics/news/records", admin).status == 200
 
 

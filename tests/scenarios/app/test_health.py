@@ -225,7 +225,7 @@ async def test_a_commit_waits_for_a_coordinator_that_has_not_moved(cluster, monk
             await wait_for(lambda: network.lost_commits)
             with cluster.fail("FindCoordinator", "COORDINATOR_NOT_AVAILABLE"):
                 await wait_for(lambda: "has not responded" in str(app.problems()), app.problems)
-                await asyncio.sleep(2 * member._PROBE_SECONDS)
+                await asyncio.sleep(2 * member._METADATA_PROBE_SECONDS)
                 network.loses_commits = False
             await wait_for(lambda: Scene(cluster.client_config, topic).committed() == 1)
     assert seen == ["once"]

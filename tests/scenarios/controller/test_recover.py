@@ -15,7 +15,7 @@ from typing import Any
 
 import confluent_kafka
 
-from broker.node.recovery.metadata_copy import COPY_NAME
+from broker.node.recovery.metadata_copy import COPY_FILE_NAME
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.options import ClientOptions
@@ -286,10 +286,10 @@ def test_topics_are_adopted_from_stray_folders_without_any_copy(tmp_path: Path) 
         cluster.stop_all()
         shutil.rmtree(site.folder(1) / "metadata")
         for directory in cluster.directory.glob("node-*/log"):
-            (directory / COPY_NAME).unlink()
+            (directory / COPY_FILE_NAME).unlink()
             for folder in [*directory.iterdir()]:
-                if (parsed := names.parse_folder(folder.name)) is not None:
-                    stray = names.retired_name(*parsed, bytes(16), names.STRAY_FOLDER_SUFFIX)
+                if (parsed := names.parse_log_folder_name(folder.name)) is not None:
+                    stray = names.retired_folder_name(*parsed, bytes(16), names.STRAY_FOLDER_SUFFIX)
                     folder.rename(directory / stray)
             for index in range(PARTITIONS):  # a client has created the topic again
                 folder = directory / names.folder_name("orders", index)
@@ -324,7 +324,7 @@ def test_a_broker_that_kept_running_joins_the_recovered_quorum(tmp_path: Path) -
         cluster.kill(1)
         shutil.rmtree(metadata)
         shutil.copytree(tmp_path / "older", metadata)
-        (site.folder(1) / "log" / COPY_NAME).unlink()
+        (site.folder(1) / "log" / COPY_FILE_NAME).unlink()
 
         command = ("recover", "controller", "--config", site.config(1), "--execute")
         assert "broker 2 was not read" in site.operator.ottla(*command).error

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from broker.server.settings.kafka.report import report
+from broker.server.settings.kafka.report import kafka_file_error_message
 from broker.settings import toml_text
 from ottla.client.admin import Admin
 from ottla.tools.local.ports import claim_ports, free_ports
@@ -37,7 +37,9 @@ def test_files_that_are_converted_one_by_one_form_one_cluster(tmp_path: Path) ->
                 log.dirs={nodes.folder(node_id)}/log
                 http.listener={free_address()}
             """
-            lines = report(text, "server.properties", "localhost").splitlines()[1:-1]
+            lines = kafka_file_error_message(text, "server.properties", "localhost").splitlines()[
+                1:-1
+            ]
             nodes.settings[node_id] = toml_text.parse("\n".join(lines), "node.toml")
             nodes.start(node_id)
         for node_id in brokers:

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 from unittest import mock
 
-from broker.archive.cuts import TRANSACTION_TOPIC
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from tests.simulation.broker_node import CLUSTER_ID
 from tests.simulation.disk import Disk
 from tests.simulation.health import all_live
@@ -51,7 +51,7 @@ async def disks_replaced(world: ArchiveWorld, old: Mapping[int, Disk]) -> AsyncI
 
 def _forget_transactions(world: ArchiveWorld) -> None:
     for key, before in world.ledger.partitions.items():
-        if key[0] == world.oracle.state.topic_ids.get(TRANSACTION_TOPIC):
+        if key[0] == world.oracle.state.topic_ids.get(TRANSACTION_STATE_TOPIC):
             ledger = world.ledger.partitions[key] = PartitionLedger(before.name, before.durable)
             ledger.leader_epoch, ledger.isr_at = before.leader_epoch, before.isr_at
             world.archived.note_lost(key)

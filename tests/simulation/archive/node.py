@@ -7,7 +7,7 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from broker.archive.restore.restoring import RestoreHost
+from broker.archive.restore.restoring import RestoreDependencies
 from broker.archive.service import Archive
 from broker.coordinators.transactions.interfaces import MarkerWrite
 from broker.coordinators.transactions.marker_writer import MarkerWriter
@@ -102,7 +102,7 @@ class ArchiveNode(BrokerNode):
             reader=_Reader(),
             clock=self.process,
             chance=random.Random(self._chance.getrandbits(64)),
-            restore_host=RestoreHost(
+            restore_host=RestoreDependencies(
                 group_ids=lambda _: asyncio.sleep(0, ()),
                 access_rules=None,
                 topic_defaults={},

@@ -7,19 +7,19 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from broker.archive.cuts import CutReader
+from broker.archive.cuts import ConsistentCutReader
 from broker.archive.manifests import coordinator
 from broker.archive.manifests.coordinator import ArchiveCoordinator
 from broker.archive.manifests.sweeping import Sweeper
-from broker.archive.refill.refilling import Refills
+from broker.archive.refill.refilling import ArchiveRefillManager
 from broker.archive.remote import RemoteTier
 from broker.archive.uploads import uploader
-from broker.coordinators.transactions.commit_hold import CommitHold
+from broker.coordinators.transactions.commit_hold import CommitMarkerPause
 from controller.decisions import archive_commands, commands
 from storage.archive import layout
-from storage.archive.packing import Packer
+from storage.archive.packing import ObjectPacker
 from storage.generated.archive_pb2 import Head, Manifest
-from storage.log.retention import NO_ARCHIVE_HOLD
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT
 from tests.simulation.archive.settings import BACKED_UP, TIERED, ArchivePlan
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
@@ -44,17 +44,17 @@ def short_run(*faults: str, **plan: Any) -> Settings:
 
 
 def _upload_not_awaited() -> list[Patch]:
-    async def finish(self: Packer) -> None:
+    async def finish(self: ObjectPacker) -> None:
         await self.end_object()
         upload, self._upload_task = self._upload_task, None
         if upload is not None:
             upload.add_done_callback(lambda done: done.cancelled() or done.exception())
 
-    async def slow_put(self: Packer, *arguments: Any, real: Any = Packer._put) -> None:
+    async def slow_put(self: ObjectPacker, *arguments: Any, real: Any = ObjectPacker._put) -> None:
         await asyncio.sleep(2)  # records take longer than the small objects that follow them
         await real(self, *arguments)
 
-    return [(Packer, "finish", finish), (Packer, "_put", slow_put)]
+    return [(ObjectPacker, "finish", finish), (ObjectPacker, "_put", slow_put)]
 
 
 def _manifest_stored_after_its_commit() -> list[Patch]:
@@ -92,7 +92,7 @@ def _any_manifest_accepted() -> list[Patch]:
 
 
 def _retention_not_held() -> list[Patch]:
-    return [(RemoteTier, "hold", lambda *_: NO_ARCHIVE_HOLD)]
+    return [(RemoteTier, "hold", lambda *_: NO_ARCHIVE_CONSTRAINT)]
 
 
 def _deleted_before_the_commit() -> list[Patch]:
@@ -106,7 +106,7 @@ def _deleted_before_the_commit() -> list[Patch]:
         return uploaded
 
     def hold(self: RemoteTier, log: Any) -> Any:
-        return type(NO_ARCHIVE_HOLD)(ends[log]) if log in ends else real_hold(self, log)
+        return type(NO_ARCHIVE_CONSTRAINT)(ends[log]) if log in ends else real_hold(self, log)
 
     return [(uploader.Uploader, "_upload_range", upload), (RemoteTier, "hold", hold)]
 
@@ -153,25 +153,25 @@ def _sweep_deletes_uploads() -> list[Patch]:
 
 
 def _commits_not_held() -> list[Patch]:
-    def hold(self: CommitHold, token: object) -> Any:
+    def hold(self: CommitMarkerPause, token: object) -> Any:
         return asyncio.sleep(0, self._leader_epochs())
 
     return [
-        (CommitHold, "hold", hold),
-        (CommitHold, "release", lambda self, _: self._leader_epochs()),
+        (CommitMarkerPause, "hold", hold),
+        (CommitMarkerPause, "release", lambda self, _: self._leader_epochs()),
     ]
 
 
 def _later_commits_not_held() -> list[Patch]:
-    return [(CommitHold, "is_held", lambda *_: False)]
+    return [(CommitMarkerPause, "is_held", lambda *_: False)]
 
 
 def _failed_cut_accepted() -> list[Patch]:
-    return [(CutReader, "_check", lambda *_: None)]
+    return [(ConsistentCutReader, "_check", lambda *_: None)]
 
 
 def _leader_not_refilled() -> list[Patch]:
-    return [(Refills, "must_wait", lambda *_: False)]
+    return [(ArchiveRefillManager, "must_wait", lambda *_: False)]
 
 
 _REPLICA = "44: an empty or shorter local log never shortens the archive"

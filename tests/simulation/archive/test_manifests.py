@@ -13,7 +13,10 @@ from tests.simulation.archive.settings import BACKED_UP, TIERED
 from tests.simulation.archive.stories import Story, story
 from tests.simulation.broker_node import CLUSTER_ID
 
-FOREIGN = {layout.member_key("other"): b"member", layout.data_key("other", 1, "a"): b"records"}
+FOREIGN = {
+    layout.cluster_member_key("other"): b"member",
+    layout.data_key("other", 1, "a"): b"records",
+}
 
 
 @story(backup_retention_ms=60_000)

@@ -7,9 +7,9 @@ from unittest import mock
 
 import pytest
 
-from broker.archive.cuts import TRANSACTION_TOPIC
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from broker.archive.refill import refill_copy
-from broker.archive.refill.refill_transactions import list_unfinished
+from broker.archive.refill.refill_transactions import list_unfinished_producers
 from broker.generated import archiving_pb2 as pb
 from ottla.core.health.problems import ProblemKind
 from tests.simulation.archive.lost_disks import accept_loss, disks_replaced
@@ -41,7 +41,9 @@ async def test_new_disks_receive_only_the_tail_of_a_tiered_topic(world: Story) -
 
 @story(transactions=2)
 async def test_coordinators_load_no_archived_state_and_the_backup_continues(world: Story) -> None:
-    await world.until(lambda: world.in_archive(TRANSACTION_TOPIC).extents, "nothing is archived")
+    await world.until(
+        lambda: world.in_archive(TRANSACTION_STATE_TOPIC).extents, "nothing is archived"
+    )
     async with disks_replaced(world, {}):
         await accept_loss(world)
     for one in world.brokers:
@@ -110,7 +112,7 @@ async def test_coordinators_name_only_transactions_that_began_in_time(world: Sto
             topic=TIERED, producer_ids=range(1_000, 2_000), timestamp_ms=timestamp_ms
         )
         calls = (
-            world.on(n, list_unfinished(world.node(n).transactions, question))
+            world.on(n, list_unfinished_producers(world.node(n).transactions, question))
             for n in world.brokers
         )
         return b"".join(await asyncio.gather(*calls))

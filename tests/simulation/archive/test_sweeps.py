@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from storage.archive.manifests import extents_of, read_location, read_message
+from storage.archive.manifests import extents_of, read_bytes_at_location, read_message
 from storage.generated.archive_pb2 import Manifest
 from tests.simulation.archive.settings import TIERED
 from tests.simulation.archive.stories import Story, story
@@ -32,7 +32,7 @@ async def test_retention_deletes_no_object_before_its_manifest_is_committed(worl
     world.store.fail("put", "/manifests/", times=10**6)
     await asyncio.sleep(3)
     async for extent in extents_of(world.store, world.in_archive(TIERED)):
-        await read_location(world.store, extent.location)
+        await read_bytes_at_location(world.store, extent.location)
     assert world.in_archive(TIERED).end_offset < world.log(TIERED).committed_end - 50
 
 
@@ -66,7 +66,9 @@ async def test_a_restore_point_keeps_what_retention_and_merging_have_dropped(wor
     await world.manifests(2)
     await world.on(2, world.node(2).archive.maintenance.prune())
     extents = [extent async for extent in extents_of(world.store, kept)]
-    data = b"".join([await read_location(world.store, extent.location) for extent in extents])
+    data = b"".join(
+        [await read_bytes_at_location(world.store, extent.location) for extent in extents]
+    )
     offsets = range(extents[0].base_offset, kept.end_offset)
     assert [*batches_in(data)] == [b for b in world.log(TIERED).committed if b.base in offsets]
     await world.on(2, world.node(2).archive.maintenance.forget_point("kept"))

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from broker.api.handlers.calls.scrub import range_problems
+from broker.api.handlers.calls.scrub import damaged_range_problems
 from broker.control.requests import ReplicaState
 from broker.replication.health.unproven_replicas import UnprovenReplicas
 from broker.replication.logs.replica_logs import PartitionKey
@@ -70,7 +70,7 @@ class FileNode(BrokerNode):
         yield from self.client.problems()
         yield from self.replicas.log_manager.problems()
         yield from self.replicas.problems()
-        yield from range_problems(self.repair.ranges())
+        yield from damaged_range_problems(self.repair.ranges())
         yield from self.scrubber.problems(self.broker_id)
 
     async def serve(self, kind: str, request: Any) -> Any:

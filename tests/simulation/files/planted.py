@@ -7,12 +7,12 @@ from typing import Any
 
 from broker.replication.leader import leader_session
 from broker.replication.partition import Partition
-from broker.replication.state.probation import Probation
-from storage.directories.used_logs import UsedLogs
+from broker.replication.state.probation import LeaderProbation
+from storage.directories.used_logs import WrittenLogRegistry
 from storage.manifest.trust import LogTrust
 from storage.recovery import survey, verdict
 from storage.segments import transaction_index
-from storage.segments.entries import NO_ABORTS
+from storage.segments.entries import EMPTY_TXN_INDEX_CHECKSUM
 from storage.segments.segment import Segment
 from tests.simulation.files.settings import Case, settings_for
 from tests.simulation.planted import Planted
@@ -31,7 +31,7 @@ def _absent_transaction_files_prove() -> list[Patch]:
     real = transaction_index._read_and_verify
 
     def read(vfs: Any, path: str, checksum: Any, *rest: Any) -> Any:
-        return real(vfs, path, checksum if vfs.exists(path) else NO_ABORTS, *rest)
+        return real(vfs, path, checksum if vfs.exists(path) else EMPTY_TXN_INDEX_CHECKSUM, *rest)
 
     return [(transaction_index, "_read_and_verify", read)]
 
@@ -49,18 +49,18 @@ def _unproven_log_leads() -> list[Patch]:
 
 
 def _tail_uncompared() -> list[Patch]:
-    return [(leader_session, "has_other_batch", lambda *_: False)]
+    return [(leader_session, "last_batch_differs_on_leader", lambda *_: False)]
 
 
 def _no_probation() -> list[Patch]:
     return [
-        (Probation, "may_serve", lambda *_: True),
-        (Probation, "on_follower", lambda *_, **__: None),
+        (LeaderProbation, "may_serve", lambda *_: True),
+        (LeaderProbation, "on_follower", lambda *_, **__: None),
     ]
 
 
 def _first_batch_unrecorded() -> list[Patch]:
-    return [(UsedLogs, "note_first_batch", lambda *_: None)]
+    return [(WrittenLogRegistry, "note_first_batch", lambda *_: None)]
 
 
 _NOTICED = "a partition whose only folder is missing does not start again unnoticed"

@@ -6,7 +6,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from broker.replication.interfaces import Appended, TransactionMarker
+from broker.replication.interfaces import LeaderAppendResult, TransactionMarker
 from broker.replication.partition import Partition
 from ottla.record.build import build_batch
 from ottla.record.control import end_transaction_batch
@@ -128,7 +128,7 @@ class Author:
         self.history = History()
         self._sequences: dict[int, int] = {}
 
-    def append(self, partition: Partition, step: Step) -> tuple[Appended, bytes]:
+    def append(self, partition: Partition, step: Step) -> tuple[LeaderAppendResult, bytes]:
         """Return the result and the batch, for `note`. Raises ProtocolError."""
         if isinstance(step, End):
             producer_id = self._producer_id(step.producer)

@@ -15,7 +15,7 @@ from unittest import mock
 import storage.manager.opener
 from broker.api.handlers.calls import scrub
 from broker.control.requests import NewTopic
-from controller.decisions.upgrades import Software
+from controller.decisions.upgrades import NodeRelease
 from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode
@@ -47,7 +47,7 @@ from tests.support.archive.memory_store import MemoryStore
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
 
 SECOND_FOLDER = "/more"
-_RELEASE_OF_28 = Software("0.4.0", LEVEL_MIN, 28)
+_RELEASE_OF_28 = NodeRelease("0.4.0", LEVEL_MIN, 28)
 
 
 class _NoLedger(Ledger):
@@ -288,7 +288,7 @@ class FileWorld(World):
         replicas = self.victim.replicas
         indexes = range(len(self.authors)) if until_done else [1]
         if not until_done:
-            replicas.set_log_dirs_rate(1)
+            replicas.set_log_dir_move_rate(1)
         for index in indexes:
             replicas.log_moves.request(TOPIC, index, (self.topic_id, index), SECOND_FOLDER)
         await asyncio.sleep(0.2)

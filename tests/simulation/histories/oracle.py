@@ -87,7 +87,7 @@ class HistoryOracle:
         now_s = self._world.loop.now
         self._sent_s.setdefault(key, now_s)
         self._world.note(cluster.name, "sends %s %s", operation, key)
-        history_id = cluster_id_of_key(key.removeprefix(layout.MEMBERS_PREFIX))
+        history_id = cluster_id_of_key(key.removeprefix(layout.CLUSTER_KEYS_PREFIX))
         if "/pins/" in key and operation == "delete":
             self._note_freed_pin(cluster, key.rpartition("/")[2])
         if "/pins/" in key or self.owns(cluster, history_id):
@@ -201,7 +201,10 @@ class HistoryOracle:
         for point in self._promised():
             history_id = cluster_id_of_key(point)
             head = layout.head_key(history_id, self._latest(history_id).manifest.generation)
-            if key in self.committed[point].objects or key in (head, layout.member_key(history_id)):
+            if key in self.committed[point].objects or key in (
+                head,
+                layout.cluster_member_key(history_id),
+            ):
                 self._fail(f"the object {key} is deleted, but the point {point} has not expired")
 
     def _note_head(self, key: str) -> None:

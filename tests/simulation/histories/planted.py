@@ -37,7 +37,7 @@ def _later_records_inherited() -> list[Patch]:
 
 
 def _ancestry_assumed() -> list[Patch]:
-    return [(takeover, "shared_generation", lambda key, *_: layout.generation_of(key))]
+    return [(takeover, "last_shared_generation", lambda key, *_: layout.generation_of(key))]
 
 
 def _pins_ignored() -> list[Patch]:

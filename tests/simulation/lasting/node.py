@@ -7,10 +7,10 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from broker.api.discovery.peer_check import DIAL_MS_MAX, PeerCheck
+from broker.api.discovery.peer_check import CONNECT_WAIT_MS_MAX, LeaderLivenessCheck
 from broker.api.handlers import create_topics
 from broker.api.handlers.calls.confirmation import allow_reads_while_isolated
-from broker.api.handlers.librdkafka import AwaitedOffsets
+from broker.api.handlers.librdkafka import TxnOffsetsWatchdog
 from broker.api.handlers.spec import EncodedResponse, HandlerSpec
 from broker.api.security.session import Session
 from broker.control.requests import NewTopic
@@ -36,7 +36,7 @@ from ottla.protocol.messages.create_topics_response import (
     CreateTopicsResponse,
 )
 from ottla.protocol.messages.metadata_response import MetadataResponse
-from storage.process.slicing import SharedTurns
+from storage.process.slicing import SharedLoopTimeBudget
 from tests.simulation.broker_node import BrokerNode, as_sent, run_on
 from tests.simulation.network import Network
 
@@ -95,16 +95,18 @@ class LastingNode(BrokerNode):
                 cache.state, delta.brokers, clock.now_ms()
             )
         )
-        services.peers = PeerCheck(self.broker_id, cache, services.departures, self._dial, clock)
-        services.metadata_request_pacer = SharedTurns()
-        services.awaited_offsets = AwaitedOffsets()
+        services.peers = LeaderLivenessCheck(
+            self.broker_id, cache, services.departures, self._dial, clock
+        )
+        services.metadata_request_pacer = SharedLoopTimeBudget()
+        services.txn_offsets_watchdog = TxnOffsetsWatchdog()
         self._add_groups(tasks)
         self._add_transactions(tasks)
         self._add_shares(tasks)
 
     async def _dial(self, host: str, port: int) -> bool:
         try:
-            return await asyncio.wait_for(self._network.refuses(host), DIAL_MS_MAX / 1000)
+            return await asyncio.wait_for(self._network.refuses(host), CONNECT_WAIT_MS_MAX / 1000)
         except TimeoutError:
             return False
 

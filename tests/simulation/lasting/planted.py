@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, Departures
+from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, DepartedBrokerTracker
 from broker.api.handlers import metadata
 from broker.confirmation.verdict import Verdict
 from broker.replication.state import isr_change
@@ -62,7 +62,7 @@ LASTING_PLANTED = (
         "a refusal counts for ever",
         "a broker's own verdict on a peer expires",
         "refused peer",
-        lambda: (Departures, "note_dead", _renew_verdict),
+        lambda: (DepartedBrokerTracker, "note_dead", _renew_verdict),
     ),
     _planted(
         "a client stays with stale brokers",

@@ -11,7 +11,7 @@ from typing import Any
 
 from broker.control.requests import NewTopic
 from broker.shares.state import wire
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from broker.shares.state.operations import Operation, OperationKind
 from ottla.core.errors import ProtocolError
 from tests.simulation.broker_node import BrokerNode
@@ -120,7 +120,7 @@ class LastingWorld(World):
     async def _start_share_group(self, index: int, user: User) -> None:
         """Initialize the state, as the group coordinator does for the first member."""
         node = self.brokers[1]
-        key = ShareKey(SHARE_GROUP, self.oracle.state.topic_ids[TOPIC], index)
+        key = SharePartitionKey(SHARE_GROUP, self.oracle.state.topic_ids[TOPIC], index)
         request = wire.encode_request(0, [Operation(OperationKind.INITIALIZE, key, start_offset=0)])
         try:
             await node.process.spawn(node.share_coordinator.topic.ensure())

@@ -39,7 +39,7 @@ class Disks(Disk):
             self.mkdirs(folder)
             self.fsync_dir("/")
             meta = marks.MetaProperties(CLUSTER_ID, broker_id, random_uuid(chance))
-            marks.write_meta(self, folder, meta)
+            marks.write_meta_properties(self, folder, meta)
 
     def guard(self, operation: str, path: str) -> Any:
         self._check(path)

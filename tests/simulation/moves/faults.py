@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.metadata.state import PartitionMetadata
 from ottla.protocol.calls.moves import Goal
 from tests.simulation.ageing.faults import FRESH_S
@@ -114,7 +114,7 @@ class MoveFaults(Faults):
     def _leave_one_copy(self, one: PartitionMetadata, keeper: int) -> bool:
         """Damage one batch on all replicas but `keeper`."""
         world, key = self.world, (one.topic_id, one.index)
-        is_read = verifier_of(world.oracle.state, one) or any(
+        is_read = removal_verifier_of(world.oracle.state, one) or any(
             n.has_begun_proof(key) for n in world.brokers.values()
         )
         if is_read and keeper in one.removing_replicas:

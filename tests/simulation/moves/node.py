@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from broker.control.move_rates import MoveRates
-from broker.replication.throttle import NOT_THROTTLED, UNLIMITED
+from broker.control.move_rates import ReassignmentThrottles
+from broker.replication.throttle import NOT_THROTTLED, UNLIMITED_RATE
 from controller.metadata.state import ClusterState, PartitionMetadata
 from tests.simulation.broker_node import BrokerNode
 from tests.simulation.records import Key
@@ -18,18 +18,18 @@ class MoveNode(BrokerNode):
     """The rates are connected as in broker/server/broker.py."""
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
-        self._rates = MoveRates(self.broker_id, self.cache, self._apply_rates)
+        self._rates = ReassignmentThrottles(self.broker_id, self.cache, self._apply_rates)
 
     def _apply_rates(self) -> None:
         self.replicas.set_throttled_rates(
-            rate_out=self._rates.rate_out(UNLIMITED, HEALING_RATE),
-            rate_in=self._rates.rate_in(UNLIMITED, HEALING_RATE),
+            rate_out=self._rates.rate_out(UNLIMITED_RATE, HEALING_RATE),
+            rate_in=self._rates.rate_in(UNLIMITED_RATE, HEALING_RATE),
         )
 
     @property
     def is_throttled(self) -> bool:
         throttles = (self.replicas.throttle_in, self.replicas.service.throttle)
-        return any(one.bytes_per_second != UNLIMITED for one in throttles) or any(
+        return any(one.bytes_per_second != UNLIMITED_RATE for one in throttles) or any(
             one.throttled != NOT_THROTTLED for one in self.replicas.partitions
         )
 

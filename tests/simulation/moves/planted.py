@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from broker.control.move_rates import MoveRates
-from broker.repair.verifier import MoveVerifier
+from broker.control.move_rates import ReassignmentThrottles
+from broker.repair.verifier import ReplicaRemovalVerifier
 from controller.decisions import goal_commands, reassignment_commands
 from controller.mover import operator_goals
 from controller.mover.planning import PlanningRound
@@ -36,17 +36,19 @@ def _cancellation_without_proof() -> list[Patch]:
 
 
 def _absent_replica_ignored() -> list[Patch]:
-    real = MoveVerifier._replicas_needed_for_repair
+    real = ReplicaRemovalVerifier._replicas_needed_for_repair
 
-    def needed(self: MoveVerifier, replica: Any, leaving: Any, offsets: Any) -> Any:
+    def needed(self: ReplicaRemovalVerifier, replica: Any, leaving: Any, offsets: Any) -> Any:
         return real(self, replica, [one for one in leaving if one in offsets], offsets)
 
-    return [(MoveVerifier, "_replicas_needed_for_repair", needed)]
+    return [(ReplicaRemovalVerifier, "_replicas_needed_for_repair", needed)]
 
 
 def _verifier_reads_nothing() -> list[Patch]:
-    real = MoveVerifier._read
-    return [(MoveVerifier, "_read", lambda *arguments: real(*arguments[:-1], end_offset=0))]
+    real = ReplicaRemovalVerifier._read
+    return [
+        (ReplicaRemovalVerifier, "_read", lambda *arguments: real(*arguments[:-1], end_offset=0))
+    ]
 
 
 def _reached_once_moves_begin() -> list[Patch]:
@@ -59,8 +61,10 @@ def _reached_once_moves_begin() -> list[Patch]:
 
 
 def _throttle_stays() -> list[Patch]:
-    real = MoveRates._note
-    return [(MoveRates, "_note", lambda self, one: one.copying_replicas and real(self, one))]
+    real = ReassignmentThrottles._note
+    return [
+        (ReassignmentThrottles, "_note", lambda self, one: one.copying_replicas and real(self, one))
+    ]
 
 
 def _full_receiver_stays() -> list[Patch]:

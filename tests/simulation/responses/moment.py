@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.confirmation.verdict import Verdict, possible_successors
+from broker.confirmation.verdict import Verdict, possible_new_leaders
 from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
 
@@ -40,7 +40,7 @@ class Moment:
         self._leads_deleted_topic_alone = (
             earlier is not None
             and key[1] < len(earlier.partitions)
-            and not possible_successors(state, earlier.partitions[key[1]])
+            and not possible_new_leaders(state, earlier.partitions[key[1]])
         )
 
     @property

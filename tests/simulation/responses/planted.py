@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from broker.api.handlers.fetch import Fetch
 from broker.api.network import gate
-from broker.api.network.needs import ConfirmationNeed, need_of
+from broker.api.network.needs import RequiredConfirmation, need_of
 from broker.confirmation.machine import ConfirmationMachine
 from broker.confirmation.verdict import Verdict
 from controller.active.confirmations import Confirmations
@@ -27,8 +27,8 @@ def _gate_off() -> list[Patch]:
 
 
 def _needs_nothing(exempt: ApiKey) -> list[Patch]:
-    def need(api_key: ApiKey, *arguments: Any) -> ConfirmationNeed:
-        return ConfirmationNeed.NOTHING if api_key is exempt else need_of(api_key, *arguments)
+    def need(api_key: ApiKey, *arguments: Any) -> RequiredConfirmation:
+        return RequiredConfirmation.NOTHING if api_key is exempt else need_of(api_key, *arguments)
 
     return [(gate, "need_of", need)]
 

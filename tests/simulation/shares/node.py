@@ -11,7 +11,7 @@ from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
 from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.client import ShareStateClient
-from broker.shares.state.interfaces import ShareKey, ShareState
+from broker.shares.state.interfaces import SharePartitionKey, ShareState
 from broker.shares.state.settings import ShareStateSettings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
@@ -59,7 +59,7 @@ class Calls:
 class _States(ShareStateClient):
     world: ShareWorld
 
-    def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
+    def read(self, key: SharePartitionKey, leader_epoch: int) -> asyncio.Future[ShareState]:
         self.world.leader_reads(key, leader_epoch)
         return super().read(key, leader_epoch)
 

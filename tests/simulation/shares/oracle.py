@@ -7,10 +7,10 @@ from collections.abc import Hashable, Sequence
 from typing import Any
 
 from broker.shares.delivery.acknowledgements import Acknowledgement
-from broker.shares.delivery.partition import Delivery, SharePartition
+from broker.shares.delivery.partition import AcquiredBatches, SharePartition
 from broker.shares.delivery.sessions import Member
 from broker.shares.state import records
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from broker.shares.state.operations import Operation, OperationKind, Outcome
 from broker.shares.state.share_coordinator import ShareCoordinator
 from controller.metadata.state import SHARE_STATE_TOPIC
@@ -38,7 +38,7 @@ class ShareOracle:
     def joined(self, member_id: str) -> None:
         self.outdated[member_id] = [old for all_ in self._histories.values() for old in all_[:-1]]
 
-    def read_by(self, key: ShareKey, state_epoch: int, leader_epoch: int) -> History:
+    def read_by(self, key: SharePartitionKey, state_epoch: int, leader_epoch: int) -> History:
         """The history of the state that a leader has read."""
         for history in reversed(self._histories[key.index]):
             if history.state_epoch == state_epoch and leader_epoch in history.readers:
@@ -133,7 +133,7 @@ class ObservedPartition(SharePartition):
         self._history = self.oracle.read_by(self.key, state.state_epoch, self.leader_epoch)
         return await super().create_machine(state)
 
-    def acquire(self, owner: Hashable, *arguments: Any, **options: Any) -> Delivery | None:
+    def acquire(self, owner: Hashable, *arguments: Any, **options: Any) -> AcquiredBatches | None:
         delivery = super().acquire(owner, *arguments, **options)
         if delivery is None:
             return None

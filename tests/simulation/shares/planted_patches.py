@@ -6,19 +6,19 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
-from broker.coordinators.runtime.shard import Shard
+from broker.coordinators.runtime.shard import CoordinatorShard
 from broker.shares.delivery import machine
 from broker.shares.delivery.dead_letters import destination
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
-from broker.shares.delivery.machine import DeadLetter, ShareMachine
+from broker.shares.delivery.machine import DeadLetterRange, ShareDeliveryMachine
 from broker.shares.delivery.partition import SharePartition
 from broker.shares.delivery.poll import PendingFetch
-from broker.shares.delivery.runs import FINISHED_STATES, OffsetRun
+from broker.shares.delivery.runs import FINISHED_STATES, SameStateOffsetRange
 from broker.shares.delivery.sessions import ShareSessions
-from broker.shares.delivery.stored_state import OnStored, StoredState
+from broker.shares.delivery.stored_state import OnStoredCallback, ShareStatePersister
 from broker.shares.state import transitions
 from broker.shares.state.interfaces import DeliveryState, ShareState
-from broker.shares.state.machine import ShareStateMachine
+from broker.shares.state.machine import ShareCoordinatorMachine
 from broker.shares.state.operations import Operation
 from ottla.core.errors import ProtocolError
 from storage.process.slicing import Steps, detach, pause
@@ -35,7 +35,9 @@ def _around(target: Any, name: str, broken: Any) -> list[Patch]:
 
 
 def pause_before_the_append() -> list[Patch]:
-    return _around(ShareStateMachine, "encode", lambda real, *given: (pause(), real(*given))[1])
+    return _around(
+        ShareCoordinatorMachine, "encode", lambda real, *given: (pause(), real(*given))[1]
+    )
 
 
 def steps_overlap() -> list[Patch]:
@@ -45,7 +47,7 @@ def steps_overlap() -> list[Patch]:
         yield from [None] * 20
         yield from real(*given)
 
-    def queue(shard: Shard[Any], step: Any) -> None:
+    def queue(shard: CoordinatorShard[Any], step: Any) -> None:
         def run() -> None:
             try:
                 step()
@@ -55,7 +57,10 @@ def steps_overlap() -> list[Patch]:
 
         detach(run)
 
-    return [*_around(Shard, "_apply_turn", apply_turn), (Shard, "_queue", queue)]
+    return [
+        *_around(CoordinatorShard, "_apply_turn", apply_turn),
+        (CoordinatorShard, "_queue", queue),
+    ]
 
 
 # ---- locks
@@ -66,11 +71,11 @@ def locked_records_delivered() -> list[Patch]:
 
 
 def renewal_ignored() -> list[Patch]:
-    return _around(ShareMachine, "acknowledge", lambda real, *given: real(*given[:-1], 0))
+    return _around(ShareDeliveryMachine, "acknowledge", lambda real, *given: real(*given[:-1], 0))
 
 
 def owner_not_checked() -> list[Patch]:
-    return [(ShareMachine, "_check_locked", lambda *_: None)]
+    return [(ShareDeliveryMachine, "_check_locked", lambda *_: None)]
 
 
 def locks_never_expire() -> list[Patch]:
@@ -78,25 +83,27 @@ def locks_never_expire() -> list[Patch]:
 
 
 def locks_unlimited() -> list[Patch]:
-    return [(ShareMachine, "_capacity", lambda *_: 1_000)]
+    return [(ShareDeliveryMachine, "_capacity", lambda *_: 1_000)]
 
 
 # ---- deliveries and their counts
 
 
 def start_passes_locked_records() -> list[Patch]:
-    def first_unfinished(self: ShareMachine) -> int:
+    def first_unfinished(self: ShareDeliveryMachine) -> int:
         ends = [run.last_offset + 1 for run in self.runs if run.state in FINISHED_STATES]
         return max(ends, default=self.runs.start_offset)
 
-    return [(ShareMachine, "_first_unfinished", first_unfinished)]
+    return [(ShareDeliveryMachine, "_first_unfinished", first_unfinished)]
 
 
 def limit_changed(by: int) -> list[Patch]:
-    def release(real: Any, self: ShareMachine, run: OffsetRun, rules: Any) -> None:
+    def release(
+        real: Any, self: ShareDeliveryMachine, run: SameStateOffsetRange, rules: Any
+    ) -> None:
         real(self, run, replace(rules, delivery_count_limit=rules.delivery_count_limit + by))
 
-    return _around(ShareMachine, "_release", release)
+    return _around(ShareDeliveryMachine, "_release", release)
 
 
 def delivered_before_start_is_stored() -> list[Patch]:
@@ -121,23 +128,25 @@ def not_loaded(lost: DeliveryState) -> list[Patch]:
 
 
 def confirmed_before_the_write() -> list[Patch]:
-    def request_round(real: Any, self: StoredState, on_stored: OnStored | None = None) -> Any:
+    def request_round(
+        real: Any, self: ShareStatePersister, on_stored: OnStoredCallback | None = None
+    ) -> Any:
         if on_stored is not None:
             on_stored(None)
         return real(self)
 
-    return _around(StoredState, "request_round", request_round)
+    return _around(ShareStatePersister, "request_round", request_round)
 
 
 def failed_write_confirmed() -> list[Patch]:
-    return _around(StoredState, "fail_waiting", lambda real, self, error: real(self, None))
+    return _around(ShareStatePersister, "fail_waiting", lambda real, self, error: real(self, None))
 
 
 def confirmed_before_the_commit() -> list[Patch]:
-    def answer(real: Any, self: Shard[Any], responses: Any, seen_offset: int) -> None:
+    def answer(real: Any, self: CoordinatorShard[Any], responses: Any, seen_offset: int) -> None:
         real(self, responses, 0)
 
-    return _around(Shard, "_respond", answer)
+    return _around(CoordinatorShard, "_respond", answer)
 
 
 def last_write_wins() -> list[Patch]:
@@ -148,7 +157,7 @@ def last_write_wins() -> list[Patch]:
 
 
 def pruned_without_snapshots() -> list[Patch]:
-    return [(ShareStateMachine, "rewrite", lambda self, keys, turn: keys.clear())]
+    return [(ShareCoordinatorMachine, "rewrite", lambda self, keys, turn: keys.clear())]
 
 
 # ---- fences
@@ -228,11 +237,11 @@ def senders_clock_counts() -> list[Patch]:
 
 
 def dead_letter_before_the_state() -> list[Patch]:
-    def dead_letters(self: ShareMachine) -> list[DeadLetter]:
+    def dead_letters(self: ShareDeliveryMachine) -> list[DeadLetterRange]:
         return [
-            DeadLetter(run.first_offset, run.last_offset, run.delivery_count, run.cause)
+            DeadLetterRange(run.first_offset, run.last_offset, run.delivery_count, run.cause)
             for run in self.runs
             if run.cause is not None
         ]
 
-    return [(ShareMachine, "dead_letters", dead_letters)]
+    return [(ShareDeliveryMachine, "dead_letters", dead_letters)]

@@ -14,7 +14,7 @@ from broker.replication.leader.record_deletion import delete_before
 from broker.replication.partition import Partition
 from broker.shares.delivery import loaded, partition
 from broker.shares.state import client, pruning, wire
-from broker.shares.state.interfaces import ShareKey, state_partition
+from broker.shares.state.interfaces import SharePartitionKey, state_partition
 from broker.shares.state.operations import Operation, OperationKind
 from controller.metadata.state import GROUP, SHARE_STATE_TOPIC
 from ottla.core.configs import group_configs
@@ -49,7 +49,7 @@ class ShareWorld(World):
         self.barrier = 0
         """Calls between brokers are lost if this number changes on their way. It changes around a
         deletion of the state, which also deletes the epochs that would fence such calls."""
-        self._knew_deleted: set[tuple[ShareKey, int]] = set()  # with a leader epoch
+        self._knew_deleted: set[tuple[SharePartitionKey, int]] = set()  # with a leader epoch
         self._workers: list[Worker] = []
         self._numbers = itertools.count()
 
@@ -112,7 +112,7 @@ class ShareWorld(World):
 
     # ---- the group
 
-    def leader_reads(self, key: ShareKey, leader_epoch: int) -> None:
+    def leader_reads(self, key: SharePartitionKey, leader_epoch: int) -> None:
         """A leader's writes to a deleted state do not arrive after its read of the new one."""
         if (key, leader_epoch) in self._knew_deleted:
             self._knew_deleted.remove((key, leader_epoch))
@@ -137,7 +137,8 @@ class ShareWorld(World):
     async def _coordinate(self) -> None:
         chance = self.random()
         keys = [
-            ShareKey(GROUP_ID, self.topic_id, index) for index in range(self.settings.partitions)
+            SharePartitionKey(GROUP_ID, self.topic_id, index)
+            for index in range(self.settings.partitions)
         ]
         for key in keys:
             await self._execute(Operation(OperationKind.INITIALIZE, key))

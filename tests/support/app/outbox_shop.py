@@ -40,7 +40,7 @@ class Shop:
 
     def add(self, value, key="a", topic=None, timestamp_ms=None, format=None):
         event = NewEvent(self.app, topic or self.topic, value, key, None, timestamp_ms, format)
-        self.execute(INSERT, event.row_sync())
+        self.execute(INSERT, event.build_row_blocking())
 
     def waiting(self):
         return len(self.execute("SELECT id FROM ottla_outbox"))

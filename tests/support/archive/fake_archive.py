@@ -8,7 +8,7 @@ from typing import Any
 
 from broker.archive.manifests.sweeping import PruneResult
 from broker.archive.service import Status
-from controller.metadata.state import Restore
+from controller.metadata.state import TopicRestore
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
 from storage.archive import layout
 from storage.archive.manifests import write_message
@@ -51,7 +51,7 @@ class FakeArchive:
 
         async def write() -> None:
             key = layout.manifest_key(CLUSTER, manifest.generation, "a")
-            await write_message(self.store, layout.member_key(CLUSTER), Member())
+            await write_message(self.store, layout.cluster_member_key(CLUSTER), Member())
             await write_message(self.store, key, manifest)
             await write_message(self.store, layout.head_key(CLUSTER, 1), Head(manifest_key=key))
 
@@ -59,7 +59,7 @@ class FakeArchive:
 
     def restored(self, name: str, *, is_finished: bool = True) -> bytes:
         topic_id = self.cluster.topic(name, [1]).topic_id
-        self.cluster.state.replay(Restore(topic_id, "m", topic_id, True, is_finished))
+        self.cluster.state.replay(TopicRestore(topic_id, "m", topic_id, True, is_finished))
         return topic_id
 
     def status(self) -> Status:

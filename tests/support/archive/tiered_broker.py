@@ -11,7 +11,7 @@ from typing import Any
 from broker.api.handlers import fetch, list_offsets
 from broker.archive.remote import RemoteTier
 from broker.archive.uploads import planning
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from broker.generated.archiving_pb2 import Range
 from broker.replication.partition import Partition
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -21,7 +21,7 @@ from ottla.protocol.messages import list_offsets_request as listing
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import PartitionData
 from ottla.record.batch import iter_headers
-from storage.archive.packing import ExtentScanner, Packer, move_to_pages
+from storage.archive.packing import ExtentScanner, ObjectPacker, move_extents_to_pages
 from storage.compaction.compactor import Compactor
 from storage.generated.archive_pb2 import Manifest
 from storage.generated.archive_pb2 import Partition as Archived
@@ -68,12 +68,12 @@ class TieredBroker:
 
     def restart(self) -> None:
         """The broker forgets the manifest and its downloads."""
-        self.view = ArchiveView(self.store, lambda: self.head)
+        self.view = CommittedManifestCache(self.store, lambda: self.head)
         self.tier = RemoteTier(
             self.view, self.fake_broker.metadata, self.host.clock, self._cache_bytes
         )
         self.host.remote_tier = self.tier
-        self.host.logs.set_hold_provider(self.tier.hold)
+        self.host.logs.set_archive_constraint_provider(self.tier.hold)
 
     def partition(
         self, configs: Mapping[str, str] = TIERED, index: int = 0, **options: Any
@@ -94,15 +94,15 @@ class TieredBroker:
         log, archived = partition.usable_log, self.archived(partition.index)
         end_offset = log.log_end_offset if end_offset is None else end_offset
         planning.raise_start_offset(archived, 0 if archived.extents else log.log_start_offset)
-        packer = Packer(self.store, lambda: next(self._keys))
+        packer = ObjectPacker(self.store, lambda: next(self._keys))
         scanner = ExtentScanner(
             archived.end_offset, archived.end_offset, archived.open_transactions
         )
         while found := log.read(scanner.partition.end_offset, 520, end_offset=end_offset):
             extent = scanner.add(found.read(), 0)
             extent.location.CopyFrom(await packer.add(found.read()))
-        planning.add_uploaded(archived, Range(), scanner.partition, 0)
-        await move_to_pages(archived, packer)
+        planning.add_uploaded_extents(archived, Range(), scanner.partition, 0)
+        await move_extents_to_pages(archived, packer)
         await packer.finish()
         self.topic.is_tiered = log.config.is_tiered
         self.commit(is_seen=is_seen)
@@ -171,7 +171,9 @@ async def compact(broker: TieredBroker, partition) -> list[int]:
     host, log = broker.host, partition.usable_log
     await broker.apply_retention()
     log.flush()
-    await Compactor(host.logs, host.vfs, host.clock, run_job=runs_here(host.vfs)).compact_one()
+    await Compactor(
+        host.logs, host.vfs, host.clock, run_job=runs_here(host.vfs)
+    ).compact_most_urgent_log()
     return [offset for offset, _, _ in records_of(log)]
 
 

@@ -12,15 +12,15 @@ from typing import Any, cast
 
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import HandlerSpec
-from broker.api.network.accounts import NodeAccount
+from broker.api.network.accounts import NodeInFlightBudget
 from broker.api.network.buffer_pool import BufferPool
-from broker.api.network.client_log import ClientLog
+from broker.api.network.client_log import ClientFailureLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.socket_buffers import SocketBuffers
 from broker.api.network.unsent import UnsentResponses
-from broker.api.quotas.table import Client, QuotaKind
+from broker.api.quotas.table import QuotaClient, QuotaKind
 from broker.api.security.authorizer import AllowAll
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey
@@ -42,13 +42,13 @@ class FakeHost:
             [HandlerSpec(ApiKey.HEARTBEAT, 0, 4, handler, access=())], SERVICES, cast(Any, quotas)
         )
         self.pool = BufferPool(4)
-        self.account = NodeAccount(limits.node_requests_max, limits.node_bytes_max)
-        self.guests = NodeAccount(limits.node_requests_max, limits.unauthenticated_bytes_max)
+        self.account = NodeInFlightBudget(limits.node_requests_max, limits.node_bytes_max)
+        self.guests = NodeInFlightBudget(limits.node_requests_max, limits.unauthenticated_bytes_max)
         self.unsent = UnsentResponses(MemoryBudget())
         self.clock = ManualClock()
         self.socket_buffers = SocketBuffers(limits, MemoryBudget(), self.clock)
         self.executor = ThreadPoolExecutor(1)
-        self.client_log = ClientLog(self.clock)
+        self.client_log = ClientFailureLog(self.clock)
         self.refusal: str | None = None
         self.forgotten: list[str] = []
 
@@ -113,12 +113,12 @@ class FakeQuotas:
     def __init__(self, kind: QuotaKind, throttle_ms: int) -> None:
         self.kinds = frozenset({kind})
         self.throttle_ms = throttle_ms
-        self.charged: list[Client] = []
+        self.charged: list[QuotaClient] = []
 
-    def limits(self, kind: QuotaKind, client: Client) -> bool:
+    def limits(self, kind: QuotaKind, client: QuotaClient) -> bool:
         return kind in self.kinds
 
-    def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
+    def charge(self, kind: QuotaKind, client: QuotaClient, amount: float) -> int:
         assert kind in self.kinds
         assert amount > 0
         self.charged.append(client)

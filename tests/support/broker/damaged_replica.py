@@ -1,7 +1,7 @@
 """Damages one batch of a replica on any `Vfs`. The test takes the part of the repair."""
 
 from storage.repair.ranges import give_up, repair
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from storage.vfs import OpenMode
 from tests.support.storage.rot import FIELDS
 from tests.support.waiting import async_wait_until
@@ -17,7 +17,7 @@ class DamagedBatchOf:
         at = FIELDS[field] % found.size
         file = log.vfs.open(found.file.path, OpenMode.WRITE)
         file.pwrite(bytes([self._intact[at] ^ 1 << bit]), found.position + at)
-        log.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+        log.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
 
     async def found(self):
         await async_wait_until(lambda: self._log.damage.at(self._offsets[0]), pause_seconds=0)

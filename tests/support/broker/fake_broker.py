@@ -246,7 +246,7 @@ class FakeState:
         self.restores: dict[Uuid, Any] = {}
 
     is_mirrored = ClusterState.is_mirrored
-    check_writable = ClusterState.check_writable
+    check_not_mirrored = ClusterState.check_not_mirrored
     dynamic_broker_configs = ClusterState.dynamic_broker_configs
     election_defaults = ClusterState.election_defaults
 

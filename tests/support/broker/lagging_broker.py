@@ -13,7 +13,7 @@ from controller.metadata.state import AclAdded, AclRemoved
 from ottla.core.security.acls import Acl
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entities import EntityType, paths, values
-from storage.process.slicing import run_all_steps
+from storage.process.slicing import run_steps_without_pausing
 from tests.support.broker.dispatched import ask
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.willing_broker import TOPIC, Part, make_willing
@@ -51,7 +51,7 @@ class Broker:
         before, self._cache.state.acls = self._cache.state.acls, acls
         delta = MetadataDelta(acls=[*map(AclRemoved, before), *map(AclAdded, acls)])
         for listener in self._listeners:
-            run_all_steps(listener(delta))
+            run_steps_without_pausing(listener(delta))
 
     def on_catch_up(self, happens: Callable[[], None]) -> None:
         self.controller.catch_up = Part([], reads={"wait": lambda timeout_ms: happens()})

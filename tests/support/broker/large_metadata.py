@@ -25,9 +25,9 @@ from controller.metadata.state import (
     TopicRemoved,
     partition_records,
 )
-from controller.state_machine import Applied, Restored
+from controller.state_machine import CommandApplied, SnapshotRestored
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from storage.process.slicing import run_steps
+from storage.process.slicing import run_one_step_per_loop_turn
 from tests.support.broker.partitions import TOPIC_ID
 from tests.support.broker.replica_manager import Node, lead, running
 from tests.support.turns.measuring import (
@@ -102,16 +102,18 @@ class Path:
     async def commit(self, records: list[Record]) -> None:
         """Empties `records`, as the quorum's thread keeps no reference either."""
         index = self.image.offset + 1
-        self.image.receive((Applied if index > 1 else Restored)(index, tuple(records)))
+        self.image.receive(
+            (CommandApplied if index > 1 else SnapshotRestored)(index, tuple(records))
+        )
         records.clear()
-        await self.image.wait_index(index)
+        await self.image.wait_for_log_index(index)
         await self.send()
 
     async def send(self) -> None:
         receiver = MetadataReceiver(self.cache)
         for message in self.session.next_messages(self.image, 1):
             await asyncio.sleep(0)
-            await run_steps(receiver.receive(message))
+            await run_one_step_per_loop_turn(receiver.receive(message))
             await asyncio.sleep(0)
 
 
@@ -144,7 +146,9 @@ async def check_acl_changes(count: int) -> AsyncIterator[float]:
 
 
 async def tell(node: Node, *records: Record) -> None:
-    await run_steps(node.metadata.apply_in_steps(records, node.metadata.offset + 1, 1))
+    await run_one_step_per_loop_turn(
+        node.metadata.apply_in_steps(records, node.metadata.offset + 1, 1)
+    )
 
 
 @in_short_turns

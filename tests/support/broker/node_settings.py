@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared_settings, text_of
+from broker.settings.declared import declared_settings, format_setting_value
 from broker.settings.loading import load, with_texts
 
 CLUSTER_ID = "AAAAAAAAAAAAAAAAAAAAAQ"
@@ -32,5 +32,5 @@ def _defaults() -> NodeSettings:
 def changed(settings: NodeSettings, **values: Any) -> NodeSettings:
     """`settings` with other values."""
     return with_texts(
-        settings, {_NAMES[key]: text_of(value) or "" for key, value in values.items()}
+        settings, {_NAMES[key]: format_setting_value(value) or "" for key, value in values.items()}
     )

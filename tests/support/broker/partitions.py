@@ -14,17 +14,17 @@ from broker.replication.feed import BatchCacheBudget
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.interfaces import LeadershipChange
-from broker.replication.leader.cold_reads import ReadCallback, SliceReader, read_checked
+from broker.replication.leader.cold_reads import ReadCallback, SliceReader, read_and_verify_batches
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.state.isr import IsrChange
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.stream import frames
 from broker.replication.stream.transport import ReplicaStream
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from broker.replication.without_archive import NoRemoteTier
 from broker.rpc.stream import StreamClosed
 from controller.metadata.rules import finalized_level
@@ -35,7 +35,7 @@ from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.segments.slices import LogSlice
@@ -86,7 +86,7 @@ class Host:
         self.clock = ManualClock()
         self.vfs = MemoryVfs()
         self.logs = make_logs(node_id, self.vfs, self.clock, paths=paths)
-        self.tail_budget = BatchCacheBudget(1 << 20)
+        self.batch_cache_budget = BatchCacheBudget(1 << 20)
         self.remote_tier = NoRemoteTier(MetadataCache())
         self.compaction = CompactionContext(MetadataCache(), self.clock, 60_000)
         self.proposals: list[IsrChange] = []
@@ -96,7 +96,7 @@ class Host:
         self.failed: list[Partition] = []
         self.unproven: list[Partition] = []
         self.sends_placeholders = True
-        self.delay = DiskDelay()
+        self.delay = DiskWriteLatency()
         self.watched: list[Partition] = []
         self.replicas_due_for_check: dict[Partition, None] = {}
 
@@ -113,7 +113,7 @@ class Host:
     def request_flush(self, partition: Partition) -> None:
         self.flushes.append(partition)
 
-    def disk_delay(self, partition: Partition) -> DiskDelay:
+    def disk_delay(self, partition: Partition) -> DiskWriteLatency:
         return self.delay
 
     def watch_disks(self, partition: Partition) -> None:
@@ -140,7 +140,7 @@ class Host:
 
     def check_free_space(self) -> None:
         """Time passes, and the free space is measured."""
-        self.clock.advance(REFUSAL_BACKOFF_MS)
+        self.clock.advance(FAILED_WRITE_BACKOFF_MS)
         room = self.logs.directories[0].free_space
         room.note(room.measure())
 
@@ -239,7 +239,7 @@ class Reads:
         waiting, self.waiting = self.waiting, []
         for found, done in waiting:
             try:
-                read = self.failure or read_checked(found)
+                read = self.failure or read_and_verify_batches(found)
             except OSError as error:
                 read = error
             done(read)
@@ -292,7 +292,7 @@ def follower_session(host: Host, leader_id: int = 1, **changed: Any) -> Follower
         "wake": Woken(),
         "requests": count(1),
         "elsewhere": lambda partition: None,
-        "throttle": Throttle(UNLIMITED),
+        "throttle": Throttle(UNLIMITED_RATE),
     }
     return FollowerSession(leader_id, **(usual | changed))
 
@@ -361,7 +361,7 @@ async def settled(turns: int = 20) -> None:
 def read_recent(partition, offset, *, leader_epoch=-1, committed_only=False, may_follow=False):
     position = SimpleNamespace(fetch_offset=offset, current_leader_epoch=leader_epoch)
     options = SimpleNamespace(committed_only=committed_only, may_follow=may_follow)
-    return partition.consumer_view.read_recent(position, options, 999)
+    return partition.consumer_view.read_from_batch_cache(position, options, 999)
 
 
 def replicate(

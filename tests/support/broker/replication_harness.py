@@ -15,7 +15,7 @@ from pathlib import Path
 
 from broker.control.metadata_cache import MetadataCache
 from broker.node.node import INTERNAL_MESSAGE_BYTES_MAX
-from broker.replication.interfaces import Appended, IsrProposal
+from broker.replication.interfaces import IsrProposal, LeaderAppendResult
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
@@ -261,7 +261,7 @@ def wait_written(partition: Partition, next_offset: int, leader_epoch: int) -> D
     return future
 
 
-async def produce(partition: Partition, *values: bytes, acks: int = -1) -> Appended:
+async def produce(partition: Partition, *values: bytes, acks: int = -1) -> LeaderAppendResult:
     """Append one batch and, with acks=all, wait until it is committed."""
     appended = partition.append(batch_of(*values), acks=acks)
     if acks == -1:

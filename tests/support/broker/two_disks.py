@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
-from broker.replication.log_moves import LogMoves
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.log_moves import LogDirectoryMover
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from ottla.core.clock import ManualClock
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
@@ -66,10 +66,10 @@ class Broker:
         )
         self.manager.mark_running(1)
         self.partitions: dict[Any, FakePartition] = {}
-        self.moves = LogMoves(
+        self.moves = LogDirectoryMover(
             self.manager,
             cast(Any, self.partitions.get),
-            Throttle(UNLIMITED),
+            Throttle(UNLIMITED_RATE),
             self.clock,
         )
 

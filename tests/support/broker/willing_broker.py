@@ -8,11 +8,11 @@ from typing import Any
 
 from broker.control.requests import NewTopic, PartitionResult, TopicResult
 from broker.control.security_admin import AclResult
-from broker.coordinators.groups.consumer.records import StoredSubscriber
+from broker.coordinators.groups.consumer.records import StoredMemberMetadata
 from broker.coordinators.groups.consumer.requests import (
     ConsumerGroupDescription,
     ConsumerHeartbeatResult,
-    DescribeConsumers,
+    DescribeConsumerGroupRequest,
     DescribedConsumer,
 )
 from broker.coordinators.groups.kind import TopicsView
@@ -24,23 +24,23 @@ from broker.coordinators.groups.requests import (
     SyncResult,
 )
 from broker.coordinators.groups.stored import CommittedOffset
-from broker.coordinators.groups.streams.configuration import Configuration, Status
+from broker.coordinators.groups.streams.configuration import ConfiguredTopology, Status
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.requests import (
-    DescribeStreams,
+    DescribeStreamsGroupRequest,
     StreamsHeartbeat,
     StreamsHeartbeatResult,
 )
-from broker.coordinators.groups.streams.topology import ManagedTopic, Subtopology, Topology
+from broker.coordinators.groups.streams.topology import StreamsInternalTopic, Subtopology, Topology
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from broker.coordinators.transactions.records import StoredTransaction
 from broker.coordinators.transactions.requests import ProducerIdentity, TransactionListing
 from broker.coordinators.transactions.states import TransactionState
 from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
 from broker.shares.lazy import LazyShareLeader
-from broker.shares.state.interfaces import ShareKey, ShareState
+from broker.shares.state.interfaces import SharePartitionKey, ShareState
 from controller.generated import control_pb2 as pb
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import DelegationToken
@@ -192,7 +192,7 @@ def _add_topics(fake_broker: FakeBroker, changed: list[str]) -> bytes:
 
 def _groups(changed: list[str], topic_id: bytes) -> Part:
     assigned = frozenset({(topic_id, 0)})
-    subscriber = StoredSubscriber(None, None, "client", "/127.0.0.1", (TOPIC,), 1, None)
+    subscriber = StoredMemberMetadata(None, None, "client", "/127.0.0.1", (TOPIC,), 1, None)
     members = (DescribedConsumer(MEMBER, subscriber, 1, assigned, assigned),)
     description = ConsumerGroupDescription(GROUP, "Stable", 1, 1, "uniform", members)
     beat = ConsumerHeartbeatResult(MEMBER, 1, 5_000, assigned)
@@ -205,12 +205,12 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         1,
         5_000,
         {Status.MISSING_INTERNAL_TOPICS: ""},
-        missing_topics=(ManagedTopic("invoices", 1),),
+        missing_topics=(StreamsInternalTopic("invoices", 1),),
     )
     groups = Part(
         changed,
         reads={
-            "describe_streams": (streams, Configuration(0)),
+            "describe_streams": (streams, ConfiguredTopology(0)),
             "describe": GroupDescription(GROUP, "Stable", "consumer", "range"),
             "list_groups": [GroupListing(GROUP, "consumer", "Stable", "classic")],
             "fetch": [FetchedOffset(TOPIC, 0, committed)],
@@ -237,9 +237,9 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         topic=Part(changed, changes={"ensure": None}, metadata=None),
     )
     calls = {
-        DescribeStreams: groups.describe_streams,
+        DescribeStreamsGroupRequest: groups.describe_streams,
         StreamsHeartbeat: groups.streams_heartbeat,
-        DescribeConsumers: groups.describe_consumers,
+        DescribeConsumerGroupRequest: groups.describe_consumers,
         DescribeShareGroup: groups.describe_share_group,
     }
     groups.__dict__["ask"] = lambda request: calls.get(type(request), groups.consumer_heartbeat)()
@@ -250,7 +250,7 @@ def _share_groups(changed: list[str], topic_id: bytes) -> Part:
     beat = ConsumerHeartbeatResult(MEMBER, 1, 5_000, frozenset({(topic_id, 0)}))
     return Part(
         changed,
-        reads={"read_states": {ShareKey(GROUP, topic_id, 0): ShareState(0, 5)}},
+        reads={"read_states": {SharePartitionKey(GROUP, topic_id, 0): ShareState(0, 5)}},
         changes={"heartbeat": beat, "reset": None, "delete_offsets": {topic_id}},
     )
 
@@ -272,8 +272,8 @@ def _transactions(changed: list[str]) -> Part:
         },
         partition_of=lambda transactional_id: SimpleNamespace(index=0, leader_id=1),
         topic=Part(changed, changes={"ensure": None}, metadata=None),
-        connections=ProducerConnections(),
-        offset_connections=ProducerConnections(),
+        connections=NewestProducerConnections(),
+        offset_connections=NewestProducerConnections(),
     )
 
 

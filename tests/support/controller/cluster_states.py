@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from controller.decisions.commands import apply
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
@@ -167,7 +167,7 @@ class Cluster:
     def verify(self, partition: PartitionMetadata | None = None, by: int | None = None) -> None:
         """The verifier, if there is one, releases all replicas that are to be removed."""
         partition = partition or self.partition()
-        if (broker_id := by or verifier_of(self.state, partition)) is not None:
+        if (broker_id := by or removal_verifier_of(self.state, partition)) is not None:
             command = pb.ReleaseReplicas(broker_id=broker_id, broker_epoch=self.epoch(broker_id))
             command.partitions.add(
                 topic_id=partition.topic_id,

@@ -8,11 +8,11 @@ import random
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
-from broker.control.client import BrokerIdentity, ControllerClient, DirectoryReport
-from broker.control.log_end_reports import LogPositions
+from broker.control.client import BrokerIdentity, ControllerClient, DirectoryStopReport
+from broker.control.log_end_reports import GetLogPositions
 from broker.control.metadata_cache import MetadataCache
-from broker.control.replica_reports import ReplicaStates
-from broker.control.set_aside_reports import SetAsideReports
+from broker.control.replica_reports import GetUnhealthyReplicaStates
+from broker.control.set_aside_reports import SetAsideFolderReporter
 from broker.control.settings import ControlSettings
 from broker.node.node import INTERNAL_MESSAGE_BYTES_MAX
 from broker.rpc.server import GrpcServer
@@ -70,8 +70,8 @@ class BrokerNode:
         *,
         stop_state: StopState = StopState.CLEAN,
         rack: str | None = None,
-        positions: LogPositions | None = None,
-        replica_states: ReplicaStates | None = None,
+        positions: GetLogPositions | None = None,
+        replica_states: GetUnhealthyReplicaStates | None = None,
         ready: asyncio.Event | None = None,
         diverged: DivergedFolders | None = None,
         cluster_id: str = CLUSTER,
@@ -97,12 +97,12 @@ class BrokerNode:
             "127.0.0.1",
             0,
             rack,
-            (DirectoryReport(bytes([broker_id] * 16), stop_state),),
+            (DirectoryStopReport(bytes([broker_id] * 16), stop_state),),
         )
         self._positions = positions
         self._replica_states = replica_states
         self._ready = ready
-        self._set_aside = diverged and SetAsideReports(broker_id, self.cache, diverged)
+        self._set_aside = diverged and SetAsideFolderReporter(broker_id, self.cache, diverged)
         self.client: ControllerClient
 
     async def start(self) -> BrokerNode:

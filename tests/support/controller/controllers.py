@@ -70,7 +70,7 @@ class ControllerHarness:
         epoch = self.image.state.controller_epoch
         command = pb.Command(controller_epoch=epoch, **kind)  # type: ignore[arg-type]
         proposal = await self.log.propose(command.SerializeToString(), 1_000)
-        await self.image.wait_index(proposal.index)
+        await self.image.wait_for_log_index(proposal.index)
         return pb.Result.FromString(proposal.result)
 
     async def register(self, broker_id: int) -> int:

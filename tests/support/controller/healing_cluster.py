@@ -91,7 +91,9 @@ class HealingCluster(Cluster):
             disk.directory_id = self.state.brokers[broker_id].directory_ids[0]
 
     def catch_up(self, one: PartitionMetadata) -> None:
-        idle = {*one.full_replicas, *one.offline_replicas, *one.abandoned_replicas} - {*one.isr}
+        idle = {*one.full_replicas, *one.offline_replicas, *one.cancelled_move_replicas} - {
+            *one.isr
+        }
         live = [b for b in one.replicas if self.state.is_active(b) and b not in idle]
         if one.leader_id is not None and {*live} != {*one.isr}:
             change = pb.AlterPartition(
@@ -130,7 +132,7 @@ class HealingCluster(Cluster):
         assert len(self.do(pursue_goals=outcome.command).partitions) == len(outcome.command.moves)
         self.explanations += outcome.explanations.values()
         for one in self.partitions():
-            if one.abandoned_replicas:
+            if one.cancelled_move_replicas:
                 self.verify(one)
         return outcome
 

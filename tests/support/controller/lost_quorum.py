@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from broker.node.recovery.inventory import FoundLog, Inventory
+from broker.node.recovery.inventory import BrokerDiskInventory, FoundLog
 from broker.node.recovery.metadata_copy import MetadataCopy
 from ottla.core.identifiers import Uuid
 from ottla.record.batch import patch_offset_and_epoch
@@ -30,16 +30,18 @@ def found(topic_id: Uuid, topic: str = "t", partition: int = 0, **fields: Any) -
 
 def inventory(
     node_id: int, logs: Sequence[FoundLog] = (), *copies: MetadataCopy, **fields: Any
-) -> Inventory:
+) -> BrokerDiskInventory:
     """The inventory of a broker of `Cluster`, with the directory that it has there."""
     directory_ids = fields.pop("directory_ids", (bytes([node_id] * 16),))
     fields.setdefault("broker_epoch", 1000)
-    return Inventory(CLUSTER, node_id, directory_ids, tuple(logs), copies, **fields)
+    return BrokerDiskInventory(CLUSTER, node_id, directory_ids, tuple(logs), copies, **fields)
 
 
 def log_directory(vfs: MemoryVfs, path: str, node_id: int = 1) -> None:
     vfs.mkdirs(path)
-    marks.write_meta(vfs, path, marks.MetaProperties(CLUSTER, node_id, bytes([node_id] * 16)))
+    marks.write_meta_properties(
+        vfs, path, marks.MetaProperties(CLUSTER, node_id, bytes([node_id] * 16))
+    )
     vfs.fsync_dir("/")
 
 
@@ -59,4 +61,6 @@ def write_log(
 
 
 def stray(topic: str, partition: int, number: int = 0) -> str:
-    return names.retired_name(topic, partition, bytes([number] * 16), names.STRAY_FOLDER_SUFFIX)
+    return names.retired_folder_name(
+        topic, partition, bytes([number] * 16), names.STRAY_FOLDER_SUFFIX
+    )

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from controller.quorum.metadata_log import (
+    AppliedProposal,
     Leadership,
     NotLeader,
-    Proposal,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     StateMachine,
 )
 
@@ -86,19 +86,19 @@ class MemoryVoter:
             result = self._state_machine.apply(index, term, command)
         return result
 
-    async def propose(self, command: bytes, timeout_ms: int) -> Proposal:
+    async def propose(self, command: bytes, timeout_ms: int) -> AppliedProposal:
         await asyncio.sleep(0)
         quorum = self._quorum
         if quorum.leader_id != self.node_id or not self.up:
             raise NotLeader(quorum.leader_id)
         if quorum.lose_before:
             quorum.lose_before -= 1
-            raise ProposalLost("lost before")
+            raise ProposalOutcomeUnknown("lost before")
         index, result = quorum.append(command)
         if quorum.lose_answers:
             quorum.lose_answers -= 1
-            raise ProposalLost("lost after")
-        return Proposal(index, quorum.term, result)
+            raise ProposalOutcomeUnknown("lost after")
+        return AppliedProposal(index, quorum.term, result)
 
     def majority_silence_ms(self, term: int) -> int | None:
         return 0 if (self.leader_id, self.term) == (self.node_id, term) else None

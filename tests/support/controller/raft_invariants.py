@@ -8,7 +8,7 @@ from typing import Protocol
 from controller.quorum.engine import RaftEngine
 from controller.quorum.journal import Entry
 from controller.quorum.members import voter_set_in_entry
-from controller.quorum.voter_set import VoterSet, founders
+from controller.quorum.voter_set import VoterSet, initial_voter_set
 from ottla.core.identifiers import Uuid
 
 RECENT = 50
@@ -33,7 +33,7 @@ class Invariants:
         self.leader_of_term: dict[int, int] = {}
         self.committed: dict[int, tuple[int, bytes]] = {}
         self.sets: list[tuple[int, VoterSet]] = [
-            (0, founders(dict.fromkeys(first_voters, ("", 0))))
+            (0, initial_voter_set(dict.fromkeys(first_voters, ("", 0))))
         ]
         self._terms_and_votes: dict[tuple[int, Uuid], tuple[int, int | None]] = {}
         self._applied: dict[int, tuple[int, str]] = {}

@@ -13,20 +13,20 @@ from collections.abc import Callable
 
 from controller.generated import raft_pb2
 from controller.quorum.applied import AppliedState
-from controller.quorum.bootstrap import format_joiner, format_voter, open_voter
+from controller.quorum.bootstrap import format_initial_voter, format_joining_voter, open_voter_files
 from controller.quorum.commands import encode_command
 from controller.quorum.engine import RaftEngine
 from controller.quorum.messages import (
-    SENT_AFTER_SYNC,
+    MESSAGE_TYPES_SENT_AFTER_SYNC,
     InstallSnapshot,
     Message,
     decode_message,
     encode_message,
 )
-from controller.quorum.outcomes import Applied, Outcome, Refused
+from controller.quorum.outcomes import Applied, NotAppended, Outcome
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
-from controller.quorum.voter_set import VoterNode, VoterSet, founders
+from controller.quorum.voter_set import VoterNode, VoterSet, initial_voter_set
 from ottla.core.identifiers import NIL_UUID, Uuid
 from tests.support.controller.raft_invariants import Invariants
 from tests.support.controller.raft_voter import (
@@ -75,10 +75,12 @@ class Simulation:
         """Of the voters that see a process die, rather than lose their connection to it."""
         self._delivered: dict[tuple[int, int], int] = {}
         self._links: dict[tuple[int, int], Uuid] = {}
-        settings = founders({voter_id: address_of(voter_id) for voter_id in range(1, voters + 1)})
+        settings = initial_voter_set(
+            {voter_id: address_of(voter_id) for voter_id in range(1, voters + 1)}
+        )
         for voter_id in range(1, voters + 1):
             vfs = new_disk(seed * 100 + voter_id)
-            mark = format_voter(
+            mark = format_initial_voter(
                 FOLDER, "test", voter_id, range(1, voters + 1), vfs=vfs, source=self.random
             )
             self.voters[voter_id] = Voter(voter_id, vfs, mark.directory_id, settings)
@@ -98,7 +100,7 @@ class Simulation:
     def _start(self, voter_id: int) -> None:
         voter = self.voters[voter_id]
         voter.machine = History()
-        mark, journal = open_voter(FOLDER, voter_id, voter.vfs, preallocated_bytes=1 << 16)
+        mark, journal = open_voter_files(FOLDER, voter_id, voter.vfs, preallocated_bytes=1 << 16)
         voter.state = AppliedState(voter.machine)
         voter.engine = RaftEngine(
             voter_id,
@@ -107,7 +109,7 @@ class Simulation:
             voter.state,
             SnapshotStore(voter.vfs, FOLDER, self.timings),
             lambda peer, message: self._send(voter_id, peer, message),
-            is_founder=mark.is_founder,
+            is_founder=mark.is_initial_voter,
             timings=self.timings,
             source=random.Random(self.random.random()),
         )
@@ -134,11 +136,13 @@ class Simulation:
         """Give a stopped voter an empty disk, with which it may be added again, and settings that
         name the present voters; those of others stay what they were."""
         vfs = new_disk(self.random.randrange(1 << 30))
-        mark = format_joiner(FOLDER, "test", voter_id, vfs=vfs, source=self.random)
+        mark = format_joining_voter(FOLDER, "test", voter_id, vfs=vfs, source=self.random)
         self.voters[voter_id].vfs = vfs
         self.voters[voter_id].directory_id = mark.directory_id
         _, present = self.invariants.sets[-1]
-        self.voters[voter_id].settings = founders({one: address_of(one) for one in present.ids})
+        self.voters[voter_id].settings = initial_voter_set(
+            {one: address_of(one) for one in present.ids}
+        )
 
     def crash_soon(self, voter_id: int, operations: int) -> None:
         """Cut the power in the middle of the disk operation after that many more."""
@@ -196,7 +200,7 @@ class Simulation:
     def tell_gone(self, source_id: int, target_id: int) -> None:
         """What a voter sees, or believes to see, of the process of another."""
         source = self.voters[source_id]
-        source.running.peer_gone(target_id)
+        source.running.peer_process_ended(target_id)
         source.due = self.clock.seconds
 
     def _maybe_tell(self, source: Voter, target: Voter) -> None:
@@ -214,7 +218,7 @@ class Simulation:
 
     def _send(self, source: int, target: int, message: Message) -> None:
         self.sent.append((source, target, message))
-        if isinstance(message, SENT_AFTER_SYNC) and self.checks_sync_before_send:
+        if isinstance(message, MESSAGE_TYPES_SENT_AFTER_SYNC) and self.checks_sync_before_send:
             journal = self.voters[source].running._journal
             assert journal.is_durable, (
                 "a vote or an acknowledgement left before the journal was synced"
@@ -376,7 +380,7 @@ class Simulation:
             outcomes: list[Outcome] = []
             ask(self.leader(), outcomes.append)
             self.run_until(lambda: bool(outcomes))  # noqa: B023 - used at once
-            if not isinstance(outcomes[0], Refused):
+            if not isinstance(outcomes[0], NotAppended):
                 return outcomes[0]
 
     def converge(self) -> None:
@@ -420,7 +424,7 @@ class Simulation:
             command
             for voter in self.voters.values()
             for command, outcome in voter.outcomes.items()
-            if isinstance(outcome, Refused)
+            if isinstance(outcome, NotAppended)
         }
         for voter in self.voters.values():
             if voter.engine is not None:

@@ -9,7 +9,7 @@ from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.modern.records import TopicPartitions
 from broker.coordinators.runtime.machine import RequestTicket
 from ottla.protocol.messages.consumer_protocol_subscription import (
@@ -35,8 +35,8 @@ class ConsumerDriver(GroupDriver):
     def consumers(self) -> ConsumerGroup:
         return cast(ConsumerGroup, self.machine.groups[GROUP])
 
-    def new_machine(self) -> GroupMachine:
-        return GroupMachine(self.settings, lambda: self.view)
+    def new_machine(self) -> GroupStateMachine:
+        return GroupStateMachine(self.settings, lambda: self.view)
 
     def carried_out(self) -> None:
         """A machine that only reads the log has the same state."""
@@ -89,7 +89,7 @@ class ConsumerDriver(GroupDriver):
         return self.decide(lambda m, ticket, turn: m.ask(request, ticket, turn))
 
 
-def state_of(machine: GroupMachine) -> dict[str, Any]:
+def state_of(machine: GroupStateMachine) -> dict[str, Any]:
     """What the log says of all groups."""
     consumers = {
         group_id: (

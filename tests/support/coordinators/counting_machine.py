@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 
 Record = tuple[str, int]
@@ -45,13 +45,13 @@ class CountingMachine:
     def loaded(self, moment: DecisionTime) -> None:
         self.loaded_at = moment
 
-    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         self.abandoned.append(ticket)
 
     def next_deadline(self) -> int | None:
         return self.deadline_ms
 
-    def on_deadline(self, turn: Turn[Record]) -> None:
+    def on_deadline(self, turn: DecisionEffects[Record]) -> None:
         self.deadlines_seen.append(turn.moment.now_ms)
         self.deadline_ms = None
         for parked in self.parked:
@@ -61,7 +61,7 @@ class CountingMachine:
     # ---- requests
 
     def add(
-        self, ticket: RequestTicket, turn: Turn[Record], name: str = "a", times: int = 1
+        self, ticket: RequestTicket, turn: DecisionEffects[Record], name: str = "a", times: int = 1
     ) -> None:
         count = self.counts.get(name, 0)
         for _ in range(times):
@@ -70,24 +70,28 @@ class CountingMachine:
         turn.respond(ticket, count)
 
     def add_in_transaction(
-        self, ticket: RequestTicket, turn: Turn[Record], name: str, producer: tuple[int, int]
+        self,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
+        name: str,
+        producer: tuple[int, int],
     ) -> None:
         turn.producer = producer
         self.add(ticket, turn, name)
 
-    def read(self, ticket: RequestTicket, turn: Turn[Record], name: str = "a") -> None:
+    def read(self, ticket: RequestTicket, turn: DecisionEffects[Record], name: str = "a") -> None:
         turn.respond(ticket, self.counts.get(name, 0))
 
-    def refuse(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def refuse(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
 
-    def fail(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def fail(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         raise KeyError("a bug")
 
-    def park(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def park(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         self.parked.append(ticket)
 
-    def release(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
+    def release(self, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         for parked in self.parked:
             turn.respond(parked, "released")
         self.parked.clear()

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from broker.coordinators.groups import records
 from broker.coordinators.groups.classic.group import ClassicGroup
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.requests import (
     CommitRequest,
     FetchRequest,
@@ -22,8 +22,8 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.latest_records import LatestRecords
-from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
+from broker.coordinators.runtime.latest_records import LatestRecordsByKey
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -55,8 +55,8 @@ class GroupDriver:
         self.machine = self.new_machine()
         self.machine.loaded(self.moment)
 
-    def new_machine(self) -> GroupMachine:
-        return GroupMachine(self.settings)
+    def new_machine(self) -> GroupStateMachine:
+        return GroupStateMachine(self.settings)
 
     def carried_out(self) -> None:
         """Called after every step."""
@@ -69,16 +69,16 @@ class GroupDriver:
     def group(self) -> ClassicGroup:
         return cast(ClassicGroup, self.machine.groups[GROUP])
 
-    def reload(self) -> GroupMachine:
+    def reload(self) -> GroupStateMachine:
         """Another coordinator takes over from the log."""
         self.machine = self.replayed()
         self.machine.loaded(self.moment)
         return self.machine
 
-    def replayed(self) -> GroupMachine:
+    def replayed(self) -> GroupStateMachine:
         """A machine that has loaded the log as the runtime does."""
         machine = self.new_machine()
-        latest = LatestRecords(records.KEY_PREFIXES_KEEPING_OLD_VALUES)
+        latest = LatestRecordsByKey(records.KEY_PREFIXES_KEEPING_OLD_VALUES)
         if self.log:
             latest.add(bytes(build_batch([(key, value, (), 0) for key, value in self.log])), 0)
         for _, key, value, _ in latest.entries():
@@ -91,11 +91,11 @@ class GroupDriver:
     # ---- requests
 
     def decide(
-        self, decide: Callable[[GroupMachine, RequestTicket, Turn[Record]], None]
+        self, decide: Callable[[GroupStateMachine, RequestTicket, DecisionEffects[Record]], None]
     ) -> RequestTicket:
         """Run one decision; the ticket under which its response will be."""
         ticket = next(self._tickets)
-        turn: Turn[Record] = Turn(self.moment)
+        turn: DecisionEffects[Record] = DecisionEffects(self.moment)
         try:
             decide(self.machine, ticket, turn)
         except ProtocolError as error:
@@ -104,7 +104,7 @@ class GroupDriver:
         self._carry_out(turn)
         return ticket
 
-    def _carry_out(self, turn: Turn[Record]) -> None:
+    def _carry_out(self, turn: DecisionEffects[Record]) -> None:
         for record in turn.records:
             key, value = records.encode(record)
             self.log.append((key, value))
@@ -129,7 +129,7 @@ class GroupDriver:
         return ticket not in self.responses
 
     def abandon(self, ticket: RequestTicket) -> None:
-        turn: Turn[Record] = Turn(self.moment)
+        turn: DecisionEffects[Record] = DecisionEffects(self.moment)
         self.machine.abandon(ticket, turn)
         self._carry_out(turn)
 
@@ -141,7 +141,7 @@ class GroupDriver:
             if deadline_ms is None or deadline_ms > end_ms:
                 break
             self.clock.advance(max(0, deadline_ms - self.clock.now_ms()))
-            turn: Turn[Record] = Turn(self.moment)
+            turn: DecisionEffects[Record] = DecisionEffects(self.moment)
             self.machine.on_deadline(turn)
             keys = [records.encode(record)[0] for record in turn.records]
             assert len(keys) == len(set(keys)), "what is due is done once"
@@ -237,7 +237,7 @@ def offset(value: int, topic: str = "t", partition: int = 0, **fields: Any) -> O
     return OffsetToCommit(topic, partition, value, **fields)
 
 
-def pending_offsets(machine: GroupMachine) -> dict[int, dict[Any, Any]]:
+def pending_offsets(machine: GroupStateMachine) -> dict[int, dict[Any, Any]]:
     """The offsets of open transactions by producer, without their positions in the log."""
     return {
         producer_id: {key: record for key, (_, record) in records.items()}

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, cast
 
-from broker.coordinators.groups.kind import KindRequest, TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.kind import KindSpecificRequest, TopicsView
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.streams.endpoints import MemberEndpointPartitions
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
+    ACTIVE_ROLE,
     NO_TASKS,
-    ManagedTopic,
+    StreamsInternalTopic,
     Subtopology,
     Task,
     Topology,
@@ -27,7 +27,9 @@ TOPOLOGY = Topology(
     0,
     (
         Subtopology("0", ("t",), repartition_sinks=("keyed",)),
-        Subtopology("1", (), (ManagedTopic("keyed"),), changelogs=(ManagedTopic("log"),)),
+        Subtopology(
+            "1", (), (StreamsInternalTopic("keyed"),), changelogs=(StreamsInternalTopic("log"),)
+        ),
     ),
 )
 REBALANCE_TIMEOUT_MS = 20_000
@@ -48,8 +50,8 @@ class StreamsDriver(GroupDriver):
         at_once = {"streams_initial_rebalance_delay_ms": 0, "streams_assignment_interval_ms": 0}
         super().__init__(GroupSettings(initial_rebalance_delay_ms=0, **(at_once | settings)))
 
-    def new_machine(self) -> GroupMachine:
-        return GroupMachine(self.settings, lambda: self.view, lambda group_id: self.configs)
+    def new_machine(self) -> GroupStateMachine:
+        return GroupStateMachine(self.settings, lambda: self.view, lambda group_id: self.configs)
 
     @property
     def streams(self) -> StreamsGroup:
@@ -58,7 +60,7 @@ class StreamsDriver(GroupDriver):
     def set_topics(self, **partitions: int) -> None:
         self.view = view_of(self.view.version + 1, **partitions)
 
-    def ask(self, request: KindRequest[Any]) -> Any:
+    def ask(self, request: KindSpecificRequest[Any]) -> Any:
         """Return the result, or the code of the error."""
         request.check()
         result = self.response(self.decide(lambda m, ticket, turn: m.ask(request, ticket, turn)))
@@ -82,7 +84,7 @@ class StreamsDriver(GroupDriver):
             for thread in self.threads
             if group is not None and thread.member_id in group.members
         ]
-        active = Counter(task for _, tasks in held for task, role in tasks if role == ACTIVE)
+        active = Counter(task for _, tasks in held for task, role in tasks if role == ACTIVE_ROLE)
         assert max(active.values(), default=0) <= 1, f"a task is active twice: {held}"
         copies = Counter((process, t) for process, tasks in held for t in {t for t, _ in tasks})
         assert max(copies.values(), default=0) <= 1, f"a process has a task twice: {held}"
@@ -100,7 +102,7 @@ class Thread:
         self.owned = self.assigned = NO_TASKS
         self.endpoints: tuple[MemberEndpointPartitions, ...] = ()
 
-    def tasks(self, role: bool = ACTIVE) -> set[Task]:
+    def tasks(self, role: bool = ACTIVE_ROLE) -> set[Task]:
         return {task for task, its_role in self.assigned if its_role == role}
 
     def beat(self, *, is_lost: bool = False, **fields: Any) -> Any:

@@ -1,12 +1,14 @@
-"""Drives a TransactionMachine as the runtime does: decide, encode, decode, replay, all at once."""
+"""Drives a TransactionStateMachine as the runtime does: decide, encode, decode, replay, all at
+once.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
-from broker.coordinators.runtime.machine import DecisionTime, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime
 from broker.coordinators.transactions.interfaces import TopicPartition
-from broker.coordinators.transactions.machine import TransactionMachine
+from broker.coordinators.transactions.machine import TransactionStateMachine
 from broker.coordinators.transactions.records import (
     TRANSACTION_VERSION_0,
     TRANSACTION_VERSION_2,
@@ -14,9 +16,9 @@ from broker.coordinators.transactions.records import (
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import (
-    AddRequest,
-    EndRequest,
-    InitRequest,
+    AddPartitionsRequest,
+    EndTransactionRequest,
+    InitProducerRequest,
     PreparedTransaction,
     ProducerIdentity,
 )
@@ -34,7 +36,7 @@ class TransactionDriver:
         self.settings = settings or TransactionSettings()
         self.clock = ManualClock(now_ms=1_000)
         self.records: list[tuple[bytes, bytes | None]] = []
-        self.machine = TransactionMachine(self.settings)
+        self.machine = TransactionStateMachine(self.settings)
         self.machine.loaded(self.moment)
 
     @property
@@ -48,9 +50,9 @@ class TransactionDriver:
     def reload(self) -> None:
         self.machine = self.loaded()
 
-    def loaded(self) -> TransactionMachine:
+    def loaded(self) -> TransactionStateMachine:
         """Another machine, from the records alone."""
-        machine = TransactionMachine(self.settings)
+        machine = TransactionStateMachine(self.settings)
         for key, value in self.records:
             record = machine.decode(key, value)
             assert record is not None
@@ -68,7 +70,7 @@ class TransactionDriver:
             self.machine.replay(record)
 
     def run(self, method: str, *arguments: Any) -> Any:
-        turn: Turn[Record] = Turn(self.moment)
+        turn: DecisionEffects[Record] = DecisionEffects(self.moment)
         try:
             getattr(self.machine, method)(*arguments, 1, turn)
         except ProtocolError as error:
@@ -85,7 +87,7 @@ class TransactionDriver:
         timeout_ms: int = 60_000,
         name: str = NAME,
     ) -> Any:
-        return self.run("init", InitRequest(name, timeout_ms, expected, fresh))
+        return self.run("init", InitProducerRequest(name, timeout_ms, expected, fresh))
 
     def add(
         self,
@@ -96,7 +98,7 @@ class TransactionDriver:
         name: str = NAME,
     ) -> Any:
         version = TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0
-        return self.run("add", AddRequest(name, identity, partitions, version, verify))
+        return self.run("add", AddPartitionsRequest(name, identity, partitions, version, verify))
 
     def end(
         self,
@@ -108,7 +110,7 @@ class TransactionDriver:
         name: str = NAME,
     ) -> Any:
         version = TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0
-        return self.run("end", EndRequest(name, identity, commit, version, fresh))
+        return self.run("end", EndTransactionRequest(name, identity, commit, version, fresh))
 
     def prepared(self) -> list[PreparedTransaction]:
         self.machine.unclaim()
@@ -130,6 +132,6 @@ class TransactionDriver:
             due = self.machine.next_deadline()
             if due is None or due > self.clock.now_ms():
                 return
-            turn: Turn[Record] = Turn(self.moment)
+            turn: DecisionEffects[Record] = DecisionEffects(self.moment)
             self.machine.on_deadline(turn)
             self._take(turn.records)

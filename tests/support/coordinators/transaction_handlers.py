@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from broker.api.security.authorizer import AllowAll
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.add_partitions_to_txn_request import (
@@ -26,7 +26,7 @@ class Broker:
         topic = SimpleNamespace(partitions=(object(),))
         self.metadata = SimpleNamespace(state=SimpleNamespace(topic_named=lambda name: topic))
         self.transactions = self
-        self.connections = ProducerConnections()
+        self.connections = NewestProducerConnections()
         self.authorizer = AllowAll()
         self.groups = SimpleNamespace(
             topic=SimpleNamespace(ensure=self.committed_at_once),

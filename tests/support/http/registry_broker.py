@@ -6,8 +6,8 @@ import msgspec
 
 from broker.http.site import messages
 from broker.web.exchange import Exchange
-from broker.web.registry.app import Registry
-from broker.web.registry.replica import RegistryReplica
+from broker.web.registry.app import SchemaRegistryApp
+from broker.web.registry.replica import RegistryStateCopy
 
 DECODER = msgspec.msgpack.Decoder(tuple[int, int, messages.WebMessage])
 ID = {"name": "id", "type": "long"}
@@ -23,7 +23,7 @@ class Broker:
 
     def __init__(self, log=None):
         self.log, self.log_id = [] if log is None else log, b"first"
-        self.registry = Registry(RegistryReplica())
+        self.registry = SchemaRegistryApp(RegistryStateCopy())
         self.hidden = set()
         self.before_call = lambda call: None
         self.has_leader = True
@@ -41,7 +41,7 @@ class Broker:
         responses = []
 
         def send(frame):
-            _, call_id, call = DECODER.decode(frame[messages.LENGTH_BYTES :])
+            _, call_id, call = DECODER.decode(frame[messages.FRAME_LENGTH_PREFIX_BYTES :])
             if isinstance(call, messages.Respond):
                 responses.append(call)
                 return

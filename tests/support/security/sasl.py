@@ -8,7 +8,7 @@ from typing import Any
 
 import scramp
 
-from broker.api.security.sasl.credentials import Credentials, TokenCredentials
+from broker.api.security.sasl.credentials import CredentialLookup, TokenCredentials
 from broker.api.security.sasl.exchange import Challenge, Exchange, VerifiedIdentity
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import Record, ScramCredentialChanged
@@ -38,8 +38,8 @@ def metadata(
 
 def credentials(
     passwords: Mapping[str, str], tokens: TokenCredentials | None = None
-) -> Credentials:
-    return Credentials(metadata(passwords), tokens)
+) -> CredentialLookup:
+    return CredentialLookup(metadata(passwords), tokens)
 
 
 def converse(exchange: Exchange, client: Any, *, extensions: str = "") -> VerifiedIdentity:

@@ -7,7 +7,7 @@ import ssl
 import struct
 from typing import Any
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.network.listener import Server
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramMechanism
@@ -18,7 +18,7 @@ from ottla.testing import Cluster
 from tests.support.security.sasl import scram_client
 from tests.support.waiting import SECONDS_MAX
 
-KEYS = {api_spec(one.api_key).request_type: one.api_key for one in load_all()}
+KEYS = {api_spec(one.api_key).request_type: one.api_key for one in load_all_handlers()}
 PASSWORD = b"\0alice\0secret"
 
 

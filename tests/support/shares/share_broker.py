@@ -12,7 +12,7 @@ from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataDelta
 from broker.shares.delivery.settings import ShareSettings
 from broker.shares.lazy import LazyShareLeader
-from broker.shares.state.interfaces import ShareKey, ShareState
+from broker.shares.state.interfaces import SharePartitionKey, ShareState
 from broker.shares.state.operations import Operation, OperationKind, complete_future
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import GROUP
@@ -64,7 +64,7 @@ class Letters:
     def is_enabled(self, group_id: str) -> bool:
         return self.enabled
 
-    async def write(self, key: ShareKey, *letter: Any) -> None:
+    async def write(self, key: SharePartitionKey, *letter: Any) -> None:
         self.begun.append(letter)
         await self.commit.wait()
 
@@ -79,7 +79,7 @@ class ShareBroker:
         loop.time = lambda: fake_broker.clock.now_ms() / 1000
         self.host = Host()
         self.topic_id = fake_broker.add_topic("topic", partitions)[0].topic_id
-        self.keys = [ShareKey("g", self.topic_id, index) for index in range(partitions)]
+        self.keys = [SharePartitionKey("g", self.topic_id, index) for index in range(partitions)]
         self.replicas = [self.host.partition(index, replicas=(1,)) for index in range(partitions)]
         self.states = HeldStates()
         self.letters: Any = Letters()

@@ -16,7 +16,7 @@ from broker.shares.groups.requests import (
     ShareHeartbeat,
     ShareHeartbeatResult,
 )
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.state.interfaces import SharePartitionKey
 from broker.shares.state.operations import Operation, complete_future
 from controller.metadata.state import FeatureChanged, PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -128,7 +128,9 @@ class ShareGroupCluster(GroupCluster):
         }
 
     async def reset(self, topic_id: bytes, index: int, offset: int) -> None:
-        await self.share_groups.open().reset(GROUP, {ShareKey(GROUP, topic_id, index): offset})
+        await self.share_groups.open().reset(
+            GROUP, {SharePartitionKey(GROUP, topic_id, index): offset}
+        )
 
 
 async def refusal(request: Awaitable[Any]) -> ErrorCode:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from broker.coordinators.runtime.machine import DecisionTime, Turn
-from broker.shares.state.interfaces import ShareKey
-from broker.shares.state.machine import ShareStateMachine
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime
+from broker.shares.state.interfaces import SharePartitionKey
+from broker.shares.state.machine import ShareCoordinatorMachine
 from broker.shares.state.operations import Operation, OperationSubmitter, Outcome, complete_future
 from broker.shares.state.records import Record
 
@@ -26,24 +26,24 @@ class MemoryShareStates(OperationSubmitter):
         return future
 
     def execute(self, *operations: Operation) -> list[Outcome]:
-        turn: Turn[Record] = Turn(DecisionTime(0, 0))
+        turn: DecisionEffects[Record] = DecisionEffects(DecisionTime(0, 0))
         outcomes = self.machine.execute(operations, turn)
         self._append(turn)
         return outcomes
 
-    def rewrite(self, keys: list[ShareKey]) -> None:
-        turn: Turn[Record] = Turn(DecisionTime(0, 0))
+    def rewrite(self, keys: list[SharePartitionKey]) -> None:
+        turn: DecisionEffects[Record] = DecisionEffects(DecisionTime(0, 0))
         self.machine.rewrite(keys, turn)
         self._append(turn)
 
     def reload(self) -> None:
-        self.machine = ShareStateMachine(self._updates_per_snapshot, lambda key: True)
+        self.machine = ShareCoordinatorMachine(self._updates_per_snapshot, lambda key: True)
         for key, value in self.log:
             record = self.machine.decode(key, value)
             assert record is not None
             self.machine.replay(record)
 
-    def _append(self, turn: Turn[Record]) -> None:
+    def _append(self, turn: DecisionEffects[Record]) -> None:
         for record in turn.records:
             self.log.append(self.machine.encode(record))
             self.machine.replay(record)

@@ -9,11 +9,11 @@ from ottla.record.batch import iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.compaction.cleaner import clean
-from storage.compaction.compactor import Compactor, JobRunner
+from storage.compaction.compactor import CompactionJobRunner, Compactor
 from storage.compaction.job import CompactionJob, Outcome
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.vfs import Vfs
 from tests.support.storage.disk import Disk
 
@@ -27,7 +27,7 @@ COMPACTED = LogConfig(
 )
 
 
-def runs_here(vfs: Vfs) -> JobRunner:
+def runs_here(vfs: Vfs) -> CompactionJobRunner:
     """Runs jobs on `vfs`, in the process of the test."""
 
     async def run(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
@@ -49,8 +49,8 @@ class CommittedLogs:
     def high_watermark(self, log: Log) -> int:
         return log.log_end_offset
 
-    def hold(self, log: Log) -> ArchiveHold:
-        return NO_ARCHIVE_HOLD
+    def hold(self, log: Log) -> ArchiveRetentionConstraint:
+        return NO_ARCHIVE_CONSTRAINT
 
 
 def compactor(disk: Disk, *, dedupe_buffer_bytes: int = 1 << 20) -> Compactor:
@@ -65,8 +65,8 @@ def compactor(disk: Disk, *, dedupe_buffer_bytes: int = 1 << 20) -> Compactor:
 
 def compact(disk: Disk, log: Log) -> bool:
     """Seal and flush what is there, and run one pass; whether one was due."""
-    log.flush_sealed()
-    return asyncio.run(compactor(disk).compact_one())
+    log.flush_sealed_segments()
+    return asyncio.run(compactor(disk).compact_most_urgent_log())
 
 
 def keyed(

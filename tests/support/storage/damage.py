@@ -3,11 +3,11 @@
 import asyncio
 
 from ottla.record.batch import iter_headers, read_header
-from storage.damage.examining import check_piece
+from storage.damage.examining import check_segment_range
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
 from storage.repair.ranges import repair
-from storage.segments.locating import locate
+from storage.segments.locating import locate_batch
 from storage.vfs import OpenMode
 
 
@@ -26,7 +26,7 @@ def flip(disk, path, position, mask=1):
 def place_of(log, offset, byte=0):
     """(path, position) of a byte of the batch that holds `offset`."""
     segment = log.segment_at(offset)
-    position, header = locate(segment, offset)
+    position, header = locate_batch(segment, offset)
     return segment.file_path(".log"), position + byte % header.size
 
 
@@ -75,7 +75,7 @@ def scrub(log, bytes_max=900):
     async def check():
         offset = 0
         while offset < log.log_end_offset:
-            offset, _ = await check_piece(log, offset, bytes_max)
+            offset, _ = await check_segment_range(log, offset, bytes_max)
 
     settle(log, check())
 

@@ -11,7 +11,7 @@ from ottla.record.control import ControlRecordType, control_record_key, end_tran
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.directories.writer import DirectoryWriter
-from storage.log.log import Append, Log
+from storage.log.log import AppendResult, Log
 from storage.manager.manager import LogManager
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -193,7 +193,9 @@ class Disk:
         return self.vfs.open(f"{FOLDER}/{name}", OpenMode.READ).size()
 
 
-def append(log: Log, data: memoryview, leader_epoch: int = 0, *, internal: bool = False) -> Append:
+def append(
+    log: Log, data: memoryview, leader_epoch: int = 0, *, internal: bool = False
+) -> AppendResult:
     return log.append_as_leader(
         data, leader_epoch=leader_epoch, timestamp_ms=5_000, internal=internal
     )

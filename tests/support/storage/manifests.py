@@ -4,16 +4,16 @@ from crc32c import crc32c
 
 from ottla.record.batch import iter_headers
 from storage.manifest.trust import LogTrust
-from storage.segments.entries import NO_BATCHES, SegmentContent, header_digest
+from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT, SegmentFingerprint, header_digest
 
 
 def content_of(data, *, has_blocks=True):
     headers = [header for _, header in iter_headers(data)]
     if not headers:
-        return NO_BATCHES
+        return EMPTY_SEGMENT_FINGERPRINT
     digest = crc32c(data) if has_blocks else sum(map(header_digest, headers)) % 2**32
     first, last = headers[0], headers[-1]
-    return SegmentContent(len(data), digest, first.crc, last.crc, last.size, has_blocks)
+    return SegmentFingerprint(len(data), digest, first.crc, last.crc, last.size, has_blocks)
 
 
 def check_blocks(segment):

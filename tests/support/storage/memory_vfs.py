@@ -26,7 +26,7 @@ import threading
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from storage.vfs.interface import Buffer, Capacity, OpenMode
+from storage.vfs.interface import Buffer, FileSystemCapacity, OpenMode
 
 _SECTOR_SIZE = 64  # smaller than a real sector, so that even small files get incomplete writes
 
@@ -380,13 +380,13 @@ class MemoryVfs:
     def total_bytes(self, path: str) -> int:
         return 1 << 40 if self.capacity is None else self.capacity
 
-    def capacity_of(self, path: str) -> Capacity:
-        return Capacity(self.total_bytes(path))
+    def capacity_of(self, path: str) -> FileSystemCapacity:
+        return FileSystemCapacity(self.total_bytes(path))
 
     def modified_ms(self, path: str) -> int | None:
         return self._find(path).modified_ms
 
-    def files_max(self) -> int:
+    def open_files_max(self) -> int:
         return self.files_limit
 
     def lock(self, path: str) -> MemoryLock:

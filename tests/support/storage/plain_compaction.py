@@ -7,7 +7,7 @@ from typing import Any
 
 from ottla.record.batch import read_header
 from ottla.record.compression import Buffer
-from storage.compaction.cleaner import group_sources
+from storage.compaction.cleaner import group_source_segments
 from storage.compaction.filter import BatchFilter, TransactionFilter, read_record_spans
 from storage.compaction.job import CompactionJob, Finished
 from storage.producers.markers import read_marker
@@ -46,7 +46,7 @@ def compact_plainly(job: CompactionJob, batches: Sequence[bytes]) -> tuple[list[
         limits=job.limits,
     )
     segments, bytes_before = [], 0
-    for group in group_sources(job, keys_end):
+    for group in group_source_segments(job, keys_end):
         leader_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
         segment, end_offset = b"", group[-1].next_offset
         for batch in batches:

@@ -10,9 +10,9 @@ from ottla.record.build import build_batch, empty_batch, pack_batch
 from ottla.record.compression import Compression, compress
 from ottla.record.control import end_transaction_batch
 from storage import names
-from storage.compaction.job import CompactionJob, LastBatch, SourceSegment
+from storage.compaction.job import CompactionJob, ProducerLastBatch, SourceSegment
 from storage.segments.checksums import RunningChecksums
-from storage.segments.saved_offsets import OffsetsWriter
+from storage.segments.saved_offsets import OffsetsFileWriter
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, write_all
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -32,7 +32,7 @@ class RandomLog:
         self._offset = 0
         self.batches: list[bytes] = []
         self.aborted: list[AbortedTransaction] = []
-        self.producers: dict[int, LastBatch] = {}
+        self.producers: dict[int, ProducerLastBatch] = {}
         self.epochs = [(0, 0)]
         for _ in range(batch_count):
             self._add_any()
@@ -57,7 +57,7 @@ class RandomLog:
             self._open.setdefault(producer_id, self._offset)
         self._add(self._data_batch(producer_id))
         if 0 <= producer_id < 3:  # the others have expired
-            self.producers[producer_id] = LastBatch(self._offset - 1, 0)
+            self.producers[producer_id] = ProducerLastBatch(self._offset - 1, 0)
 
     def _data_batch(self, producer_id: int) -> bytearray:
         rng = self._rng
@@ -126,7 +126,7 @@ def stored_job(
         own = batches[first : first + batches_per_segment]
         headers = [read_header(batch) for batch in own]
         write_all(vfs.open(path_of(base_offset), OpenMode.CREATE_NEW), b"".join(own))
-        offsets = OffsetsWriter(vfs, path_of(base_offset, names.OFFSETS_SUFFIX), base_offset)
+        offsets = OffsetsFileWriter(vfs, path_of(base_offset, names.OFFSETS_SUFFIX), base_offset)
         sums = RunningChecksums.empty(base_offset, has_blocks=has_blocks)
         for header, batch in zip(headers, own, strict=True):
             offsets.add(header)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.decisions.bounds import ITEMS_MAX
+from controller.decisions.bounds import ITEMS_PER_COMMAND_MAX
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import add_raft_voter_request as add_voter
@@ -27,7 +27,7 @@ WAIT_MS = 120_000
 @case(ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.DELETE_TOPICS)
 async def many_new_topics(meter: Meter) -> None:
     cluster = LargeCluster(rights=1, may_use_all_topics=True)
-    names = [topic_name(number) for number in range(meter.size(ITEMS_MAX))]
+    names = [topic_name(number) for number in range(meter.size(ITEMS_PER_COMMAND_MAX))]
     settings = [topics.CreatableTopicConfig("retention.ms", "1000")]
     wanted = [topics.CreatableTopic(name, 1, 1, [], settings) for name in names]
     await cluster.send(meter, topics.CreateTopicsRequest(wanted, WAIT_MS))
@@ -41,7 +41,7 @@ async def many_new_topics(meter: Meter) -> None:
 
 @case(ApiKey.CREATE_TOPICS)
 async def more_new_topics_than_allowed(meter: Meter) -> None:
-    count = meter.size(ELEMENTS, ITEMS_MAX + 1)
+    count = meter.size(ELEMENTS, ITEMS_PER_COMMAND_MAX + 1)
     wanted = [topics.CreatableTopic(topic_name(number), 1, 1) for number in range(count)]
     response = await LargeCluster().send(meter, topics.CreateTopicsRequest(wanted, WAIT_MS))
     assert len(response.decode().topics) == count
@@ -50,7 +50,7 @@ async def more_new_topics_than_allowed(meter: Meter) -> None:
 @case(ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS)
 async def many_settings(meter: Meter) -> None:
     cluster = LargeCluster(1)
-    keys = [f"key-{number}" for number in range(meter.size(ITEMS_MAX, 5_000))]
+    keys = [f"key-{number}" for number in range(meter.size(ITEMS_PER_COMMAND_MAX, 5_000))]
     old = [old_configs.AlterableConfig(key, "1") for key in keys]
     resources = [old_configs.AlterConfigsResource(2, cluster.names[0], old)]
     await cluster.send(meter, old_configs.AlterConfigsRequest(resources))
@@ -59,13 +59,15 @@ async def many_settings(meter: Meter) -> None:
     response = await cluster.send(meter, old_configs.AlterConfigsRequest(resources))
     assert response.decode().responses[0].error_code == ErrorCode.INVALID_CONFIG
     changes = [configs.AlterableConfig("retention.ms", 0, "1")]
-    same = [configs.AlterConfigsResource(2, "t", changes)] * meter.size(ITEMS_MAX, 3_000)
+    same = [configs.AlterConfigsResource(2, "t", changes)] * meter.size(
+        ITEMS_PER_COMMAND_MAX, 3_000
+    )
     await cluster.send(meter, configs.IncrementalAlterConfigsRequest(same))
 
 
 @case(ApiKey.CREATE_ACLS, ApiKey.DELETE_ACLS)
 async def many_new_rights(meter: Meter) -> None:
-    count = meter.size(ITEMS_MAX, 2_000)
+    count = meter.size(ITEMS_PER_COMMAND_MAX, 2_000)
     cluster = LargeCluster(rights=meter.size(RIGHTS - count, 1))
     before = len(cluster.state.acls)
     entries = [create_acls.AclCreation(2, str(n), 3, "User:new", "*", 3, 3) for n in range(count)]
@@ -79,7 +81,7 @@ async def many_new_rights(meter: Meter) -> None:
 @case(ApiKey.ALTER_CLIENT_QUOTAS, ApiKey.ALTER_USER_SCRAM_CREDENTIALS, ApiKey.UPDATE_FEATURES)
 async def many_quotas_users_and_features(meter: Meter) -> None:
     cluster = LargeCluster(rights=1)
-    names = [str(number) for number in range(meter.size(ITEMS_MAX, 2_000))]
+    names = [str(number) for number in range(meter.size(ITEMS_PER_COMMAND_MAX, 2_000))]
     rate = [quotas.OpData("producer_byte_rate", 1.0)]
     entries = [quotas.EntryData([quotas.EntityData("user", name)], rate) for name in names]
     await cluster.send(meter, quotas.AlterClientQuotasRequest(entries))

@@ -10,8 +10,8 @@ from broker.api.network.dispatch import ELEMENTS_MAX
 from broker.api.network.listener import Listener
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.sasl.authentication import SaslListener
-from broker.api.security.sasl.credentials import Credentials
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.credentials import CredentialLookup
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.telemetry.receiver import TelemetryReceiver
 from controller.decisions.token_commands import TOKENS_MAX
@@ -155,7 +155,7 @@ async def logins_and_tokens(meter: Meter) -> None:
         cluster.state.delegation_tokens[token.token_id] = token
     services.tokens = DelegationTokens(services.metadata, "key", services.clock)
     settings = SaslSettings(mechanisms=("PLAIN", "SCRAM-SHA-512"), failure_delay_ms=0)
-    offered = Mechanisms(Credentials(services.metadata)).offered(settings)
+    offered = SaslMechanismFactory(CredentialLookup(services.metadata)).offered(settings)
     sasl = SaslListener(LISTENER, "SASL_PLAINTEXT", settings, offered)
 
     def login(name: str, token: bytes) -> list[bytes]:

@@ -18,7 +18,7 @@ from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit, S
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.records import Record, StoredTransaction
 from broker.coordinators.transactions.settings import TransactionSettings
@@ -116,7 +116,7 @@ class Broker(GroupCluster):
 
     @property
     def group(self) -> Any:
-        machine = self.groups.runtime.machine_at(index_of(GROUP))
+        machine = self.groups.runtime.active_state_machine(index_of(GROUP))
         assert machine is not None
         return machine.groups[GROUP]
 
@@ -183,7 +183,7 @@ async def offsets_that_load_and_end(meter: Meter) -> None:
     async with broker_with(count) as broker:
         services = broker.services
         services.replicas, services.admissions = broker, SimpleNamespace(verifies=False)
-        services.transactions = SimpleNamespace(offset_connections=ProducerConnections())
+        services.transactions = SimpleNamespace(offset_connections=NewestProducerConnections())
         logs = SimpleNamespace(partition=lambda *_: MemoryReplica())
         services.markers = MarkerWriter(logs, broker.groups)
         offsets = [in_transaction.TxnOffsetCommitRequestPartition(i, 1) for i in range(TOPIC_SIZE)]
@@ -404,7 +404,7 @@ async def many_transactions(meter: Meter) -> None:
     await meter.send(services, ApiKey.INIT_PRODUCER_ID, 4, InitProducerIdRequest(names[1], 60_000))
     with meter.measuring("expiry"):
         await broker.advance(settings.id_expiration_ms, runtime)
-    assert [*runtime.machine_at(0).transactions] == names[:1]
+    assert [*runtime.active_state_machine(0).transactions] == names[:1]
     running.cancel()
     await asyncio.wait([running])
 

@@ -12,15 +12,15 @@ from broker.archive.uploads import uploader
 from broker.coordinators.runtime import loading
 from broker.coordinators.runtime.runtime import CONCURRENT_LOADS_MAX, CoordinatorRuntime
 from broker.generated import archiving_pb2 as pb
-from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from broker.shares.delivery import reading
 from ottla.core.errors import ErrorCode
 from ottla.record.build import build_batch
-from storage.archive.manifests import read_location
+from storage.archive.manifests import read_bytes_at_location
 from storage.damage.log_damage import READER_WAIT_MS
-from storage.failing_work import REPORT_AFTER_MS
+from storage.failing_work import REPORT_AFTER_FIRST_FAILURE_MS
 from storage.generated.archive_pb2 import Partition as Archived
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS, LogSlice
 from tests.support.archive.tiered_broker import TieredBroker, settled, write
 from tests.support.broker.damaged_replica import DamagedBatchOf
 from tests.support.coordinators.counting_machine import CountingMachine
@@ -94,7 +94,7 @@ async def test_the_tail_is_not_checked_and_a_waiting_fetch_checks_once(monkeypat
     checks = []
     monkeypatch.setattr(fetch, "check_slice", lambda found: checks.append(found) or found)
     await broker.fetch(0)
-    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+    broker.host.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
     waiting = broker.begin_fetch(0, min_bytes=3_000)
     while not waiting.done():
         write(broker.fake_broker.partitions["topic", 0], 1)
@@ -105,7 +105,7 @@ async def test_the_tail_is_not_checked_and_a_waiting_fetch_checks_once(monkeypat
 @in_loop
 async def test_a_slow_check_leaves_further_partitions_to_the_next_fetch(monkeypatch):
     broker, _, _ = filled(3)
-    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+    broker.host.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
     monkeypatch.setattr(fetch, "_CHECKED_BYTES_MIN", 1)
     monkeypatch.setattr(
         fetch, "check_slice", lambda one: broker.fake_broker.clock.advance(200) or one
@@ -145,7 +145,7 @@ async def test_a_share_group_neither_delivers_nor_skips_a_damaged_batch(field, b
 async def test_a_share_fetch_checks_a_bounded_number_of_bytes():
     broker = ShareBroker()
     write(broker.replicas[0], 6, size=reading.DAMAGE_CHECK_BYTES_MAX // 4)
-    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+    broker.host.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
     assert await Worker(broker).take() == [(0, 3, 1)]
 
 
@@ -170,13 +170,13 @@ async def test_damaged_coordinators_wait_and_let_others_load(is_compacted, monke
     await async_wait_until(
         lambda: runtime.machines() and runtime.load_failures >= CONCURRENT_LOADS_MAX
     )
-    assert runtime.machines() == (runtime.machine_at(CONCURRENT_LOADS_MAX),)
+    assert runtime.machines() == (runtime.active_state_machine(CONCURRENT_LOADS_MAX),)
     await damage[0].repair()
     await damage[1].give_up()
     clock.advance(READER_WAIT_MS)
     await async_wait_until(lambda: len(runtime.machines()) == 3)
-    assert runtime.machine_at(0).counts == {"a": 2, "b": 3}
-    assert runtime.machine_at(1).counts == {"a": 1, "b": 3}
+    assert runtime.active_state_machine(0).counts == {"a": 2, "b": 3}
+    assert runtime.active_state_machine(1).counts == {"a": 1, "b": 3}
     running.cancel()
 
 
@@ -189,7 +189,7 @@ async def upload(broker, *starts):
     for index, (offset, archived) in enumerate(starts):
         request.ranges.add(index=index, from_offset=offset, archived_offset=archived, to_offset=10)
     broker.store = type(broker.store)()
-    with contextlib.closing(ColdReads()) as reader:
+    with contextlib.closing(ThreadedSliceReader()) as reader:
         response = await uploader.Uploader(
             broker.store,
             replicas,
@@ -201,7 +201,7 @@ async def upload(broker, *starts):
         ).upload(request)
     for result in response.results:
         extents = Archived.FromString(result.partition).extents
-        parts = [await read_location(broker.store, one.location) for one in extents]
+        parts = [await read_bytes_at_location(broker.store, one.location) for one in extents]
         results.append(result.error or b"".join(parts))
     return results
 
@@ -226,7 +226,7 @@ async def test_an_upload_ends_before_damage_and_other_partitions_continue(field,
 @in_loop
 async def test_an_upload_that_keeps_failing_is_reported_until_it_succeeds(monkeypatch):
     def causes():
-        now_ms = broker.host.clock.now_ms() + REPORT_AFTER_MS
+        now_ms = broker.host.clock.now_ms() + REPORT_AFTER_FIRST_FAILURE_MS
         return [problem.cause for problem in log.directory.failing_work.problems(now_ms)]
 
     monkeypatch.setattr(uploader, "REPAIR_WAIT_MS", 0)

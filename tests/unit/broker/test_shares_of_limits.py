@@ -7,12 +7,15 @@ import threading
 import pytest
 
 from broker.api.fetching.sessions import FetchedPartition, FetchSessionCache
-from broker.api.network.accounts import NodeAccount
-from broker.api.network.eviction import GUARANTEED_UNAUTHENTICATED_CONNECTIONS, EvictionPolicy
+from broker.api.network.accounts import NodeInFlightBudget
+from broker.api.network.eviction import (
+    GUARANTEED_UNAUTHENTICATED_CONNECTIONS,
+    ConnectionEvictionPolicy,
+)
 from broker.api.security.sasl.credentials import KeyDeriver
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.http.connection_slots import ConnectionSlots
-from broker.http.metrics.route import SCRAPES_MAX, MetricsRoute
+from broker.http.metrics.route import SCRAPES_PER_ADDRESS_MAX, MetricsRoute
 from broker.http.routes import HttpRequest
 from broker.web.threads import FairThreadPool
 from ottla.core.security.scram import ScramMechanism
@@ -24,7 +27,7 @@ MIB = 1024 * 1024
 
 
 def test_strangers_take_few_connections_from_users_and_then_displace_each_other():
-    policy = EvictionPolicy()
+    policy = ConnectionEvictionPolicy()
     for number in range(1_000):
         policy.add(("user", number), "User:alice")
     policy.add(("user", "small"), "User:bob")
@@ -41,7 +44,7 @@ def test_strangers_take_few_connections_from_users_and_then_displace_each_other(
 
 
 def test_large_frames_that_never_arrive_leave_bytes_for_others():
-    node = NodeAccount(65_536, 256 * MIB)
+    node = NodeInFlightBudget(65_536, 256 * MIB)
     slow, other = node.of("slow"), node.of("other")
     for size in (100 * MIB, 10 * MIB, MIB):
         while slow.try_reserve_bytes(size):
@@ -50,7 +53,7 @@ def test_large_frames_that_never_arrive_leave_bytes_for_others():
 
 
 def test_waiting_requests_of_others_leave_each_owner_a_part():
-    node = NodeAccount(65_536, 256 * MIB)
+    node = NodeInFlightBudget(65_536, 256 * MIB)
     greedy, other, woken = node.of("greedy"), node.of("other"), []
     greedy.enter(300 * MIB)
     assert (greedy.has_capacity(), other.has_capacity()) == (False, True)
@@ -67,10 +70,10 @@ def test_a_busy_connection_of_the_site_yields_only_to_another_owner():
     for number in range(10):
         slot = slots.add("proxy")
         slot.is_idle, slot.end = lambda: False, lambda number=number: ended.append(number)
-        assert slots.try_move_to_site(slot, 10)
+        assert slots.try_take_site_slot(slot, 10)
         slots.assign(slot, "10.0.0.9" if number else "User:bob")
-    assert not slots.try_move_to_site(slots.add("10.0.0.9"), 10)
-    assert slots.try_move_to_site(slots.add("proxy"), 10)
+    assert not slots.try_take_site_slot(slots.add("10.0.0.9"), 10)
+    assert slots.try_take_site_slot(slots.add("proxy"), 10)
     assert ended == [1]
 
 
@@ -130,7 +133,7 @@ async def test_one_address_does_not_fill_the_queue_of_passwords(monkeypatch):
 
 @in_loop
 async def test_one_address_does_not_fill_the_connections_with_scrapes():
-    route, hosts = MetricsRoute(), ["greedy"] * (SCRAPES_MAX + 1) + ["other"]
+    route, hosts = MetricsRoute(), ["greedy"] * (SCRAPES_PER_ADDRESS_MAX + 1) + ["other"]
     scrapes = [route.respond(HttpRequest("GET", "/metrics", {}, host)) for host in hosts]
     assert [one.status for one in await asyncio.gather(*scrapes)][-3:] == [200, 503, 200]
 

@@ -69,7 +69,7 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
         "h.PRELOAD_DELAY_SECONDS = h.PRELOAD_PAUSE_SECONDS = 0\n"
         "asyncio.run(h.preload_handlers())\n"
         "before = set(sys.modules)\n"
-        "h.load_all()\n"
+        "h.load_all_handlers()\n"
         "import broker.shares.groups.share_groups\n"
         "kinds.all_kinds()\n"
         "print(set(sys.modules) - before)"

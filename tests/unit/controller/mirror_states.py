@@ -7,12 +7,19 @@ from typing import Any
 
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import mirror_link_message, mirrored_topic_message
-from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorSecurity, MirrorState
+from controller.metadata.mirror_state import (
+    MirroredTopic,
+    MirrorLink,
+    MirrorSourceCredentials,
+    MirrorState,
+)
 from tests.support.controller.cluster_states import Cluster
 
 ID, OTHER, SOURCE = b"t" * 16, b"o" * 16, b"s" * 16
 SECRET = "pass-4-the-source"
-SECURITY = MirrorSecurity(True, "ca", "certificate", SECRET, "PLAIN", "reader", SECRET, SECRET)
+SECURITY = MirrorSourceCredentials(
+    True, "ca", "certificate", SECRET, "PLAIN", "reader", SECRET, SECRET
+)
 LINK = MirrorLink("old", ("kafka:9092",), "source", SECURITY, topics=("t*",), notes={"a": "b"})
 
 

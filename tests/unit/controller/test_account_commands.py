@@ -2,7 +2,7 @@ import pytest
 
 from broker.api.network.cut_offs import reason_to_close_connection
 from broker.api.security.session import Session
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.points import cluster_settings
 from broker.control.metadata_cache import MetadataCache
 from controller.decisions import account_commands
@@ -119,10 +119,10 @@ def test_groups_leave_room_for_cut_offs_and_only_a_lifted_one_is_forgotten(state
 def test_a_restore_adds_accounts_except_that_of_its_operator(state):
     for principal in (ALICE, "User:operator", "User:own"):
         alter(state, principal, join_groups=["a"], is_blocked=True, timestamp_ms=7)
-    old = cluster_settings.decode("key", cluster_settings.snapshot(state))
+    old = cluster_settings.decode("key", cluster_settings.encode_current_settings(state))
     current = ClusterState()
     current.replay(Account("User:own", frozenset({"b"})))
-    new = cluster_settings.missing_settings(old, current, 1, Notes(), "User:operator")
+    new = cluster_settings.missing_settings(old, current, 1, OperatorNotes(), "User:operator")
     assert new.accounts == {ALICE: Account(ALICE, frozenset({"a"}), True, 7)}
 
 

@@ -7,7 +7,7 @@ import pytest
 from controller.decisions import deletion_commands
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.state import TOPIC, ArchiveHead, Restore
+from controller.metadata.state import TOPIC, ArchiveHead, TopicRestore
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.archive_states import (
@@ -56,7 +56,7 @@ def test_one_command_creates_a_topic_with_its_source_epoch_and_producer_ids() ->
     assert cluster.state == Cluster(1).state
     assert not restore(cluster, {"t": ID}, is_download=True).error_code
     state = cluster.state
-    assert state.restores == {ID: Restore(ID, "m", SOURCE, is_download=True)}
+    assert state.restores == {ID: TopicRestore(ID, "m", SOURCE, is_download=True)}
     assert [one.leader_epoch for one in state.topics[ID].partitions] == [8, 8]
     assert state.configs[TOPIC, "t"] == {"retention.ms": "5"}
     own = pb.AllocateProducerIds(broker_id=1, broker_epoch=cluster.epoch(1))

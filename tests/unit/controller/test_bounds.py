@@ -8,24 +8,24 @@ from itertools import chain
 import pytest
 
 from controller.active.sessions import BrokerSession
-from controller.decisions.acl_commands import TEXT_CHARACTERS_MAX
+from controller.decisions.acl_commands import ACL_TEXT_CHARACTERS_MAX
 from controller.decisions.bounds import (
-    ITEMS_MAX,
-    NAME_BYTES_MAX,
+    ITEMS_PER_COMMAND_MAX,
     REGISTRATION_BYTES_MAX,
+    RESOURCE_NAME_BYTES_MAX,
 )
 from controller.decisions.commands import check_bounds, decide
-from controller.decisions.quota_commands import USER_CHARACTERS_MAX
+from controller.decisions.quota_commands import USER_NAME_CHARACTERS_MAX
 from controller.decisions.user_commands import NAME_CHARACTERS_MAX, SALT_BYTES_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.codec import decode_snapshot, encode_snapshot, record_message
 from controller.metadata.state import PartitionMetadata, partition_records
 from controller.quorum.commands import COMMAND_BYTES_MAX
-from controller.state_machine import Applied, Restored
+from controller.state_machine import CommandApplied, SnapshotRestored
 from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import run_all_steps
+from storage.process.slicing import run_steps_without_pausing
 from tests.support.controller.cluster_states import Cluster
 
 GRPC_DEFAULT_BYTES_MAX = 4 << 20
@@ -53,7 +53,7 @@ def create_topics(cluster: Cluster) -> pb.Command:
             replication_factor=3,
             topic_id=number.to_bytes(16, "big"),
         )
-        for number in range(ITEMS_MAX)
+        for number in range(ITEMS_PER_COMMAND_MAX)
     ]
     value = throttled(VALUE_CHARACTERS_MAX)
     for topic in topics[:10]:
@@ -63,7 +63,10 @@ def create_topics(cluster: Cluster) -> pb.Command:
 
 def create_one_large_topic(cluster: Cluster) -> pb.Command:
     topic = pb.NewTopic(
-        name="t", partition_count=ITEMS_MAX, replication_factor=5, topic_id=bytes(15) + b"t"
+        name="t",
+        partition_count=ITEMS_PER_COMMAND_MAX,
+        replication_factor=5,
+        topic_id=bytes(15) + b"t",
     )
     return pb.Command(create_topics=pb.CreateTopics(topics=[topic]))
 
@@ -79,7 +82,7 @@ def set_throttled_replicas(cluster: Cluster) -> pb.Command:
 
 def subscribe(cluster: Cluster) -> pb.Command:
     changes = [pb.ConfigChange(key="metrics", value=WIDE * VALUE_CHARACTERS_MAX)]
-    name = WIDE * (NAME_BYTES_MAX // len(WIDE.encode()))
+    name = WIDE * (RESOURCE_NAME_BYTES_MAX // len(WIDE.encode()))
     return pb.Command(
         alter_configs=pb.AlterConfigs(
             resource_type="client-metrics", resource_name=name, changes=changes
@@ -105,7 +108,9 @@ def alter_quotas_of_long_names(cluster: Cluster) -> pb.Command:
     entities = [
         pb.QuotaAlteration(
             entity=[
-                pb.QuotaEntityPart(type="user", name=f"{number}".ljust(USER_CHARACTERS_MAX, WIDE))
+                pb.QuotaEntityPart(
+                    type="user", name=f"{number}".ljust(USER_NAME_CHARACTERS_MAX, WIDE)
+                )
             ],
             changes=[pb.QuotaChange(key="request_percentage", value=1.5)],
         )
@@ -119,7 +124,7 @@ def create_acls(cluster: Cluster) -> pb.Command:
         pb.Acl(
             resource_type=3,
             pattern_type=3,
-            resource_name=f"{number}".ljust(TEXT_CHARACTERS_MAX - 7, "g"),
+            resource_name=f"{number}".ljust(ACL_TEXT_CHARACTERS_MAX - 7, "g"),
             principal="User:a",
             host="*",
             operation=3,
@@ -158,13 +163,13 @@ def register(cluster: Cluster) -> pb.Command:
 
 
 def reassign(cluster: Cluster) -> pb.Command:
-    cluster.topic("t", *[[1, 2]] * ITEMS_MAX)
+    cluster.topic("t", *[[1, 2]] * ITEMS_PER_COMMAND_MAX)
     partitions = [
         pb.Reassignment(
             partition=pb.PartitionName(topic="t", index=index),
             target=pb.ReplicaAssignment(replicas=[1, 3]),
         )
-        for index in range(ITEMS_MAX)
+        for index in range(ITEMS_PER_COMMAND_MAX)
     ]
     return pb.Command(reassign_partitions=pb.ReassignPartitions(partitions=partitions))
 
@@ -195,13 +200,15 @@ def test_a_maximal_accepted_command_is_deliverable(
     assert command.ByteSize() <= COMMAND_BYTES_MAX
     index = cluster.index + 1
     image = MetadataImage()
-    run_all_steps(image.apply(Restored(index - 1, tuple(cluster.state.to_records()))))
+    run_steps_without_pausing(
+        image.apply(SnapshotRestored(index - 1, tuple(cluster.state.to_records())))
+    )
     decision = decide(cluster.state, index, command)
     result = decision.result
     codes = {one.error_code for one in chain(result.topics, result.quotas, result.items)}
     assert (result.error_code, codes - {0}) == (0, set())
     assert decision.records
-    run_all_steps(image.apply(Applied(index, tuple(decision.records))))
+    run_steps_without_pausing(image.apply(CommandApplied(index, tuple(decision.records))))
     for applied_offset in (index - 1, 0):  # the change alone, and all in a snapshot
         messages = list(BrokerSession(1, 1, applied_offset).next_messages(image, 1))
         assert messages[-1].offset == index
@@ -235,19 +242,25 @@ def test_records_of_partitions_with_many_replicas_stay_small() -> None:
             "the value of k has 32768 characters; at most 32767 are allowed",
         ),
         (
-            pb.Command(create_topics=pb.CreateTopics(topics=[pb.NewTopic()] * (ITEMS_MAX + 1))),
+            pb.Command(
+                create_topics=pb.CreateTopics(topics=[pb.NewTopic()] * (ITEMS_PER_COMMAND_MAX + 1))
+            ),
             ErrorCode.POLICY_VIOLATION,
             "10001 topics; at most 10000",
         ),
         (
-            pb.Command(delete_topics=pb.DeleteTopics(topics=[pb.TopicName()] * (ITEMS_MAX + 1))),
+            pb.Command(
+                delete_topics=pb.DeleteTopics(topics=[pb.TopicName()] * (ITEMS_PER_COMMAND_MAX + 1))
+            ),
             ErrorCode.POLICY_VIOLATION,
             "10001 topics; at most 10000",
         ),
         (
             pb.Command(
                 alter_quotas=pb.AlterQuotas(
-                    entities=[pb.QuotaAlteration(changes=[pb.QuotaChange()] * (ITEMS_MAX + 1))]
+                    entities=[
+                        pb.QuotaAlteration(changes=[pb.QuotaChange()] * (ITEMS_PER_COMMAND_MAX + 1))
+                    ]
                 )
             ),
             ErrorCode.POLICY_VIOLATION,
@@ -256,7 +269,7 @@ def test_records_of_partitions_with_many_replicas_stay_small() -> None:
         (
             pb.Command(
                 alter_configs=pb.AlterConfigs(
-                    resource_type="group", resource_name="g" * (NAME_BYTES_MAX + 1)
+                    resource_type="group", resource_name="g" * (RESOURCE_NAME_BYTES_MAX + 1)
                 )
             ),
             ErrorCode.INVALID_REQUEST,

@@ -8,10 +8,10 @@ from controller.callers import (
     COMMANDS_ABOUT_SENDER,
     PlaintextCaller,
     certificate_fault,
+    check_may_open_session,
     check_sender,
-    check_session,
 )
-from controller.decisions.commands import COMMANDS, Sender
+from controller.decisions.commands import COMMANDS, AllowedSender
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -66,7 +66,7 @@ def test_each_command_with_a_sender_is_known() -> None:
     with_sender = {
         kind
         for kind, row in COMMANDS.items()
-        if row.sender is Sender.BROKER
+        if row.sender is AllowedSender.BROKER
         and "broker_id" in pb.Command.DESCRIPTOR.fields_by_name[kind].message_type.fields_by_name
     }
     assert with_sender == COMMANDS_ABOUT_SENDER | {"unregister_broker"}
@@ -75,6 +75,6 @@ def test_each_command_with_a_sender_is_known() -> None:
 
 
 def test_a_session_belongs_to_its_broker() -> None:
-    check_session(3, Node(3))
+    check_may_open_session(3, Node(3))
     with pytest.raises(ProtocolError, match="an impostor"):
-        check_session(3, Node(4))
+        check_may_open_session(3, Node(4))

@@ -4,7 +4,7 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import (
-    FORMAT_VERSION,
+    SNAPSHOT_FORMAT_VERSION,
     decode_snapshot,
     encode_snapshot,
     partition_from_message,
@@ -84,9 +84,11 @@ def test_what_is_no_snapshot_is_refused() -> None:
 
 
 def test_a_snapshot_that_a_newer_release_wrote_is_no_damage() -> None:
-    newer = pb.Snapshot(format_version=FORMAT_VERSION + 1).SerializeToString()
+    newer = pb.Snapshot(format_version=SNAPSHOT_FORMAT_VERSION + 1).SerializeToString()
     with pytest.raises(ConfigError, match="has format version 2, .*: a newer release wrote it"):
         decode_snapshot(newer)
-    unknown = pb.Snapshot(format_version=FORMAT_VERSION, records=[pb.Record()]).SerializeToString()
+    unknown = pb.Snapshot(
+        format_version=SNAPSHOT_FORMAT_VERSION, records=[pb.Record()]
+    ).SerializeToString()
     with pytest.raises(ConfigError, match="of a kind .*: a newer release wrote it"):
         decode_snapshot(unknown)

@@ -4,7 +4,7 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from controller.decisions.commands import COMMANDS, Sender
+from controller.decisions.commands import COMMANDS, AllowedSender
 from controller.decisions.decision import CommandPosition, Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
@@ -33,7 +33,7 @@ def test_the_functions_of_a_row_take_the_message_of_their_command(kind: str) -> 
 
 
 def test_only_the_controller_fences_activates_and_removes_expired_tokens() -> None:
-    own = {kind for kind, row in COMMANDS.items() if row.sender is Sender.CONTROLLER}
+    own = {kind for kind, row in COMMANDS.items() if row.sender is AllowedSender.CONTROLLER}
     assert own == {
         "pursue_goals",
         "give_up_folders",

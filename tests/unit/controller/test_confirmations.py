@@ -6,11 +6,11 @@ import pytest
 
 from controller.active.confirmations import (
     CONFIRMATION_DURATION_MS_MAX,
-    HANDOVER_RECENT_MS,
+    HANDOVER_ASSUMED_DELIVERED_MS,
     Confirmations,
-    Heartbeat,
+    ReceivedHeartbeat,
 )
-from controller.active.leases import PING_AFTER_MS
+from controller.active.leases import PING_AFTER_SILENCE_MS
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.settings import ControllerSettings
@@ -19,14 +19,14 @@ from tests.support.virtual_time import on_virtual_time
 
 
 def duration_ms(lease_ms=3_000, contact_ms=1_000):
-    granted = Confirmations(lease_ms).confirm(5, [Heartbeat(1, 1_000)], 9, contact_ms)
+    granted = Confirmations(lease_ms).confirm(5, [ReceivedHeartbeat(1, 1_000)], 9, contact_ms)
     return granted and granted.duration_ms
 
 
 @pytest.mark.parametrize("lease_ms", [100, 1_000, 3_000, 30_000])
 def test_a_confirmation_ends_before_a_silent_broker_is_fenced(lease_ms):
     settings = ControllerSettings(1, "cluster", lease_ms=lease_ms)
-    assert 0 < duration_ms(lease_ms) < min(lease_ms, PING_AFTER_MS + settings.ping_ms)
+    assert 0 < duration_ms(lease_ms) < min(lease_ms, PING_AFTER_SILENCE_MS + settings.ping_ms)
 
 
 def test_the_duration_counts_from_the_last_contact_with_the_majority():
@@ -34,19 +34,28 @@ def test_the_duration_counts_from_the_last_contact_with_the_majority():
 
 
 def test_on_a_long_line_an_earlier_heartbeat_is_confirmed():
-    heartbeats = [Heartbeat(1, 1_000), Heartbeat(2, 1_500), Heartbeat(3, 2_000)]
+    heartbeats = [
+        ReceivedHeartbeat(1, 1_000),
+        ReceivedHeartbeat(2, 1_500),
+        ReceivedHeartbeat(3, 2_000),
+    ]
     assert Confirmations(3_000).confirm(5, heartbeats, 9, contact_ms=1_400).number == 2
 
 
 def test_a_new_active_controller_delays_the_recent_handovers_of_its_predecessor():
     confirmations = Confirmations(3_000)
     confirmations.on_handover(5, offset=8, now_ms=0)
-    confirmations.on_handover(6, offset=9, now_ms=HANDOVER_RECENT_MS)
-    confirmations.on_active([5, 6], now_ms=HANDOVER_RECENT_MS)
+    confirmations.on_handover(6, offset=9, now_ms=HANDOVER_ASSUMED_DELIVERED_MS)
+    confirmations.on_active([5, 6], now_ms=HANDOVER_ASSUMED_DELIVERED_MS)
     assert confirmations.waiting_handovers(
-        HANDOVER_RECENT_MS + CONFIRMATION_DURATION_MS_MAX - 1
+        HANDOVER_ASSUMED_DELIVERED_MS + CONFIRMATION_DURATION_MS_MAX - 1
     ) == {6: 9}
-    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + CONFIRMATION_DURATION_MS_MAX) == {}
+    assert (
+        confirmations.waiting_handovers(
+            HANDOVER_ASSUMED_DELIVERED_MS + CONFIRMATION_DURATION_MS_MAX
+        )
+        == {}
+    )
 
 
 class Broker:

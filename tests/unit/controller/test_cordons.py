@@ -8,7 +8,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import DirectoryMount
 from controller.partitions.cordons import cordoned_brokers
-from ottla.core.configs.broker_configs import THROTTLES
+from ottla.core.configs.broker_configs import THROTTLE_RATE_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.disk_cluster import DiskCluster
 from tests.support.controller.healing_cluster import HealingCluster
@@ -67,7 +67,7 @@ def test_the_entry_of_a_retired_disk_blocks_no_other_change():
 
 
 @pytest.mark.parametrize(
-    ("name", "value"), [(CORDONED, ""), *((rate.name, "0") for rate in THROTTLES)]
+    ("name", "value"), [(CORDONED, ""), *((rate.name, "0") for rate in THROTTLE_RATE_CONFIGS)]
 )
 def test_values_that_the_last_release_refused_need_level_31(name, value):
     assert "metadata.version 31" in HealingCluster(1, level=30).configure(1, name, value).message

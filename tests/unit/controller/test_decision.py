@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controller.decisions.decision import (
+    change_matching_partitions,
+    change_topic_partitions,
     current_registration,
     error_result,
-    partition_changes,
-    topic_changes,
 )
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
 from controller.partitions.elections import ElectionBrokers, ElectionRules, elect
@@ -45,7 +45,7 @@ def test_only_what_concerns_and_changes_is_recorded() -> None:
         rules_seen.append(rules)
         return partition if partition.replicas == (1, 3) else replace(partition, leader_epoch=9)
 
-    records = partition_changes(cluster.state, lambda p: p.leader_id == 1, change)
+    records = change_matching_partitions(cluster.state, lambda p: p.leader_id == 1, change)
     changed = replace(cluster.partition(index=2), leader_epoch=9)
     assert records == [PartitionsChanged(changed.topic_id, (changed,))]
     assert rules_seen == [ElectionRules(2, False)] * 2
@@ -56,7 +56,7 @@ def test_a_large_topic_takes_several_records() -> None:
     cluster.topic("t", *[[1]] * (PARTITIONS_PER_RECORD + 1))
     topic = cluster.state.topics[cluster.state.topic_ids["t"]]
     records = list(
-        topic_changes(
+        change_topic_partitions(
             cluster.state, topic, lambda p: True, lambda p, rules: replace(p, leader_epoch=1)
         )
     )
@@ -82,10 +82,10 @@ def test_one_election_decides_all_partitions_of_its_kind() -> None:
         elections.append(partition)
         return elect(partition, electorate, rules)
 
-    records = partition_changes(state, lambda p: True, change)
+    records = change_matching_partitions(state, lambda p: True, change)
     assert len(elections) == 6
     assert records == [
         record
         for topic in state.topics.values()
-        for record in topic_changes(state, topic, lambda p: True, change)
+        for record in change_topic_partitions(state, topic, lambda p: True, change)
     ]

@@ -17,11 +17,11 @@ from ottla.core.system.operating_system import TcpState, read_tcp_state
 def test_the_worst_open_line_decides(monkeypatch, shortest_ms, recent_ms, silence_ms):
     monkeypatch.setattr(distance, "_round_trips_ms", {})
     monkeypatch.setattr(distance, "read_tcp_state", lambda state: state)
-    distance.measure("worst", TcpState(0, shortest_ms, recent_ms))
-    distance.measure("near", TcpState(0, 1, 1))
-    assert distance.silence_ms_min() == silence_ms
+    distance.record_round_trip("worst", TcpState(0, shortest_ms, recent_ms))
+    distance.record_round_trip("near", TcpState(0, 1, 1))
+    assert distance.peer_timeout_ms_min() == silence_ms
     distance.forget("worst")
-    assert distance.silence_ms_min() == 0
+    assert distance.peer_timeout_ms_min() == 0
 
 
 def test_an_unconnected_or_closed_socket_has_no_round_trip():

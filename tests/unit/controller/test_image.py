@@ -5,12 +5,12 @@ import asyncio
 from controller.generated.control_pb2 import SessionResponse
 from controller.image import MetadataImage, Signal
 from controller.metadata.state import BrokerRegistration, ControllerActivated, ProducerIdsAllocated
-from controller.state_machine import Applied, Restored
+from controller.state_machine import CommandApplied, SnapshotRestored
 from tests.support.controller.cluster_states import Cluster
 
 
-def applied(index: int, *numbers: int) -> Applied:
-    return Applied(index, tuple(ProducerIdsAllocated(number) for number in numbers))
+def applied(index: int, *numbers: int) -> CommandApplied:
+    return CommandApplied(index, tuple(ProducerIdsAllocated(number) for number in numbers))
 
 
 def test_changes_are_replayed_and_numbered() -> None:
@@ -40,16 +40,16 @@ def test_what_came_after_an_offset() -> None:
 
 def test_a_backup_that_reaches_an_offset_in_a_later_epoch_has_not_passed_it() -> None:
     image = MetadataImage()
-    image.receive(Applied(2, (ControllerActivated(1, 1, 1, False),)))
+    image.receive(CommandApplied(2, (ControllerActivated(1, 1, 1, False),)))
     image.receive(applied(5, 1))
-    image.receive(Applied(7, (ControllerActivated(1, 2, 1, False),)))
+    image.receive(CommandApplied(7, (ControllerActivated(1, 2, 1, False),)))
     image.receive(applied(20, 2))
-    assert image.has_reached(0, 0)
-    assert image.has_reached(1, 5)
-    assert not image.has_reached(1, 6)
-    assert not image.has_reached(1, 12)
-    assert image.has_reached(2, 20)
-    assert not image.has_reached(2, 21)
+    assert image.was_at_offset_in_epoch(0, 0)
+    assert image.was_at_offset_in_epoch(1, 5)
+    assert not image.was_at_offset_in_epoch(1, 6)
+    assert not image.was_at_offset_in_epoch(1, 12)
+    assert image.was_at_offset_in_epoch(2, 20)
+    assert not image.was_at_offset_in_epoch(2, 21)
 
 
 def test_history_is_bounded_in_bytes() -> None:
@@ -77,7 +77,7 @@ def test_a_snapshot_replaces_everything_and_has_no_history() -> None:
     cluster = Cluster(2)
     image = MetadataImage()
     image.receive(applied(4, 10))
-    image.receive(Restored(30, tuple(cluster.state.to_records())))
+    image.receive(SnapshotRestored(30, tuple(cluster.state.to_records())))
     assert image.state == cluster.state
     assert (image.offset, image.applied_index) == (30, 30)
     assert image.changes_since(4) is None
@@ -90,14 +90,14 @@ def test_listeners_see_a_registration_with_all_of_its_change() -> None:
     seen: list[tuple[BrokerRegistration, int]] = []
     image.add_broker_listener(lambda broker: seen.append((broker, image.state.next_producer_id)))
     broker = cluster.state.brokers[1]
-    image.receive(Applied(3, (broker, ProducerIdsAllocated(5))))
+    image.receive(CommandApplied(3, (broker, ProducerIdsAllocated(5))))
     assert seen == [(broker, 5)]
 
 
 def test_waiting_for_an_index_and_an_offset() -> None:
     async def test() -> None:
         image = MetadataImage()
-        index = asyncio.ensure_future(image.wait_index(5))
+        index = asyncio.ensure_future(image.wait_for_log_index(5))
         offset = asyncio.ensure_future(image.wait_offset(5))
         await asyncio.sleep(0)
         image.receive(applied(4, 1))

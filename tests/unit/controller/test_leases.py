@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from controller.active.leases import PING_AFTER_MS, ExpiryReason, Leases
+from controller.active.leases import PING_AFTER_SILENCE_MS, ExpiryReason, Leases
 from controller.settings import ControllerSettings
 
 STUCK, SILENT = ExpiryReason.NO_HEARTBEAT, ExpiryReason.NO_PONG
@@ -50,8 +50,8 @@ def leased() -> Leases:
 
 def test_a_quiet_broker_is_pinged_once_and_must_respond() -> None:
     leases = leased()
-    assert leases.due_for_ping(PING_AFTER_MS - 1) == []
-    assert leases.due_for_ping(PING_AFTER_MS) == [1]
+    assert leases.due_for_ping(PING_AFTER_SILENCE_MS - 1) == []
+    assert leases.due_for_ping(PING_AFTER_SILENCE_MS) == [1]
     leases.ping(1, 250)
     leases.pong(1, 4, 260)  # an older incarnation
     assert leases.due_for_ping(900) == []
@@ -102,8 +102,8 @@ def test_a_broker_with_late_responses_gets_more_time_for_a_ping() -> None:
 def test_a_slow_controller_waits_longer_but_a_paused_one_does_not() -> None:
     for delay_ms, expired in ((300, []), (10_000, [(1, 5, SILENT)])):
         leases = leased()
-        leases.note_own_delay(delay_ms, 0)
-        leases.note_own_delay(delay_ms, 0)
+        leases.record_controller_delay(delay_ms, 0)
+        leases.record_controller_delay(delay_ms, 0)
         leases.ping(1, 0)
         assert leases.expired(1_000) == expired
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controller.decisions.commands import check_bounds
-from controller.decisions.mirror_commands import LINKS_MAX, RECORD_BYTES_MAX
+from controller.decisions.mirror_commands import LINKS_MAX, MIRROR_RECORD_BYTES_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
@@ -99,7 +99,9 @@ def test_the_number_and_the_size_of_links_are_bounded(cluster):
     codes = [change(cluster, link=replace(LINK, name=f"n{i}")) for i in range(LINKS_MAX)]
     assert codes[-2:] == [0, ErrorCode.POLICY_VIOLATION]
     with pytest.raises(ProtocolError, match="stores at most"):
-        check_bounds(pb.Command(change_mirror={"link": {"notes": {"a": "x" * RECORD_BYTES_MAX}}}))
+        check_bounds(
+            pb.Command(change_mirror={"link": {"notes": {"a": "x" * MIRROR_RECORD_BYTES_MAX}}})
+        )
 
 
 def test_an_existing_topic_never_becomes_a_copy_by_its_name(cluster):
@@ -114,7 +116,7 @@ def test_an_existing_topic_never_becomes_a_copy_by_its_name(cluster):
 def test_clients_that_switch_before_the_promotion_ends_change_nothing(cluster, state):
     set_state(cluster, state)
     with pytest.raises(ProtocolError, match="'t' is a read-only copy of the mirror 'old'") as found:
-        cluster.state.check_writable(ID)
+        cluster.state.check_not_mirrored(ID)
     code = found.value.code
     assert code not in RETRIABLE
     assert grow(cluster) == alter(cluster, "cleanup.policy", "compact") == code

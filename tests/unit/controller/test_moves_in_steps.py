@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_from_message, record_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
@@ -180,7 +180,7 @@ def test_a_lower_factor_keeps_the_isr_at_its_minimum(trouble):
     cluster = cluster_with(1, 2, 3, 4)
     trouble(cluster, 2)
     cluster.reassign(1, 2)
-    assert verifier_of(cluster.state, cluster.partition()) is None
+    assert removal_verifier_of(cluster.state, cluster.partition()) is None
     cluster.reassign(1, 2, 3)
     cluster.verify()
     assert ended_with(cluster) == (1, 2, 3)

@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from controller.callers import WARNING_INTERVAL_SECONDS, WARNINGS_MAX, RefusalLog
+from controller.callers import WARNING_INTERVAL_SECONDS, WARNINGS_PER_INTERVAL_MAX, RefusalLog
 
 
 def test_each_fault_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
@@ -22,6 +22,6 @@ def test_each_fault_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) ->
 
 def test_many_faults_leave_few_lines(caplog: pytest.LogCaptureFixture) -> None:
     log = RefusalLog(logging.getLogger("test"), lambda: 0.0)
-    for number in range(2 * WARNINGS_MAX):
+    for number in range(2 * WARNINGS_PER_INTERVAL_MAX):
         log.warn("host", f"fault {number}")
-    assert len(caplog.messages) == WARNINGS_MAX
+    assert len(caplog.messages) == WARNINGS_PER_INTERVAL_MAX

@@ -5,9 +5,9 @@ import contextlib
 import pytest
 
 from controller.active.registrations import (
-    REFUSALS_MAX,
-    REPORTED_AFTER_MS,
-    REPORTED_FOR_MS,
+    REMEMBERED_REFUSALS_MAX,
+    REPORT_REFUSAL_AFTER_MS,
+    REPORT_REFUSAL_FOR_MS,
     RefusedRegistrations,
     check_id_is_free,
     check_logs_match_metadata,
@@ -79,9 +79,9 @@ def test_a_refusal_is_reported_if_it_lasts_and_for_a_limited_time():
     error = ProtocolError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, "twice")
     refused.note(registration(), error, 0)
     assert refused.problems(0) == []
-    refused.note(registration(), error, REPORTED_AFTER_MS)
-    assert [problem.cause for problem in refused.problems(REPORTED_AFTER_MS)] == ["twice"]
-    assert refused.problems(REPORTED_AFTER_MS + REPORTED_FOR_MS) == []
-    for number in range(REFUSALS_MAX):
-        refused.note(registration(incarnation=bytes([number] * 16)), error, REPORTED_AFTER_MS)
-    assert refused.problems(REPORTED_AFTER_MS) == []
+    refused.note(registration(), error, REPORT_REFUSAL_AFTER_MS)
+    assert [problem.cause for problem in refused.problems(REPORT_REFUSAL_AFTER_MS)] == ["twice"]
+    assert refused.problems(REPORT_REFUSAL_AFTER_MS + REPORT_REFUSAL_FOR_MS) == []
+    for number in range(REMEMBERED_REFUSALS_MAX):
+        refused.note(registration(incarnation=bytes([number] * 16)), error, REPORT_REFUSAL_AFTER_MS)
+    assert refused.problems(REPORT_REFUSAL_AFTER_MS) == []

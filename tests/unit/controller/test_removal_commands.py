@@ -2,7 +2,7 @@
 
 import pytest
 
-from controller.decisions.removal_commands import verifier_of
+from controller.decisions.removal_commands import removal_verifier_of
 from controller.generated import metadata_pb2 as pb
 from controller.mover import requests
 from controller.mover.disks import DiskReports
@@ -47,7 +47,7 @@ def test_a_cancelled_copy_needs_a_proof_but_not_the_dead_original():
     cluster.reassign(1, 2, 4)
     cluster.reassign()
     waiting = cluster.partition()
-    assert (waiting.abandoned_replicas, waiting.original_replicas) == ((4,), (1, 2, 3))
+    assert (waiting.cancelled_move_replicas, waiting.original_replicas) == ((4,), (1, 2, 3))
     cluster.reassign()
     assert cluster.partition() is waiting
     cluster.verify()
@@ -71,7 +71,10 @@ def test_a_cancelled_copy_stays_while_nobody_leads():
     cluster.fence(1)
     cluster.reassign()
     cluster.verify(by=2)
-    assert (verifier_of(cluster.state, cluster.partition()), cluster.partition().replicas) == (
+    assert (
+        removal_verifier_of(cluster.state, cluster.partition()),
+        cluster.partition().replicas,
+    ) == (
         None,
         (1, 2),
     )

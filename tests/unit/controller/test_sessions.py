@@ -7,7 +7,7 @@ from controller.active.sessions import BrokerSession, Sessions
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.state import ProducerIdsAllocated
-from controller.state_machine import Applied
+from controller.state_machine import CommandApplied
 from ottla.core.errors import ErrorCode, ProtocolError
 
 WHY = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "why")
@@ -16,7 +16,9 @@ WHY = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "why")
 def image_with(*indexes: int, history_bytes_max: int = 1_000) -> MetadataImage:
     image = MetadataImage(history_bytes_max=history_bytes_max)
     for index in indexes:
-        image.receive(Applied(index, (ProducerIdsAllocated(index), ProducerIdsAllocated(index))))
+        image.receive(
+            CommandApplied(index, (ProducerIdsAllocated(index), ProducerIdsAllocated(index)))
+        )
     return image
 
 
@@ -31,8 +33,8 @@ def test_a_broker_with_nothing_gets_a_snapshot_then_changes() -> None:
     assert snapshot.snapshot_start
     assert not snapshot.more
     assert (snapshot.offset, snapshot.controller_epoch) == (3, 5)
-    image.receive(Applied(4, (ProducerIdsAllocated(4),)))
-    image.receive(Applied(6, (ProducerIdsAllocated(6),)))
+    image.receive(CommandApplied(4, (ProducerIdsAllocated(4),)))
+    image.receive(CommandApplied(6, (ProducerIdsAllocated(6),)))
     changes = messages(session, image)
     assert [m.offset for m in changes] == [4, 6]
     assert not any(m.snapshot_start for m in changes)
@@ -54,9 +56,9 @@ def test_a_broker_that_is_ahead_is_never_sent_back() -> None:
     image = image_with(3)
     session = BrokerSession(1, 9, 7)
     assert [(m.offset, len(m.records)) for m in messages(session, image)] == [(7, 0)]
-    image.receive(Applied(7, (ProducerIdsAllocated(7),)))
+    image.receive(CommandApplied(7, (ProducerIdsAllocated(7),)))
     assert messages(session, image) == []
-    image.receive(Applied(8, (ProducerIdsAllocated(8),)))
+    image.receive(CommandApplied(8, (ProducerIdsAllocated(8),)))
     assert [m.offset for m in messages(session, image)] == [8]
 
 

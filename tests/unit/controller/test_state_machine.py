@@ -7,7 +7,13 @@ import pytest
 
 from controller import state_machine
 from controller.generated import metadata_pb2 as pb
-from controller.state_machine import Applied, Event, EventBridge, MetadataStateMachine, Restored
+from controller.state_machine import (
+    CommandApplied,
+    Event,
+    EventBridge,
+    MetadataStateMachine,
+    SnapshotRestored,
+)
 from ottla.core.errors import DecodeError, ErrorCode
 from tests.support.waiting import async_wait_until
 
@@ -32,10 +38,10 @@ def test_commands_change_the_state_and_are_told() -> None:
     assert pb.Result.FromString(machine.apply(7, 1, TAKE_OFFICE)).error_code == 0
     assert pb.Result.FromString(machine.apply(8, 1, TAKE_OFFICE)).error_code == 0
     first, second = received.events
-    assert isinstance(first, Applied)
+    assert isinstance(first, CommandApplied)
     assert first.index == 7
     assert first.records
-    assert second == Applied(8, ())
+    assert second == CommandApplied(8, ())
 
 
 @pytest.mark.parametrize("command", [b"\xff\xff\xff", b""])
@@ -43,7 +49,7 @@ def test_what_cannot_be_read_or_is_unknown_changes_nothing(command: bytes) -> No
     received = Received()
     machine = MetadataStateMachine(received)
     assert pb.Result.FromString(machine.apply(7, 1, command)).error_code
-    assert received.events == [Applied(7, ())]
+    assert received.events == [CommandApplied(7, ())]
 
 
 def test_a_decision_that_fails_is_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -65,7 +71,7 @@ def test_a_snapshot_carries_state_and_offset() -> None:
     other.restore(machine.snapshot())
     assert other.snapshot() == machine.snapshot()
     (restored,) = received.events
-    assert isinstance(restored, Restored)
+    assert isinstance(restored, SnapshotRestored)
     assert restored.offset == 7
     assert restored.records
     with pytest.raises(DecodeError):
@@ -75,17 +81,17 @@ def test_a_snapshot_carries_state_and_offset() -> None:
 def test_events_cross_in_order_and_wait_for_the_receiver() -> None:
     async def test() -> None:
         crossing = EventBridge(asyncio.get_running_loop())
-        events = [Applied(index, ()) for index in range(200)]
+        events = [CommandApplied(index, ()) for index in range(200)]
 
         def send() -> None:
             for event in events:
                 crossing.send(event)
 
         received: list[Event] = []
-        crossing.send(Applied(1000, ()))
+        crossing.send(CommandApplied(1000, ()))
         await asyncio.sleep(0)
         crossing.connect(received.append)
-        assert received == [Applied(1000, ())]
+        assert received == [CommandApplied(1000, ())]
         thread = threading.Thread(target=send)
         thread.start()
         await async_wait_until(lambda: len(received) >= 201)
@@ -101,5 +107,5 @@ def test_after_the_loop_has_closed_nothing_happens() -> None:
     received: list[Event] = []
     crossing.connect(received.append)
     loop.close()
-    crossing.send(Applied(1, ()))
+    crossing.send(CommandApplied(1, ()))
     assert received == []

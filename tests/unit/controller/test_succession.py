@@ -7,11 +7,11 @@ from controller.active.succession import (
     HANDOVER_BACKOFF_RESET_MS,
     REPEATED_SEARCH_WINDOW_MS,
     SEARCHING_BROKERS_MAX,
-    SearchingBrokers,
+    BrokersSeekingController,
     SuccessorChooser,
 )
 from controller.quorum.messages import AppendEntriesResponse, decode_message, encode_message
-from controller.quorum.search_reports import REPORT_AGE_MS_MAX, SearchReports
+from controller.quorum.search_reports import REPORT_AGE_MS_MAX, SearchingBrokerReports
 
 PATIENCE_MS = 1_500
 RESPONSE = AppendEntriesResponse(1, next_index=2, success=True)
@@ -84,7 +84,7 @@ def test_another_voter_is_asked_after_one_did_not_take_over() -> None:
 
 
 def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
-    searches = SearchingBrokers()
+    searches = BrokersSeekingController()
     searches.note(1, 0)
     searches.note(2, 0)
     searches.note(2, 100)
@@ -94,14 +94,14 @@ def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
 
 
 def test_the_number_of_searches_is_bounded() -> None:
-    searches = SearchingBrokers()
+    searches = BrokersSeekingController()
     for broker_id in [*range(2 * SEARCHING_BROKERS_MAX)] * 2:
         searches.note(broker_id, 0)
     assert len(searches.broker_ids(0)) == SEARCHING_BROKERS_MAX
 
 
 def test_a_report_travels_with_a_response_and_expires_at_both_ends() -> None:
-    follower, leader = SearchReports(), SearchReports()
+    follower, leader = SearchingBrokerReports(), SearchingBrokerReports()
     follower.report(frozenset({2, 3}), 0)
     leader.on_received(2, decode_message(encode_message(follower.attach_report(RESPONSE, 0))), 0)
     assert leader.follower_reports(0) == {2: {2, 3}}

@@ -2,8 +2,8 @@
 
 import pytest
 
-from broker.control.time_receiver import TimeReceiver
-from broker.node.roles.time_file import TIME_FILE_NAME, TimeFile
+from broker.control.time_receiver import ClusterTimeReceiver
+from broker.node.roles.time_file import TIME_FILE_NAME, ClusterTimeFile
 from controller.active.timekeeper import Timekeeper
 from controller.generated import control_pb2 as pb
 from ottla.core.clock import (
@@ -27,7 +27,7 @@ YEAR = 365 * DAY
 def decide(keeper, now_ms, *errors_ms, voters=1, is_active=True):
     """The result has the error of the time in place of the time."""
     clocks = [TRUE + now_ms + one for one in errors_ms]
-    time = keeper.on_clocks(now_ms, clocks, voter_count=voters, is_active=is_active)
+    time = keeper.on_voter_clocks(now_ms, clocks, voter_count=voters, is_active=is_active)
     return time._replace(timestamp_ms=time.timestamp_ms - TRUE - now_ms)
 
 
@@ -39,7 +39,7 @@ def told(error_ms, **time):
     """A broker's clock that goes wrong after it has received the time."""
     clock = ClusterClock(ManualClock())
     clock.set_time(ClusterTime(TRUE, **time))
-    clock.machine.set_wall(TRUE + error_ms)
+    clock.machine.set_wall_time(TRUE + error_ms)
     return clock
 
 
@@ -85,7 +85,7 @@ def test_a_follower_never_comes_to_believe_its_own_clock():
 
 
 def test_a_damaged_file_confirms_nothing(tmp_path):
-    file, time = TimeFile(OsVfs(), str(tmp_path)), ClusterTime(TRUE, False, -YEAR, HOUR)
+    file, time = ClusterTimeFile(OsVfs(), str(tmp_path)), ClusterTime(TRUE, False, -YEAR, HOUR)
     assert file.load() is None
     file.save(time)
     assert file.load() == time
@@ -133,15 +133,15 @@ def test_the_jumps_of_a_test_need_no_confirmation():
 
 def test_under_an_older_controller_a_broker_ignores_jumps():
     clock = ClusterClock(ManualClock())
-    receiver = TimeReceiver(1, clock)
+    receiver = ClusterTimeReceiver(1, clock)
     for error_ms in (0, YEAR):
-        clock.machine.set_wall(TRUE + error_ms)
+        clock.machine.set_wall_time(TRUE + error_ms)
         receiver.receive(pb.SessionResponse())
         assert expiry_timestamp_ms(clock) == TRUE
 
 
 def test_a_broker_names_a_controller_whose_clock_differs():
-    receiver = TimeReceiver(1, ManualClock())
+    receiver = ClusterTimeReceiver(1, ManualClock())
     time = pb.ClusterTime(timestamp_ms=TRUE, has_majority=True, voter_offsets_ms={7: -YEAR})
     receiver.receive(pb.SessionResponse(time=time))
     (problem,) = receiver.problems()

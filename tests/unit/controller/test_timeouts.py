@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from controller.timeouts import DELAY_MARGIN_FACTOR, HALF_LIFE_MS, PeerDelayEstimator
+from controller.timeouts import DELAY_MARGIN_FACTOR, DELAY_WEIGHT_HALF_LIFE_MS, PeerDelayEstimator
 
 
 def after(*delays_ms: int) -> PeerDelayEstimator:
@@ -25,6 +25,6 @@ def test_the_timeout_has_an_upper_bound() -> None:
 
 def test_delays_are_forgotten_with_or_without_new_ones() -> None:
     delay = after(400, 400)
-    assert delay.timeout_ms(HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 200
-    delay.note(0, HALF_LIFE_MS)
-    assert delay.timeout_ms(2 * HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 100
+    assert delay.timeout_ms(DELAY_WEIGHT_HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 200
+    delay.note(0, DELAY_WEIGHT_HALF_LIFE_MS)
+    assert delay.timeout_ms(2 * DELAY_WEIGHT_HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 100

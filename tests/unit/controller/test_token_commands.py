@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from controller.decisions import token_commands
-from controller.decisions.bounds import TOKEN_BYTES_MAX
+from controller.decisions.bounds import TOKEN_COMMAND_BYTES_MAX
 from controller.decisions.commands import check_bounds
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot, token_from_message
@@ -186,7 +186,9 @@ def test_the_size_of_a_token_is_limited() -> None:
     command = pb.CreateDelegationToken(token_id="t", owner=ALICE, renewers=["User:" + "x" * 4000])
     check_bounds(pb.Command(create_delegation_token=command))
     command.renewers.append("User:" + "x" * 100)
-    with pytest.raises(ProtocolError, match=f"at most {TOKEN_BYTES_MAX} are allowed") as refusal:
+    with pytest.raises(
+        ProtocolError, match=f"at most {TOKEN_COMMAND_BYTES_MAX} are allowed"
+    ) as refusal:
         check_bounds(pb.Command(create_delegation_token=command))
     assert refusal.value.code == ErrorCode.POLICY_VIOLATION
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from controller.decisions.topic_commands import PARTITIONS_MAX
+from controller.decisions.topic_commands import PARTITIONS_PER_COMMAND_MAX
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
@@ -67,7 +67,11 @@ def test_internal_topics_are_known_by_name() -> None:
         (new("old_topic"), ErrorCode.INVALID_TOPIC_EXCEPTION, "collides with existing topic: old."),
         (new("n", 0), ErrorCode.INVALID_PARTITIONS, "at least 1"),
         (new("n", -2), ErrorCode.INVALID_PARTITIONS, "at least 1"),
-        (new("n", PARTITIONS_MAX + 1), ErrorCode.POLICY_VIOLATION, str(PARTITIONS_MAX)),
+        (
+            new("n", PARTITIONS_PER_COMMAND_MAX + 1),
+            ErrorCode.POLICY_VIOLATION,
+            str(PARTITIONS_PER_COMMAND_MAX),
+        ),
         (new("n", 1, 0), ErrorCode.INVALID_REPLICATION_FACTOR, "must be larger than 0"),
         (new("n", 1, 3), ErrorCode.INVALID_REPLICATION_FACTOR, "only 2 broker"),
         (new("n", 1, -1, [[1]]), ErrorCode.INVALID_REQUEST, "either"),
@@ -203,7 +207,7 @@ def test_partitions_are_added_with_the_same_number_of_replicas() -> None:
         (pb.NewPartitions(name="t", count=1), ErrorCode.INVALID_PARTITIONS, "already has 1"),
         (pb.NewPartitions(name="t", count=0), ErrorCode.INVALID_PARTITIONS, "cannot shrink"),
         (
-            pb.NewPartitions(name="t", count=PARTITIONS_MAX + 2),
+            pb.NewPartitions(name="t", count=PARTITIONS_PER_COMMAND_MAX + 2),
             ErrorCode.POLICY_VIOLATION,
             "at most",
         ),

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software, finalize_fault
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, NodeRelease, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.metadata.codec import encode_snapshot
@@ -42,7 +42,7 @@ def features(level: int, **options: bool) -> metadata_pb2.UpdateFeatures:
     ],
 )
 def test_the_nodes_that_keep_a_cluster_from_a_level_are_named(
-    voters: dict[int, int | None], running: dict[int, Software], fault: str | None
+    voters: dict[int, int | None], running: dict[int, NodeRelease], fault: str | None
 ) -> None:
     found = finalize_fault(26, voters, (1, 2), running)
     assert (found is None) if fault is None else re.search(fault, found or "")
@@ -105,15 +105,15 @@ def test_a_session_of_an_older_program_ends_when_the_level_rises_meanwhile() -> 
 
 
 def test_a_program_that_needs_a_later_level_says_how_to_get_there() -> None:
-    fault = Software("9.0", 26, 30).level_support_fault(25)
+    fault = NodeRelease("9.0", 26, 30).level_support_fault(25)
     assert fault is not None
     assert "ottla upgrade finalize" in fault
-    assert Software("9.0", 26, 30).level_support_fault(26) is None
+    assert NodeRelease("9.0", 26, 30).level_support_fault(26) is None
 
 
 def test_what_a_node_does_not_state_is_of_the_first_release() -> None:
-    assert Software.of(pb.SessionRequest().software) == FIRST_RELEASE
-    assert Software.of(THIS_RELEASE.message()) == THIS_RELEASE
+    assert NodeRelease.of(pb.SessionRequest().software) == FIRST_RELEASE
+    assert NodeRelease.of(THIS_RELEASE.message()) == THIS_RELEASE
 
 
 class Nobody(EventBridge):

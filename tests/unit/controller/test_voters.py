@@ -8,10 +8,15 @@ from typing import Any, cast
 import pytest
 
 from controller.active.sessions import BrokerSession, Sessions
-from controller.active.voters import VoterCalls
-from controller.decisions.upgrades import Software
+from controller.active.voters import VoterRpcHandlers
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import control_pb2 as pb
-from controller.quorum.metadata_log import NotLeader, ProposalLost, QuorumDescription, QuorumReplica
+from controller.quorum.metadata_log import (
+    NotLeader,
+    ProposalOutcomeUnknown,
+    QuorumDescription,
+    QuorumReplica,
+)
 from controller.quorum.voter_set import VoterNode, VoterSet
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -40,8 +45,8 @@ class Admin:
     def other_voter_clocks(self) -> dict[int, int | None]:
         return {}
 
-    def voter_software(self) -> dict[int, Software | None]:
-        return {1: Software("0.2.0", 7, 26), 2: None}
+    def voter_releases(self) -> dict[int, NodeRelease | None]:
+        return {1: NodeRelease("0.2.0", 7, 26), 2: None}
 
     async def describe(self, timeout_ms: int) -> QuorumDescription:
         return FOUND
@@ -59,13 +64,15 @@ class Admin:
 
 def calls(
     admin: Admin | None, *, active: bool = True, sessions: Sessions | None = None
-) -> VoterCalls:
+) -> VoterRpcHandlers:
     active = SimpleNamespace(
         controller_epoch=3 if active else None,
         not_controller_error=lambda: ProtocolError(ErrorCode.NOT_CONTROLLER, "not the controller"),
     )
     image = SimpleNamespace(offset=40)
-    return VoterCalls(admin, CLUSTER, cast(Any, active), cast(Any, image), sessions or Sessions())
+    return VoterRpcHandlers(
+        admin, CLUSTER, cast(Any, active), cast(Any, image), sessions or Sessions()
+    )
 
 
 def add(**fields: Any) -> pb.AddVoterRequest:
@@ -122,7 +129,7 @@ def test_what_no_voter_can_have_is_refused(wrong: dict[str, Any]) -> None:
     ("failure", "code", "unknown"),
     [
         (NotLeader(2), ErrorCode.NOT_CONTROLLER, False),
-        (ProposalLost("lost"), ErrorCode.REQUEST_TIMED_OUT, True),
+        (ProposalOutcomeUnknown("lost"), ErrorCode.REQUEST_TIMED_OUT, True),
         (ProtocolError(ErrorCode.DUPLICATE_VOTER, "is one"), ErrorCode.DUPLICATE_VOTER, False),
     ],
 )

@@ -12,7 +12,7 @@ import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from controller.decisions.commands import COMMANDS, Sender
+from controller.decisions.commands import COMMANDS, AllowedSender
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_message
 from controller.metadata.rules import finalized_level
@@ -338,7 +338,7 @@ def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
     async def test() -> None:
         async with running_service(prepare=of_first_release) as harness:
             assert await send_every_command(harness) == {
-                kind for kind, row in COMMANDS.items() if row.sender is Sender.BROKER
+                kind for kind, row in COMMANDS.items() if row.sender is AllowedSender.BROKER
             } - SINCE_26 - ARCHIVE_COMMANDS - MIRROR_COMMANDS - {
                 "undelete_topic",
                 "note_missed_markers",

@@ -7,7 +7,12 @@ from functools import partial
 import pytest
 
 from controller.quorum.journal import Journal
-from storage.ballast import PIECE_BYTES, PIECES_MAX, fill_ballast, with_ballast
+from storage.ballast import (
+    BALLAST_FILE_BYTES,
+    BALLAST_FILES_MAX,
+    fill_ballast,
+    retry_freeing_ballast,
+)
 from storage.directories.directory import StopState
 from storage.directories.marks import MarkState, read_stop_state, write_mark
 from storage.manifest.file import ManifestFile
@@ -28,29 +33,29 @@ def pieces(vfs):
 
 
 def test_a_small_disk_gets_a_small_ballast_that_cannot_be_compressed():
-    assert pieces(disk()) == PIECES_MAX
+    assert pieces(disk()) == BALLAST_FILES_MAX
     assert pieces(vfs := disk(64 << 20)) == 4
-    assert len(zlib.compress(read_file(vfs, "/data/ballast/0"))) >= PIECE_BYTES
+    assert len(zlib.compress(read_file(vfs, "/data/ballast/0"))) >= BALLAST_FILE_BYTES
 
 
 def test_a_write_takes_only_the_pieces_that_it_needs_and_they_return_with_ample_space():
     vfs = disk()
     vfs.fail("write", errno.ENOSPC, times=2)
-    with_ballast(vfs, "/data", partial(replace_file, vfs, "/data/file", b"x"))
-    assert (pieces(vfs), read_file(vfs, "/data/file")) == (PIECES_MAX - 2, b"x")
+    retry_freeing_ballast(vfs, "/data", partial(replace_file, vfs, "/data/file", b"x"))
+    assert (pieces(vfs), read_file(vfs, "/data/file")) == (BALLAST_FILES_MAX - 2, b"x")
     fill_ballast(vfs, "/data", reserve_bytes=1 << 29)
-    assert pieces(vfs) == PIECES_MAX - 2
+    assert pieces(vfs) == BALLAST_FILES_MAX - 2
     vfs.open("/data/ballast/3", OpenMode.WRITE).truncate(0)
     fill_ballast(vfs, "/data")
-    assert vfs.used_bytes() > PIECES_MAX * PIECE_BYTES
+    assert vfs.used_bytes() > BALLAST_FILES_MAX * BALLAST_FILE_BYTES
 
 
 @pytest.mark.parametrize(
     ("error", "is_routine", "left"),
     [
-        (errno.ENOSPC, True, PIECES_MAX // 2),
+        (errno.ENOSPC, True, BALLAST_FILES_MAX // 2),
         (errno.EDQUOT, False, 0),
-        (errno.EIO, False, PIECES_MAX),
+        (errno.EIO, False, BALLAST_FILES_MAX),
     ],
 )
 def test_a_write_that_keeps_failing_raises_its_error(error, is_routine, left):
@@ -58,7 +63,7 @@ def test_a_write_that_keeps_failing_raises_its_error(error, is_routine, left):
     vfs.fail("write", error, times=1000)
     work = partial(replace_file, vfs, "/data/file", b"x")
     with pytest.raises(OSError, match=f"Errno {error}"):
-        with_ballast(vfs, "/data", work, is_routine=is_routine)
+        retry_freeing_ballast(vfs, "/data", work, is_routine=is_routine)
     assert pieces(vfs) == left
 
 
@@ -76,7 +81,7 @@ def test_the_journal_the_manifest_and_the_mark_survive_a_refused_overwrite():
     assert Journal.read(vfs, "/data")[0] == 7
     assert file.read().generation == 2
     assert read_stop_state(vfs, "/data")[0] is StopState.CLEAN
-    assert pieces(vfs) == PIECES_MAX - 3
+    assert pieces(vfs) == BALLAST_FILES_MAX - 3
 
 
 def test_a_journal_grows_by_its_records_if_no_more_fits():

@@ -3,7 +3,7 @@ from __future__ import annotations
 import errno
 
 from ottla.core.errors import ErrorCode
-from storage.errors import DISK_FULL, DiskFull, LogDamaged
+from storage.errors import DISK_FULL_ERRNOS, DiskFull, LogDamaged
 
 
 def test_clients_see_a_storage_error_that_may_be_tried_again() -> None:
@@ -14,4 +14,4 @@ def test_clients_see_a_storage_error_that_may_be_tried_again() -> None:
 
 
 def test_a_quota_counts_as_a_full_disk_and_a_broken_one_does_not() -> None:
-    assert {errno.ENOSPC, errno.EDQUOT} == DISK_FULL
+    assert {errno.ENOSPC, errno.EDQUOT} == DISK_FULL_ERRNOS

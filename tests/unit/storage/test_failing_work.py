@@ -11,7 +11,7 @@ from ottla.core.health.problems import ProblemKind
 from storage import failing_work
 from storage.compaction.compactor import Compactor
 from storage.config import LogConfig
-from storage.failing_work import FORGET_AFTER_MS, REPORT_AFTER_MS, Task
+from storage.failing_work import FORGET_UNRETRIED_FAILURE_MS, REPORT_AFTER_FIRST_FAILURE_MS, Task
 from storage.manager import ageing
 from storage.scrubbing import scrubber
 from tests.support.storage.compaction import COMPACTED, CommittedLogs, keyed, runs_here
@@ -35,11 +35,11 @@ def test_only_three_failures_in_a_row_that_last_a_minute_are_reported():
     disk = Disk()
     log = disk.open()
     fail(disk, log, times=2)
-    disk.clock.advance(REPORT_AFTER_MS)
+    disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS)
     assert not causes(disk)
     log.directory.failing_work.note_success(Task.UPLOAD, log)
     fail(disk, log)
-    disk.clock.advance(REPORT_AFTER_MS - 1)
+    disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS - 1)
     assert not causes(disk)
     disk.clock.advance(1)
     assert causes(disk) == [
@@ -52,7 +52,7 @@ def test_the_warning_ends_without_a_success(end):
     disk = Disk()
     log = disk.open()
     fail(disk, log)
-    disk.clock.advance(FORGET_AFTER_MS)
+    disk.clock.advance(FORGET_UNRETRIED_FAILURE_MS)
     assert causes(disk)
     if end == "no retry":
         disk.clock.advance(1)
@@ -66,7 +66,7 @@ def test_the_number_of_followed_logs_has_a_limit(monkeypatch):
     disk = Disk()
     for index in range(3):
         fail(disk, disk.manager.open_log("many", index, TOPIC_ID, LogConfig()))
-    disk.clock.advance(REPORT_AFTER_MS)
+    disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS)
     assert "2 partitions" in causes(disk)[0]
 
 
@@ -76,7 +76,7 @@ def test_a_compaction_whose_process_keeps_dying_is_reported(end):
     log = disk.open()
     for _ in range(60):
         append(log, keyed((b"k", b"v")))
-    log.flush_sealed()
+    log.flush_sealed_segments()
 
     def run_job(job):
         if errors:
@@ -86,21 +86,21 @@ def test_a_compaction_whose_process_keeps_dying_is_reported(end):
     async def story():
         compactor = Compactor(CommittedLogs(disk), disk.vfs, disk.clock, run_job=run_job)
         while errors:
-            disk.clock.advance(REPORT_AFTER_MS)
-            assert await compactor.compact_one()
+            disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS)
+            assert await compactor.compact_most_urgent_log()
         (cause,) = causes(disk)
         assert cause.startswith("compaction keeps failing")
         assert cause.endswith("exit code -9")
-        assert not await compactor.compact_one()
+        assert not await compactor.compact_most_urgent_log()
         if end == "a retry":
-            disk.clock.advance(REPORT_AFTER_MS)
+            disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS)
         elif end == "a topic setting":
             log.configure(replace(log.config, delete_retention_ms=12_345))
         elif end == "more memory":
             compactor.configure(backoff_ms=1_000, dedupe_buffer_bytes=1 << 28)
         else:
             log.configure(LogConfig())
-        assert await compactor.compact_one() == (end != "another policy")
+        assert await compactor.compact_most_urgent_log() == (end != "another policy")
         assert not causes(disk)
 
     asyncio.run(story())
@@ -130,12 +130,12 @@ def test_a_log_that_a_scrub_cannot_read_is_reported_until_a_scrub_reads_it(monke
     async def scrub():
         scrubs.start()
         await async_wait_until(lambda: not scrubs.is_running)
-        disk.clock.advance(REPORT_AFTER_MS)
+        disk.clock.advance(REPORT_AFTER_FIRST_FAILURE_MS)
 
     async def story():
         task = asyncio.create_task(scrubs.run())
         with monkeypatch.context() as patch:
-            patch.setattr(scrubber, "scrub_folder", refuse)
+            patch.setattr(scrubber, "repair_log_folder_files", refuse)
             await scrub()
         assert causes(disk)[0].startswith("the scrub keeps failing")
         await scrub()

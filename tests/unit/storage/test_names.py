@@ -20,8 +20,8 @@ def test_other_files_are_no_segments(name: str) -> None:
 
 def test_folders() -> None:
     assert names.folder_name("my.topic-a", 12) == "my.topic-a-12"
-    assert names.parse_folder("my.topic-a-12") == ("my.topic-a", 12)
-    assert names.parse_folder("t-0") == ("t", 0)
+    assert names.parse_log_folder_name("my.topic-a-12") == ("my.topic-a", 12)
+    assert names.parse_log_folder_name("t-0") == ("t", 0)
 
 
 @pytest.mark.parametrize(
@@ -29,12 +29,12 @@ def test_folders() -> None:
     ["t", "-0", "t-", "t-01", "t-x", "checkpoints.lmdb", "t-0.ab-delete", "t-0.ab-stray", "a b-0"],
 )
 def test_other_folders_are_no_logs(name: str) -> None:
-    assert names.parse_folder(name) is None
+    assert names.parse_log_folder_name(name) is None
 
 
 def test_a_retired_folder_fits_a_file_name_and_is_no_log() -> None:
-    short = names.retired_name("t", 3, bytes(16), names.DELETE_FOLDER_SUFFIX)
+    short = names.retired_folder_name("t", 3, bytes(16), names.DELETE_FOLDER_SUFFIX)
     assert short == "t-3." + "0" * 32 + "-delete"
-    long = names.retired_name("x" * 249, 2**31 - 1, bytes(16), names.STRAY_FOLDER_SUFFIX)
+    long = names.retired_folder_name("x" * 249, 2**31 - 1, bytes(16), names.STRAY_FOLDER_SUFFIX)
     assert len(long) == 255
-    assert names.parse_folder(short) is names.parse_folder(long) is None
+    assert names.parse_log_folder_name(short) is names.parse_log_folder_name(long) is None

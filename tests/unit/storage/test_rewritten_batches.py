@@ -9,7 +9,7 @@ import pytest
 from ottla.record.batch import iter_headers
 from ottla.record.build import BatchBuilder
 from ottla.record.compression import Compression, RewriteError
-from storage.archive.kafka.old_formats import upgrade
+from storage.archive.kafka.old_formats import convert_old_message_to_batch
 from storage.compaction import filter as batch_filter
 from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.config import LogConfig
@@ -78,7 +78,7 @@ def test_an_import_refuses_a_wrongly_converted_batch(monkeypatch):
 
     monkeypatch.setattr(BatchBuilder, "append", cut)
     with pytest.raises(RewriteError, match="at offset 0 differs"):
-        upgrade(message)
+        convert_old_message_to_batch(message)
 
 
 @pytest.mark.parametrize("keys_max", [3, 1_000], ids=["sorted", "in memory"])
@@ -93,10 +93,10 @@ def test_compaction_passes_a_cut_batch_and_keeps_all_that_it_may_concern(keys_ma
     for pair in ((b"key-1", None), (b"other", b"old"), (b"other", b"new")):  # offsets 203 to 205
         append(log, keyed(pair))
     log.seal(log.active_segment)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     cleaner = compactor(disk, dedupe_buffer_bytes=keys_max * MEMORY_BYTES_PER_KEY)
     for is_due in (True, True, False):
-        assert asyncio.run(cleaner.compact_one()) == is_due
+        assert asyncio.run(cleaner.compact_most_urgent_log()) == is_due
         disk.clock.advance(10 * ROOMY.delete_retention_ms)
     assert log.rewrites.clean_offset == 206
     stored = log.read(0, 1 << 20, end_offset=206).read()

@@ -16,9 +16,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never, cast
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.visible_topics import VisibleTopics
-from controller.decisions.archive_commands import check_level, unfinished_restore_error
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.visible_topics import TopicNameMasker
+from controller.decisions.archive_commands import check_archive_supported, unfinished_restore_error
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls import table
@@ -35,11 +35,15 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.archive.service import Archive
 
-CATCH_UP_MS: Final = 10_000
-_CREATE: Final = Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operation.CREATE)
+CATCH_UP_TIMEOUT_MS: Final = 10_000
+_CREATE_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.CREATE, ResourceType.TOPIC, or_cluster_operation=Operation.CREATE
+)
 
 
-async def call_archive(context: CallContext, arguments: Selection | RestoreRequest) -> object:
+async def handle_archive_call(
+    context: CallContext, arguments: Selection | RestoreRequest
+) -> object:
     """Serve a call to the archive.
 
     The call fails with KAFKA_STORAGE_ERROR if the store fails or has a damaged object.
@@ -54,17 +58,20 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
         )
     if action is not Action.LIST:
         # Raise an error if the cluster's `metadata.version` is too low for the archive.
-        check_level(services.metadata.state)
+        check_archive_supported(services.metadata.state)
     from broker.archive import reports
 
     selection = arguments if isinstance(arguments, Selection) else Selection()
     # Masks the names of the topics that the user may not see.
-    visible = VisibleTopics(services.authorizer, session, services.metadata.state.topic_ids)
+    visible = TopicNameMasker(services.authorizer, session, services.metadata.state.topic_ids)
     match action:
         case Action.STATUS:
-            notes, timestamp_ms = await reports.pin_notes(archive), services.clock.timestamp_ms()
+            notes, timestamp_ms = (
+                await reports.describe_cross_cluster_pins(archive),
+                services.clock.timestamp_ms(),
+            )
             status = await Work(
-                partial(reports.status_of, archive, services.cluster_id, timestamp_ms, notes)
+                partial(reports.backup_status, archive, services.cluster_id, timestamp_ms, notes)
             )
             return await Work(partial(_masked_status, status, visible))
         case Action.PROGRESS:
@@ -74,11 +81,11 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             )
         case Action.LIST:
             points = await reports.all_points(archive.store, selection.cluster_id)
-            return await Work(partial(_masked_points, points, visible))
+            return await Work(partial(_masked_restore_points, points, visible))
         case Action.CREATE:
-            return await _create_point(archive, selection.point_name, validate_only)
+            return await _create_restore_point(archive, selection.point_name, validate_only)
         case Action.FORGET:
-            return await _forget_point(archive, selection.point_name, validate_only)
+            return await _forget_restore_point(archive, selection.point_name, validate_only)
         case Action.PRUNE:
             if validate_only:
                 return 0
@@ -95,14 +102,14 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
         case Action.REPAIR:
             return await archive.maintenance.repair(is_trial=validate_only)
         case Action.RELEASE:
-            return await _release_restores(services, selection.topics, validate_only)
+            return await _release_restored_topics(services, selection.topics, validate_only)
         case Action.RESTORE:
             request = cast(RestoreRequest, arguments)
             if request.topic is not None:
-                context.check_right(_CREATE, request.new_name or request.topic)
+                context.check_authorized(_CREATE_TOPIC_ACCESS, request.new_name or request.topic)
                 if request.new_name not in (None, request.topic):
-                    read = Access(Operation.READ, ResourceType.TOPIC)
-                    context.check_right(read, request.topic)
+                    read = RequiredAccess(Operation.READ, ResourceType.TOPIC)
+                    context.check_authorized(read, request.topic)
             is_dry_run = validate_only or request.is_dry_run
             request = replace(
                 request,
@@ -115,7 +122,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             assert_never(action)
 
 
-def _masked_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus:
+def _masked_status(status: BackupStatus, visible: TopicNameMasker) -> BackupStatus:
     """Return the status without the names of topics that the user may not see."""
     return replace(
         status,
@@ -123,16 +130,18 @@ def _masked_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus
         problems=tuple(map(visible.text, status.problems)),
         notes=tuple(map(visible.text, status.notes)),
         refusal=visible.text(status.refusal),
-        expired_points=tuple(_masked_points(status.expired_points, visible)),
+        expired_points=tuple(_masked_restore_points(status.expired_points, visible)),
     )
 
 
-def _masked_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> list[RestorePoint]:
+def _masked_restore_points(
+    points: Sequence[RestorePoint], visible: TopicNameMasker
+) -> list[RestorePoint]:
     """Return the restore points with hidden topic names masked in the text of what they lack."""
     return [replace(point, lacks=visible.text(point.lacks)) for point in paced(points)]
 
 
-async def _find_point(archive: Archive, name: str) -> RestorePoint | None:
+async def _find_restore_point(archive: Archive, name: str) -> RestorePoint | None:
     """Return the restore point with this name, or None. Raises if the archive is not read yet."""
     from broker.archive.reports import describe_points
 
@@ -149,11 +158,13 @@ async def _find_point(archive: Archive, name: str) -> RestorePoint | None:
     )
 
 
-async def _create_point(archive: Archive, name: str, validate_only: bool) -> list[RestorePoint]:
+async def _create_restore_point(
+    archive: Archive, name: str, validate_only: bool
+) -> list[RestorePoint]:
     """Create a named restore point, and return it in a list. A dry run returns an empty list."""
     from broker.archive.reports import describe_points
 
-    if await _find_point(archive, name) is not None:
+    if await _find_restore_point(archive, name) is not None:
         raise ProtocolError(
             ErrorCode.DUPLICATE_RESOURCE,
             f"the restore point '{shown(name)}' already exists: choose another name, or run 'ottla "
@@ -165,9 +176,9 @@ async def _create_point(archive: Archive, name: str, validate_only: bool) -> lis
     return describe_points(point.manifest_key.partition("/")[0], [point])
 
 
-async def _forget_point(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
+async def _forget_restore_point(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
     """Remove a named restore point, unless this is a dry run, and return it."""
-    point = await _find_point(archive, name)
+    point = await _find_restore_point(archive, name)
     if point is None:
         raise ProtocolError(
             ErrorCode.RESOURCE_NOT_FOUND,
@@ -179,7 +190,7 @@ async def _forget_point(archive: Archive, name: str, validate_only: bool) -> Res
     return point
 
 
-async def _release_restores(
+async def _release_restored_topics(
     services: BrokerServices, names: tuple[str, ...], validate_only: bool
 ) -> list[str]:
     """Release the restored topics in `names`, or all whose restore has finished if it is empty.
@@ -187,7 +198,7 @@ async def _release_restores(
     A restored topic has its retention suspended until it is released. Returns the names of the
     released topics.
     """
-    await services.controller.catch_up.wait(CATCH_UP_MS)
+    await services.controller.catch_up.wait(CATCH_UP_TIMEOUT_MS)
     state = services.metadata.state
     restores = {
         state.topics[topic_id].name: restore
@@ -215,5 +226,7 @@ async def _release_restores(
 
 
 HANDLERS = tuple(
-    CallHandler(call, call_archive) for call in table.CALLS.values() if call.family == "archive"
+    CallHandler(call, handle_archive_call)
+    for call in table.CALLS.values()
+    if call.family == "archive"
 )

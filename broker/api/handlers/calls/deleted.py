@@ -10,8 +10,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from ottla.core.identifiers import uuid_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
@@ -22,17 +22,21 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
 
-_DESCRIBE: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.DELETE)
+_DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
+    Operation.DESCRIBE, ResourceType.TOPIC, or_cluster_operation=Operation.DELETE
+)
 
 
-async def list_deleted(context: CallContext, arguments: NoArguments) -> tuple[DeletedTopic, ...]:
+async def list_deleted_topics(
+    context: CallContext, arguments: NoArguments
+) -> tuple[DeletedTopic, ...]:
     return await Work(partial(deleted_topics, context.services, context.session))
 
 
 def deleted_topics(services: BrokerServices, session: Session) -> tuple[DeletedTopic, ...]:
     """Return the topics that can be undeleted, and that the client may describe."""
     state = services.metadata.state
-    may_describe = Permission(services.authorizer, session, _DESCRIBE)
+    may_describe = PermissionChecker(services.authorizer, session, _DESCRIBE_TOPIC_ACCESS)
     return tuple(
         DeletedTopic(
             topic.name,
@@ -46,4 +50,4 @@ def deleted_topics(services: BrokerServices, session: Session) -> tuple[DeletedT
     )
 
 
-HANDLERS = (CallHandler(table.DELETED_LIST, list_deleted),)
+HANDLERS = (CallHandler(table.DELETED_LIST, list_deleted_topics),)

@@ -16,8 +16,8 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
 from broker.coordinators.groups.requests import FetchRequest
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls import table
@@ -42,8 +42,10 @@ async def has_hidden_entries(
     `question.subject` is a group id for offsets, and a producer id for transactions.
     """
 
-    def describe_permission(kind: ResourceType) -> Permission:
-        return Permission(services.authorizer, session, Access(Operation.DESCRIBE, kind))
+    def describe_permission(kind: ResourceType) -> PermissionChecker:
+        return PermissionChecker(
+            services.authorizer, session, RequiredAccess(Operation.DESCRIBE, kind)
+        )
 
     if services.authorizer.allows_all:
         return False

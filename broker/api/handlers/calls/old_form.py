@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from broker.api.configs.entries import SOURCE_TOPIC, report_entry
+from broker.api.configs.entries import SOURCE_TOPIC, node_status_entry
 from broker.api.configs.resources import BROKER_TYPE
 from broker.api.handlers.calls.deleted import deleted_topics
 from broker.api.handlers.calls.hidden import has_hidden_entries
 from broker.api.handlers.calls.serving import serve
-from controller.decisions.account_commands import GROUPS_MAX
+from controller.decisions.account_commands import GROUPS_PER_PRINCIPAL_MAX
 from ottla.core.configs.config_changes import ConfigOperation
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -60,7 +60,7 @@ def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest |
     if resource.resource_type != BROKER_TYPE:
         return None
     if resource.resource_name.startswith(USERS):
-        return _user_call(resource, request.validate_only)
+        return _user_change_to_call(resource, request.validate_only)
     if (family := family_of(resource.resource_name)) is None:
         return None
     call = CALLS.get(resource.resource_name)
@@ -75,13 +75,13 @@ def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest |
     return OttlaCallRequest(resource.resource_name, request.validate_only, b"".join(parts))
 
 
-def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCallRequest:
+def _user_change_to_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCallRequest:
     """Convert a change of a user to a call.
 
     Malformed settings become an empty change, which the handler refuses.
     """
     name, configs = resource.resource_name.removeprefix(USERS), resource.configs
-    is_well_formed = len(configs) <= 2 * GROUPS_MAX and all(
+    is_well_formed = len(configs) <= 2 * GROUPS_PER_PRINCIPAL_MAX and all(
         config.config_operation == ConfigOperation.SET
         and len(config.value or "") <= TEXT_CHARACTERS_MAX
         for config in configs
@@ -132,7 +132,7 @@ async def serve_call_via_alter_configs(
     )
 
 
-def user_entries(
+def user_config_entries(
     services: BrokerServices, session: Session, names: Sequence[str] | None
 ) -> list[DescribeConfigsResourceResult]:
     """Return the groups and the cut-off (blocked access) of users, as DescribeConfigs entries."""
@@ -159,7 +159,7 @@ def deleted_topic_entries(
     ]
 
 
-def registry_entries(services: BrokerServices) -> list[DescribeConfigsResourceResult]:
+def registry_address_entries(services: BrokerServices) -> list[DescribeConfigsResourceResult]:
     """Return the address of the schema registry, as DescribeConfigs entries."""
     return [
         DescribeConfigsResourceResult(
@@ -195,7 +195,7 @@ async def describe_whether_acls_hide_entries(
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "ask about exactly one list")
         listing, _, subject = keys[0].partition(":")
         is_hidden = await has_hidden_entries(services, session, HiddenQuestion(listing, subject))
-        result.configs = [report_entry(keys[0], "true" if is_hidden else "false")]
+        result.configs = [node_status_entry(keys[0], "true" if is_hidden else "false")]
     except ProtocolError as error:
         result.error_code, result.error_message = int(error.code), error.message
     return DescribeConfigsResponse(results=[result])

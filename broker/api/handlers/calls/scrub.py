@@ -15,8 +15,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.visible_topics import VisibleTopics
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.visible_topics import TopicNameMasker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.remedies import inspection_step
@@ -26,20 +26,20 @@ from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, Director
 if TYPE_CHECKING:
     from broker.repair.service import RepairService
     from broker.repair.status import RangeStatus
-    from storage.scrubbing.scrubber import DirectoryScrub
+    from storage.scrubbing.scrubber import DirectoryScrubber
 
-RANGES_MAX: Final = 1_000
+LISTED_DAMAGED_RANGES_MAX: Final = 1_000
 """The most damaged ranges that a status lists."""
 PROBLEMS_MAX: Final = 20
 """The most damaged ranges to report as problems.
 
 A node's problems must fit into one Kafka string.
 """
-REPAIR_MS_MAX: Final = 60_000
+REPAIR_REPORTED_AFTER_MS: Final = 60_000
 """How long a range may be under repair before it is reported as a problem."""
 
 
-async def call_scrubber(
+async def handle_scrub_call(
     context: CallContext, arguments: Arguments
 ) -> ScrubStatus | list[DamagedRange] | None:
     """Run the call's action and return the scrubber's status.
@@ -51,11 +51,11 @@ async def call_scrubber(
     if scrubber is None or repair is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker has no scrubber")
     topic = arguments.topic
-    visible = VisibleTopics(services.authorizer, session, services.metadata.state.topic_ids)
+    visible = TopicNameMasker(services.authorizer, session, services.metadata.state.topic_ids)
     if topic is not None and not visible.covers(topic):
-        context.check_right(Access(Operation.DESCRIBE, ResourceType.TOPIC), topic)
+        context.check_authorized(RequiredAccess(Operation.DESCRIBE, ResourceType.TOPIC), topic)
     if action == Action.GIVE_UP:
-        context.check_right(Access(Operation.DELETE, ResourceType.TOPIC), topic or "")
+        context.check_authorized(RequiredAccess(Operation.DELETE, ResourceType.TOPIC), topic or "")
         return await _give_up_damaged_range(repair, arguments, validate_only)
     match Action.STATUS if validate_only else action:
         case Action.START:
@@ -75,7 +75,7 @@ async def call_scrubber(
         ),
         damage=tuple(
             replace(damaged, topic=visible.name(damaged.topic), reason=visible.text(damaged.reason))
-            for damaged in map(damaged_range, ranges[:RANGES_MAX])
+            for damaged in map(damaged_range, ranges[:LISTED_DAMAGED_RANGES_MAX])
         ),
         error="; ".join(
             visible.text(problem.cause)
@@ -97,12 +97,12 @@ def damaged_range(status: RangeStatus) -> DamagedRange:
     )
 
 
-def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
+def damaged_range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
     """Yield the problems of damaged ranges. A running repair is reported only if it takes long."""
     stuck = [
         status
         for status in ranges
-        if status.state.value != "repairing" or status.age_ms > REPAIR_MS_MAX
+        if status.state.value != "repairing" or status.age_ms > REPAIR_REPORTED_AFTER_MS
     ]
     yield from (damaged_range(status).problem() for status in stuck[:PROBLEMS_MAX])
     if len(stuck) > PROBLEMS_MAX:
@@ -112,7 +112,7 @@ def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
 
 
 def _directory_status(
-    scrub: DirectoryScrub, topic: str | None, visible: VisibleTopics
+    scrub: DirectoryScrubber, topic: str | None, visible: TopicNameMasker
 ) -> DirectoryStatus:
     """Return the progress of scrubbing one log directory.
 
@@ -176,5 +176,5 @@ async def _give_up_damaged_range(
 
 
 HANDLERS = tuple(
-    CallHandler(call, call_scrubber) for call in table.CALLS.values() if call.family == "scrub"
+    CallHandler(call, handle_scrub_call) for call in table.CALLS.values() if call.family == "scrub"
 )

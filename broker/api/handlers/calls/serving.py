@@ -14,8 +14,8 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, Generic
 
-from broker.api.security.access import CLUSTER_NAME, Access, ResourceType
-from broker.api.security.permissions import REFUSAL_CODES, Permission
+from broker.api.security.access import CLUSTER_NAME, RequiredAccess, ResourceType
+from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES, PermissionChecker
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.typed_json import as_json, from_json
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
 
-_INLINE_BYTES_MAX: Final = 32_767
+_INLINE_PARSE_BYTES_MAX: Final = 32_767
 """The largest arguments that are parsed on the event loop. Longer ones are parsed in a thread."""
 _MESSAGE_BYTES_MAX: Final = 32_767
 
@@ -48,12 +48,12 @@ class CallContext:
     The audit log omits dry runs, so the handler must change nothing.
     """
 
-    def check_right(self, access: Access, name: str) -> None:
+    def check_authorized(self, access: RequiredAccess, name: str) -> None:
         """Raise the authorization error of the resource's type if the user lacks this right."""
-        if not Permission(self.services.authorizer, self.session, access).covers(name):
+        if not PermissionChecker(self.services.authorizer, self.session, access).covers(name):
             is_topic = access.resource is ResourceType.TOPIC
             raise ProtocolError(
-                REFUSAL_CODES[access.resource],
+                AUTHORIZATION_ERROR_CODES[access.resource],
                 f"this needs the right {access.operation.name.title()} on "
                 + (f"topic '{shown(name)}'" if is_topic else "the cluster"),
             )
@@ -102,9 +102,9 @@ async def _run_handler(
 ) -> object:
     context = CallContext(services, session, call, request.validate_only)
     if (right := call.right_for(validate_only=request.validate_only)) is not None:
-        context.check_right(Access(right, ResourceType.CLUSTER), CLUSTER_NAME)
+        context.check_authorized(RequiredAccess(right, ResourceType.CLUSTER), CLUSTER_NAME)
     parse = partial(_parse_arguments, call, request.arguments)
-    is_short = len(request.arguments) <= _INLINE_BYTES_MAX
+    is_short = len(request.arguments) <= _INLINE_PARSE_BYTES_MAX
     arguments = parse() if is_short else await compute_in_thread(parse)
     return await handler_of(call).handle(context, arguments)
 

@@ -16,14 +16,14 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
+from broker.api.security.permissions import PermissionChecker
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.commands import await_controller
-from controller.decisions.account_commands import GROUPS_MAX
-from controller.decisions.bounds import check_count
+from controller.decisions.account_commands import GROUPS_PER_PRINCIPAL_MAX
+from controller.decisions.bounds import check_item_count
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.accounts import USERS, Account
@@ -38,13 +38,13 @@ if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
 
 CONTROLLER_TIMEOUT_MS: Final = 15_000
-GUESS_DELAY_MS: Final = 100
+WRONG_PASSWORD_DELAY_MS: Final = 100
 """The base of the delay that slows a client which sends wrong current passwords."""
-PASSWORDS_WAITING_MAX: Final = 32
+QUEUED_PASSWORD_CHANGES_MAX: Final = 32
 TEXT_CHARACTERS_MAX: Final = 4_096
 """The maximum length of a password or of a group's name."""
-_DESCRIBE: Final = Access(Operation.DESCRIBE, ResourceType.CLUSTER)
-_ALTER: Final = Access(Operation.ALTER, ResourceType.CLUSTER)
+_DESCRIBE_CLUSTER_ACCESS: Final = RequiredAccess(Operation.DESCRIBE, ResourceType.CLUSTER)
+_ALTER_CLUSTER_ACCESS: Final = RequiredAccess(Operation.ALTER, ResourceType.CLUSTER)
 
 
 async def describe(context: CallContext, selection: UserSelection) -> tuple[UserStatus, ...]:
@@ -56,12 +56,14 @@ def user_statuses(
 ) -> tuple[UserStatus, ...]:
     """Return a status for each name. Without names, return all users with groups or a cut-off."""
     is_own = len(names) == 1 and f"User:{names[0]}" == session.principal
-    if not is_own and not Permission(services.authorizer, session, _DESCRIBE).covers(CLUSTER_NAME):
+    if not is_own and not PermissionChecker(
+        services.authorizer, session, _DESCRIBE_CLUSTER_ACCESS
+    ).covers(CLUSTER_NAME):
         raise ProtocolError(  # released clients recognize Ottla by the name in this message
             ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"{USERS} needs Describe on the cluster"
         )
-    check_count(names, "users")
-    state, effects = services.metadata.state, services.cut_off_effects.by_principal
+    check_item_count(names, "users")
+    state, effects = services.metadata.state, services.closed_by_user_block.by_principal
     names = names or [principal.removeprefix("User:") for principal in state.accounts]
     return tuple(
         UserStatus.of(_describe_account(state, name), effects.get(f"User:{name}"))
@@ -93,9 +95,9 @@ def _credentials(state: ClusterState, name: str) -> dict[ScramMechanism, ScramCr
 async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
     """Change a user's groups or cut-off. Return the brokers that have not confirmed the change."""
     groups = (*change.join, *change.leave)
-    if len(groups) > 2 * GROUPS_MAX or (not groups and change.cut_off is None):
+    if len(groups) > 2 * GROUPS_PER_PRINCIPAL_MAX or (not groups and change.cut_off is None):
         raise _malformed_error()
-    _check_request(context, groups)
+    _check_lengths_and_dry_run(context, groups)
     command = pb.AlterAccount(
         principal=f"User:{change.name}",
         requester=context.session.principal,
@@ -112,7 +114,7 @@ async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
     )
 
 
-def _check_request(context: CallContext, texts: Sequence[str]) -> None:
+def _check_lengths_and_dry_run(context: CallContext, texts: Sequence[str]) -> None:
     """Refuse texts that are too long, and dry runs, which these changes do not support."""
     if context.validate_only or any(len(text) > TEXT_CHARACTERS_MAX for text in texts):
         raise _malformed_error()
@@ -121,7 +123,7 @@ def _check_request(context: CallContext, texts: Sequence[str]) -> None:
 def _malformed_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_REQUEST,
-        f"the change is not valid: a user can join or leave {GROUPS_MAX} groups at once, "
+        f"the change is not valid: a user can join or leave {GROUPS_PER_PRINCIPAL_MAX} groups at once, "
         f"with values of at most {TEXT_CHARACTERS_MAX} characters",
     )
 
@@ -130,9 +132,9 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     """Change a password, keeping the mechanisms and iterations that an administrator chose."""
     services, host, name = context.services, context.session.host, change.name
     if context.session.principal != f"User:{name}":
-        context.check_right(_ALTER, CLUSTER_NAME)
+        context.check_authorized(_ALTER_CLUSTER_ACCESS, CLUSTER_NAME)
     values = {password.mechanism: password.salted for password in change.new}
-    _check_request(context, [change.current, *values.values()])
+    _check_lengths_and_dry_run(context, [change.current, *values.values()])
     old_credentials = _credentials(services.metadata.state, name)
     if not old_credentials:
         raise _credential_error(
@@ -174,14 +176,14 @@ def _new_credential(mechanism: ScramMechanism, value: str, iterations: int) -> S
 
 
 @cache
-def _key_deriver() -> KeyDeriver:
+def _password_change_queue() -> KeyDeriver:
     """Return a separate password queue, so that password changes never delay a login."""
-    return KeyDeriver(PASSWORDS_WAITING_MAX)
+    return KeyDeriver(QUEUED_PASSWORD_CHANGES_MAX)
 
 
 async def _verify_password(services: BrokerServices, host: str, name: str, password: str) -> bool:
     """Return whether the password is right, after the delay that slows down guessing."""
-    exchange = PlainExchange(Credentials(services.metadata), _key_deriver(), host)
+    exchange = PlainExchange(CredentialLookup(services.metadata), _password_change_queue(), host)
     is_right = True
     try:
         await exchange.step(f"\0{name}\0{password}".encode(errors="replace"))
@@ -190,7 +192,11 @@ async def _verify_password(services: BrokerServices, host: str, name: str, passw
     except AuthenticationUnavailable as error:
         raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, f"{error}; try again") from None
     delay_ms = services.guesses.delay_ms(
-        host, name, is_right=is_right, now_ms=services.clock.now_ms(), base_ms=GUESS_DELAY_MS
+        host,
+        name,
+        is_right=is_right,
+        now_ms=services.clock.now_ms(),
+        base_ms=WRONG_PASSWORD_DELAY_MS,
     )
     await asyncio.sleep(delay_ms / 1000)
     return is_right

@@ -32,7 +32,7 @@ from broker.api.security.sasl.settings import SaslSettings
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 
-LIFETIME_MS_MAX: Final = 100 * 365 * 86_400_000
+SESSION_LIFETIME_MS_MAX: Final = 100 * 365 * 86_400_000
 """The longest session lifetime that is reported to a client.
 
 Lifetimes of 292 years or more cause an integer overflow in clients (KAFKA-14604).
@@ -69,7 +69,7 @@ REAUTH_INTERVAL_MS_MIN: Final = 1_000
 _SASL_APIS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
 
-class Identity(Protocol):
+class SessionIdentity(Protocol):
     """The part of a connection's `Session` that authentication reads and sets."""
 
     principal: str
@@ -115,7 +115,7 @@ class Authentication:
         "state",
     )
 
-    def __init__(self, listener: SaslListener, session: Identity) -> None:
+    def __init__(self, listener: SaslListener, session: SessionIdentity) -> None:
         self.listener = listener
         self.state = State.NEW
         self.proof: VerifiedIdentity | None = None
@@ -234,7 +234,7 @@ class Authentication:
         self.state = State.AUTHENTICATED
         self._exchange = None
         self.listener.outcomes[self._mechanism, True] += 1
-        return min(lifetime_ms or 0, LIFETIME_MS_MAX)
+        return min(lifetime_ms or 0, SESSION_LIFETIME_MS_MAX)
 
     def on_failure(self, error: AuthenticationFailed) -> None:
         """Record that the mechanism has refused the client."""

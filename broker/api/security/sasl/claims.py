@@ -25,7 +25,7 @@ _EMAIL_VERIFIED_CLAIMS: Final = ("email_verified", "xms_edov")
 Entra ID sends only the second.
 """
 _GOOGLE_ISSUERS: Final = ("https://accounts.google.com", "accounts.google.com")
-_GOOGLE_SUFFIXES: Final = ("@gmail.com", "@googlemail.com", ".gserviceaccount.com")
+_GOOGLE_EMAIL_SUFFIXES: Final = ("@gmail.com", "@googlemail.com", ".gserviceaccount.com")
 
 
 def token_error(cause: str) -> AuthenticationFailed:
@@ -35,7 +35,7 @@ def token_error(cause: str) -> AuthenticationFailed:
     return AuthenticationFailed(_REFUSAL_MESSAGE, cause)
 
 
-def loggable(value: object) -> str:
+def sanitize_for_log(value: object) -> str:
     """Return a value of a token for a line of the log: short, and without control characters."""
     short = reprlib.Repr()
     short.maxstring, short.maxlevel = 200, 1
@@ -50,12 +50,12 @@ def identity_from_claims(claims: Mapping[str, Any], settings: OAuthSettings) -> 
     name = _claim(claims, settings.name_claim)
     if name is not None and not isinstance(name, str):
         raise token_error(
-            f"the claim {settings.name_claim} is {loggable(name)}, which is not a string"
+            f"the claim {settings.name_claim} is {sanitize_for_log(name)}, which is not a string"
         )
-    if not _is_text(name) or not name:
+    if not _is_valid_unicode_string(name) or not name:
         raise token_error(f"the token has no claim {settings.name_claim}, which names the user")
-    _check_verified(claims, name, settings)
-    prefix = settings.prefix_of_groups
+    _check_email_verified(claims, name, settings)
+    prefix = settings.effective_groups_prefix
     groups = frozenset(
         prefix + group
         for path in settings.groups_claims
@@ -81,7 +81,7 @@ def lacks_email_or_phone_verification(claims: Mapping[str, Any], name_claim: str
     )
 
 
-def with_user_info(
+def merge_user_info_claims(
     claims: Mapping[str, Any], user_info: Mapping[str, Any], name_claim: str
 ) -> dict[str, Any]:
     """Return the claims of an ID token, completed from the OpenID UserInfo response.
@@ -99,27 +99,29 @@ def with_user_info(
     return merged
 
 
-def _check_verified(claims: Mapping[str, Any], name: str, settings: OAuthSettings) -> None:
+def _check_email_verified(claims: Mapping[str, Any], name: str, settings: OAuthSettings) -> None:
     """Raise AuthenticationFailed if the provider has not verified the user's name as the settings
     require.
     """
     flags = _verification_flags(claims, settings.name_claim)
     for flag, value in flags.items():
         if not _is_true(value):
-            raise token_error(f"the provider has not verified {loggable(name)}: {flag} is false")
+            raise token_error(
+                f"the provider has not verified {sanitize_for_log(name)}: {flag} is false"
+            )
     if not (settings.requires_verified_email and _is_email_claim(settings.name_claim)):
         return
     if not flags:
         raise token_error(
-            f"the provider does not confirm {loggable(name)}, and ottla.verified.email.required is "
+            f"the provider does not confirm {sanitize_for_log(name)}, and ottla.verified.email.required is "
             "set; let it send email_verified (Entra ID: xms_edov), or name users by sub"
         )
     # If an account's address is at a domain that Google does not host, Google verifies it only
     # once. A former employee could keep such an account after losing the mailbox.
-    is_hosted = claims.get("hd") or name.lower().endswith(_GOOGLE_SUFFIXES)
+    is_hosted = claims.get("hd") or name.lower().endswith(_GOOGLE_EMAIL_SUFFIXES)
     if claims.get("iss") in _GOOGLE_ISSUERS and not is_hosted:
         raise token_error(
-            f"Google does not manage {loggable(name)} (the claim hd is missing), and "
+            f"Google does not manage {sanitize_for_log(name)} (the claim hd is missing), and "
             "ottla.verified.email.required is set; use an account of Google Workspace"
         )
 
@@ -207,7 +209,7 @@ def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iter
     if isinstance(groups, list) and len(groups) > GROUPS_MAX:
         raise token_error(f"the claim {path} has more than {GROUPS_MAX} groups")
     if not isinstance(groups, list) or not all(
-        _is_text(group) or type(group) is int for group in groups
+        _is_valid_unicode_string(group) or type(group) is int for group in groups
     ):
         raise token_error(f"the claim {path} is neither a group nor a list of groups")
     yield from map(str, groups)
@@ -223,7 +225,7 @@ def _is_claim_stored_elsewhere(claims: Mapping[str, Any], path: str) -> bool:
     return path == "groups" and path not in claims and claims.get("hasgroups") in (True, "true")
 
 
-def _is_text(value: object) -> bool:
+def _is_valid_unicode_string(value: object) -> bool:
     """Return whether the value is a valid string.
 
     JSON can contain half of a surrogate pair, which no record or message can store.

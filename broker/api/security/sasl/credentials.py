@@ -48,7 +48,7 @@ class TokenCredentials(Protocol):
         ...
 
 
-class Credentials:
+class CredentialLookup:
     """Finds the credential of a user or of a delegation token.
 
     An unknown user gets a *decoy*, a credential that no password fits. The client then sees the

@@ -27,7 +27,7 @@ _GROUPS_PREFIX_SETTING: Final = "ottla.oauthbearer.groups.prefix"
 _UNSECURED_SETTING: Final = "sasl.oauthbearer.allow.unsecured.tokens"
 
 
-def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
+def load_issuer_settings(settings: OAuthSettings) -> list[OAuthSettings]:
     """Return the settings of each issuer, beginning with those of the listener.
 
     Reads the issuers' files, and raises ConfigError if they are invalid.
@@ -63,7 +63,7 @@ def _read_issuer_file(path: str, first: OAuthSettings) -> OAuthSettings:
             raise ConfigError(
                 f"{_ISSUER_FILES_SETTING}: {path} lacks {name}; each issuer needs its own"
             )
-    inherited = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
+    inherited = replace(first, jwks_ca_file=None, issuer_files=(), allow_unsecured=False)
     if _NAME_PREFIX_SETTING in overrides:
         inherited = replace(inherited, groups_prefix=None)
     return override_with_values(inherited, overrides)
@@ -92,15 +92,17 @@ def check_oauth_settings(
             f"listener {listener} offers OAUTHBEARER: set {_JWKS_URL_SETTING} to the address of "
             "the public keys of your identity provider"
         )
-    issuers = issuers_of(settings) if reads_files else [settings]
+    issuers = load_issuer_settings(settings) if reads_files else [settings]
     for issuer in issuers:
-        _check_claims(issuer)
+        _check_claim_settings(issuer)
         if issuer.keys_source:
             _check_issuer_and_audience(issuer, listener)
         if issuer.keys_source and reads_files:
-            warnings += _check_keys(issuer.keys_source, issuer.keys_authority)
+            warnings += _check_key_source_settings(issuer.keys_source, issuer.jwks_ca_file)
     for issuer, other in combinations(issuers, 2):
-        if issuer.keys_source != other.keys_source and (shared := _shared_prefixes(issuer, other)):
+        if issuer.keys_source != other.keys_source and (
+            shared := _overlapping_prefix_settings(issuer, other)
+        ):
             warnings.append(
                 f"the issuers {issuer.issuer} and {other.issuer} can name each other's users or "
                 f"groups; give each a different {' and '.join(shared)}, unless they have the same "
@@ -109,7 +111,7 @@ def check_oauth_settings(
     return warnings
 
 
-def _shared_prefixes(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
+def _overlapping_prefix_settings(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
     """Return the prefix settings whose values do not separate the two issuers.
 
     Prefixes overlap if they are equal, or if one begins with the other. One issuer can then issue
@@ -119,11 +121,13 @@ def _shared_prefixes(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
     pairs = {_NAME_PREFIX_SETTING: sorted((issuer.name_prefix, other.name_prefix))}
     is_set = issuer.groups_prefix is not None or other.groups_prefix is not None
     if is_set and issuer.groups_claims and other.groups_claims:
-        pairs[_GROUPS_PREFIX_SETTING] = sorted((issuer.prefix_of_groups, other.prefix_of_groups))
+        pairs[_GROUPS_PREFIX_SETTING] = sorted(
+            (issuer.effective_groups_prefix, other.effective_groups_prefix)
+        )
     return [name for name, (a, b) in pairs.items() if a == b or (a and b.startswith(a))]
 
 
-def _check_claims(settings: OAuthSettings) -> None:
+def _check_claim_settings(settings: OAuthSettings) -> None:
     for path in settings.groups_claims:
         if path.startswith(("$.", "$[")):
             raise ConfigError(
@@ -151,7 +155,7 @@ def _check_issuer_and_audience(settings: OAuthSettings, listener: str) -> None:
         )
 
 
-def _check_keys(source: str, authority: str | None) -> list[str]:
+def _check_key_source_settings(source: str, authority: str | None) -> list[str]:
     if authority:
         try:
             client_context(authority)

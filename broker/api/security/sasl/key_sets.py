@@ -34,7 +34,7 @@ _HEADERS: Final = {
     "Accept": "application/json, application/jwk-set+json, */*;q=0.1",
 }
 _CHUNK_BYTES: Final = 64 * 1024
-_ALGORITHMS: Final = {
+_ALGORITHMS_BY_KEY_TYPE: Final = {
     "RSA": ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512"),
     "EC": ("ES256", "ES384", "ES512"),
     "OKP": ("EdDSA",),
@@ -73,14 +73,14 @@ class TokenKey:
             return False
 
 
-Keys = Mapping[str | None, tuple[TokenKey, ...]]
+KeysById = Mapping[str | None, tuple[TokenKey, ...]]
 """Keys by their id, which several keys may share (RFC 7517, 4.5).
 
 The entry for None holds all keys, for tokens that name no key.
 """
 
 
-def read_keys(source: str, authority: str | None = None) -> Keys:
+def read_keys(source: str, authority: str | None = None) -> KeysById:
     """Read a key set, with blocking I/O.
 
     Raises OSError, or ValueError if the content is not a key set. `authority` is the PEM file that
@@ -121,7 +121,7 @@ def file_path(source: str) -> str:
     return urllib.request.url2pathname(urlsplit(source).path)
 
 
-def parse_keys(text: bytes) -> Keys:
+def parse_keys(text: bytes) -> KeysById:
     """Return the usable keys of a key set. Raises ValueError if there are none."""
     if len(text) > KEY_SET_BYTES_MAX:
         raise ValueError(f"it is larger than {KEY_SET_BYTES_MAX} bytes")
@@ -135,7 +135,7 @@ def parse_keys(text: bytes) -> Keys:
     for entry in entries:
         if not isinstance(entry, dict) or entry.get("use", "sig") != "sig":
             continue
-        allowed = _ALGORITHMS.get(str(entry.get("kty")), ())
+        allowed = _ALGORITHMS_BY_KEY_TYPE.get(str(entry.get("kty")), ())
         key_algorithm = entry.get("alg")
         algorithms = tuple(algorithm for algorithm in allowed if key_algorithm in (None, algorithm))
         if not algorithms:

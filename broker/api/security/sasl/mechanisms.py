@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from functools import partial
 
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import ExchangeFactory
-from broker.api.security.sasl.issuers import issuers_of
+from broker.api.security.sasl.issuers import load_issuer_settings
 from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from ottla.core.security.scram import ScramMechanism
 
 
-class Mechanisms:
+class SaslMechanismFactory:
     """Creates the exchanges of each mechanism.
 
     The libraries of a mechanism are loaded only if a listener offers it. They are imported when the
@@ -26,7 +26,7 @@ class Mechanisms:
     The listeners of a node share the credentials, the password queue and identical key sets.
     """
 
-    def __init__(self, credentials: Credentials) -> None:
+    def __init__(self, credentials: CredentialLookup) -> None:
         self._credentials = credentials
         self._key_deriver = KeyDeriver()
         self._keys: dict[OAuthSettings, TokenKeys] = {}
@@ -53,8 +53,8 @@ class Mechanisms:
                 )
 
                 issuers = [
-                    BearerTokenValidator(issuer, self._keys_for(issuer))
-                    for issuer in issuers_of(oauth)
+                    BearerTokenValidator(issuer, self._token_keys_for(issuer))
+                    for issuer in load_issuer_settings(oauth)
                 ]
                 return partial(OAuthBearerExchange, *issuers)
         from broker.api.security.sasl.scram import ScramExchange
@@ -62,7 +62,7 @@ class Mechanisms:
         mechanism = ScramMechanism[name.replace("-", "_")]
         return partial(ScramExchange, mechanism, self._credentials)
 
-    def _keys_for(self, oauth: OAuthSettings) -> TokenKeys | None:
+    def _token_keys_for(self, oauth: OAuthSettings) -> TokenKeys | None:
         if not oauth.keys_source:
             return None
         if oauth not in self._keys:

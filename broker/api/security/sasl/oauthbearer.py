@@ -16,7 +16,7 @@ from typing import Final
 from broker.api.security.sasl.claims import (
     check_scopes,
     identity_from_claims,
-    loggable,
+    sanitize_for_log,
     token_error,
 )
 from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
@@ -25,8 +25,8 @@ from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.api.security.sasl.web_tokens import (
     WebToken,
-    check_signed,
-    check_unsecured,
+    check_signed_token_claims,
+    check_unsigned_token_claims,
     parse_token,
     wrong_issuer_error,
 )
@@ -35,7 +35,7 @@ TOKEN_CHARACTERS_MAX: Final = 64 * 1024
 KEYS_TRIED_MAX: Final = 8
 """How many keys with the token's key id and algorithm are tried. Each try blocks the event loop."""
 _SEPARATOR: Final = "\x01"
-_SCHEME: Final = "bearer "
+_BEARER_PREFIX: Final = "bearer "
 
 
 class BearerTokenValidator:
@@ -60,10 +60,10 @@ class BearerTokenValidator:
         """
         token = parse_token(text)
         if token.algorithm == "none" and self.settings.allow_unsecured:
-            check_unsecured(token.claims, self.settings, time.time())
+            check_unsigned_token_claims(token.claims, self.settings, time.time())
         else:
             await self._check_signature(token)
-            check_signed(token.claims, self.settings, time.time())
+            check_signed_token_claims(token.claims, self.settings, time.time())
         check_scopes(token.claims, self.settings)
         return identity_from_claims(token.claims, self.settings)
 
@@ -73,7 +73,7 @@ class BearerTokenValidator:
         keys = await self._keys.find(token.key_id)
         if not keys:
             raise token_error(
-                f"no known key has signed the token, whose key id is {loggable(token.key_id)}"
+                f"no known key has signed the token, whose key id is {sanitize_for_log(token.key_id)}"
             )
         try:
             _verify(token, keys)
@@ -107,7 +107,7 @@ class OAuthBearerExchange:
         acts_as, bearer = _parse_message(token)
         if len(bearer) > TOKEN_CHARACTERS_MAX:
             raise token_error("the token is too long")
-        issuer = self._issuer_of(bearer)
+        issuer = self._validator_for_issuer(bearer)
         try:
             proof = await issuer.check(bearer)
         except (ValueError, TypeError, OverflowError, RecursionError):
@@ -122,7 +122,7 @@ class OAuthBearerExchange:
             )
         return proof
 
-    def _issuer_of(self, token: str) -> BearerTokenValidator:
+    def _validator_for_issuer(self, token: str) -> BearerTokenValidator:
         """Return the validator for the issuer that the token names.
 
         The claim is not verified yet. It only selects the keys and rules that check the token.
@@ -154,8 +154,8 @@ def _parse_message(message: bytes) -> tuple[str, str]:
         or not acts_as.endswith(",")
         or pairs[-2:] != ["", ""]
         or len(values) != 1
-        or not values[0].lower().startswith(_SCHEME)
+        or not values[0].lower().startswith(_BEARER_PREFIX)
     ):
         raise token_error("its OAUTHBEARER message is malformed")
     name = acts_as[:-1].removeprefix("a=").replace("=2C", ",").replace("=3D", "=")
-    return name, values[0][len(_SCHEME) :].strip()
+    return name, values[0][len(_BEARER_PREFIX) :].strip()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 from typing import Final
 
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -24,7 +24,9 @@ class PlainExchange:
     The password is checked against the user's SCRAM credential. PLAIN needs no storage of its own.
     """
 
-    def __init__(self, credentials: Credentials, derivations: KeyDeriver, host: str = "") -> None:
+    def __init__(
+        self, credentials: CredentialLookup, derivations: KeyDeriver, host: str = ""
+    ) -> None:
         self.host = host
         """The client's address.
 

@@ -8,7 +8,7 @@ from base64 import b64decode, b64encode
 from dataclasses import dataclass
 from typing import Final
 
-from broker.api.security.sasl.credentials import Credentials, TokenCredential
+from broker.api.security.sasl.credentials import CredentialLookup, TokenCredential
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -23,12 +23,12 @@ from ottla.core.security.scram import (
     ScramMechanism,
 )
 
-_CLIENT_FIRST_MESSAGE: Final = re.compile(
+_CLIENT_FIRST_PATTERN: Final = re.compile(
     r"(?P<header>[ny],(?:a=(?P<acts_as>[^,]+))?,)"
     rf"(?P<bare>n=(?P<name>(?:[^=,\0]|=2C|=3D)+),r=(?P<nonce>{NONCE_PATTERN})"
     r"(?P<extensions>(?:,[A-Za-z]+=[^,]+)*))"
 )
-_CLIENT_FINAL_MESSAGE: Final = re.compile(
+_CLIENT_FINAL_PATTERN: Final = re.compile(
     rf"(?P<signed>c=(?P<header>{BASE64_PATTERN}),r=(?P<nonce>[^,]+){EXTENSIONS_PATTERN})"
     rf",p=(?P<proof>{BASE64_PATTERN})"
 )
@@ -60,7 +60,7 @@ class ScramExchange:
     an attribute may have several letters. General SCRAM libraries reject these.
     """
 
-    def __init__(self, mechanism: ScramMechanism, credentials: Credentials) -> None:
+    def __init__(self, mechanism: ScramMechanism, credentials: CredentialLookup) -> None:
         self._mechanism = mechanism
         self._credentials = credentials
         self._pending_challenge: _PendingChallenge | None = None
@@ -96,7 +96,7 @@ class ScramExchange:
     async def _create_challenge(self, text: str) -> Challenge:
         if not self._credentials.has_metadata:
             raise AuthenticationUnavailable("this node has not received the cluster's metadata")
-        first = _CLIENT_FIRST_MESSAGE.fullmatch(text)
+        first = _CLIENT_FIRST_PATTERN.fullmatch(text)
         if first is None:
             raise self._refusal()
         if first["acts_as"] not in (None, first["name"]):
@@ -142,7 +142,7 @@ class ScramExchange:
         return decoy
 
     def _verify_proof(self, challenged: _PendingChallenge, text: str) -> VerifiedIdentity:
-        final = _CLIENT_FINAL_MESSAGE.fullmatch(text)
+        final = _CLIENT_FINAL_PATTERN.fullmatch(text)
         if final is None or b64decode(final["header"]) != challenged.header:
             raise self._refusal()
         if final["nonce"] != challenged.nonce:

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from ottla.core.configs.config_spec import INT_MAX
-from storage.process.setting_fields import NO_PREREQUISITE, OAUTH_LISTENER, section, setting
+from storage.process.setting_fields import NEEDS_OAUTH_LISTENER, NO_PREREQUISITE, section, setting
 
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER")
 SCOPE_CLAIM: Final = "scope"
@@ -24,7 +24,7 @@ class OAuthSettings:
         "path of a file.",
         per_listener=True,
     )
-    keys_authority: str | None = setting(
+    jwks_ca_file: str | None = setting(
         "ottla.oauthbearer.jwks.ca.location",
         None,
         "A PEM file with the authorities that the broker trusts when it reads the keys over "
@@ -142,7 +142,7 @@ class OAuthSettings:
     )
 
     @property
-    def prefix_of_groups(self) -> str:
+    def effective_groups_prefix(self) -> str:
         return self.name_prefix if self.groups_prefix is None else self.groups_prefix
 
 
@@ -181,7 +181,7 @@ class SaslSettings:
         minimum=1,
         per_listener=True,
     )
-    oauth: OAuthSettings = section(needs=OAUTH_LISTENER, default=OAuthSettings)
+    oauth: OAuthSettings = section(needs=NEEDS_OAUTH_LISTENER, default=OAuthSettings)
 
 
 def is_file(source: str) -> bool:

@@ -14,7 +14,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
-    from broker.api.security.sasl.key_sets import Keys, TokenKey
+    from broker.api.security.sasl.key_sets import KeysById, TokenKey
 
 logger = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ class TokenKeys:
         self,
         settings: OAuthSettings,
         clock: Clock | None = None,
-        read: Callable[[str], Keys] | None = None,
+        read: Callable[[str], KeysById] | None = None,
     ) -> None:
         self._source = settings.keys_source or ""
         self._refresh_ms = settings.refresh_ms
@@ -46,9 +46,9 @@ class TokenKeys:
             self._refresh_ms = min(self._refresh_ms, FILE_REFRESH_MS)
         self._backoff = Backoff(settings.retry_ms_min, settings.retry_ms_max)
         self._clock = clock or SystemClock()
-        self._read = read or partial(_read_keys, authority=settings.keys_authority)
+        self._read = read or partial(_read_keys, authority=settings.jwks_ca_file)
         self._issuer = settings.issuer
-        self._keys: Keys | None = None
+        self._keys: KeysById | None = None
         self._attempted_ms: int | None = None
         self._refresh_lock = asyncio.Lock()
 
@@ -91,7 +91,9 @@ class TokenKeys:
                 is_read = await self._refresh()
             if is_read:
                 self._backoff.reset()
-            await asyncio.sleep((self._refresh_ms if is_read else self._backoff.next_ms()) / 1000)
+            await asyncio.sleep(
+                (self._refresh_ms if is_read else self._backoff.next_delay_ms()) / 1000
+            )
 
     async def _refresh(self) -> bool:
         """Read the set. Return whether it could be read."""
@@ -105,7 +107,7 @@ class TokenKeys:
         return True
 
 
-def _read_keys(source: str, authority: str | None) -> Keys:
+def _read_keys(source: str, authority: str | None) -> KeysById:
     # The libraries for HTTP and tokens are loaded only here, on the thread that needs them first.
     from broker.api.security.sasl.key_sets import read_keys
 

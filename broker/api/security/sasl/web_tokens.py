@@ -15,7 +15,7 @@ from typing import Any
 
 from joserfc.util import urlsafe_b64decode
 
-from broker.api.security.sasl.claims import loggable, token_error
+from broker.api.security.sasl.claims import sanitize_for_log, token_error
 from broker.api.security.sasl.exchange import AuthenticationFailed
 from broker.api.security.sasl.settings import OAuthSettings
 
@@ -46,7 +46,7 @@ def parse_token(text: str) -> WebToken:
         names = header["crit"]  # b64 (RFC 7797) is the only known extension
         is_known = isinstance(names, list) and names and all(name == "b64" for name in names)
         if not is_known or "b64" not in header:
-            raise _malformed_error(f"it has the critical extensions {loggable(names)}")
+            raise _malformed_error(f"it has the critical extensions {sanitize_for_log(names)}")
     return WebToken(
         algorithm=header.get("alg"),
         key_id=header.get("kid"),
@@ -56,13 +56,17 @@ def parse_token(text: str) -> WebToken:
     )
 
 
-def check_unsecured(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
+def check_unsigned_token_claims(
+    claims: Mapping[str, Any], settings: OAuthSettings, now_s: float
+) -> None:
     """Check the claims of a token without a signature."""
     _require_claims(claims, "exp")
     _check_times(claims, ("nbf",), now_s, settings.clock_skew_seconds)
 
 
-def check_signed(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
+def check_signed_token_claims(
+    claims: Mapping[str, Any], settings: OAuthSettings, now_s: float
+) -> None:
     """Check the claims of a token whose signature is right."""
     _require_claims(claims, "exp", "iat", "iss", "aud")
     _check_times(claims, ("iat", "nbf"), now_s, settings.clock_skew_seconds)
@@ -72,13 +76,15 @@ def check_signed(claims: Mapping[str, Any], settings: OAuthSettings, now_s: floa
     for name in ("sub", "jti"):
         if not isinstance(claims.get(name, ""), str):
             raise token_error(
-                f"the claim {name} is {loggable(claims[name])}, which is not a string"
+                f"the claim {name} is {sanitize_for_log(claims[name])}, which is not a string"
             )
 
 
 def wrong_issuer_error(found: object, expected: Iterable[str | None]) -> AuthenticationFailed:
     expected_text = " or ".join(map(repr, expected))
-    return token_error(f"the token has another issuer: {loggable(found)}, expected {expected_text}")
+    return token_error(
+        f"the token has another issuer: {sanitize_for_log(found)}, expected {expected_text}"
+    )
 
 
 def _require_claims(claims: Mapping[str, Any], *names: str) -> None:
@@ -113,7 +119,7 @@ def _check_audience(found: object, expected: tuple[str, ...]) -> None:
     if not all(isinstance(name, str) for name in names) or set(names).isdisjoint(expected):
         expected_text = " or ".join(map(repr, expected))
         raise token_error(
-            f"the token is for another audience: {loggable(found)}, expected {expected_text}"
+            f"the token is for another audience: {sanitize_for_log(found)}, expected {expected_text}"
         )
 
 

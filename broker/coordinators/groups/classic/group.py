@@ -1,7 +1,7 @@
 """The state of one classic group, with queries on it. Other modules handle requests.
 
 A *round* is the join phase of a rebalance. A *decision* is the code that handles one request or
-deadline. The *machine* is the `GroupMachine` that contains all groups of one partition of
+deadline. The *machine* is the `GroupStateMachine` that contains all groups of one partition of
 __consumer_offsets.
 
 The state has two halves that are never mixed:
@@ -21,15 +21,15 @@ from dataclasses import dataclass
 
 from broker.coordinators.groups.classic.member import Member, Protocols
 from broker.coordinators.groups.classic.records import (
-    CLASSIC,
+    CLASSIC_GROUP_TYPE,
     GENERATION_MAX,
     GroupRecord,
     StoredGroup,
 )
 from broker.coordinators.groups.classic.states import VALID_PREVIOUS_STATES, GroupState
 from broker.coordinators.groups.classic.subscriptions import (
-    CONSUMER_PROTOCOL,
-    read_assignment,
+    CONSUMER_PROTOCOL_TYPE,
+    assigned_partitions,
     subscribed_topics,
 )
 from broker.coordinators.groups.group import Group
@@ -41,7 +41,7 @@ from storage.process.slicing import paced
 
 
 @dataclass(slots=True)
-class JoinRound:
+class JoinPhase:
     """The time in which members may join, in state PREPARING_REBALANCE. Times are monotonic ms."""
 
     deadline_ms: int
@@ -65,7 +65,7 @@ class ClassicGroup(Group):
         "join_round",
         "leader_id",
         "members",
-        "members_bytes",
+        "members_record_bytes_max",
         "pending",
         "protocol_type",
         "rebalance_reason",
@@ -76,7 +76,7 @@ class ClassicGroup(Group):
         "sync_pending",
     )
 
-    kind = CLASSIC
+    kind = CLASSIC_GROUP_TYPE
     state: GroupState
     members: dict[str, Member]
 
@@ -88,7 +88,7 @@ class ClassicGroup(Group):
         """The assignments of the stored generation, by member id."""
         self.members = {}
         """The members by id, in the order in which they joined."""
-        self.members_bytes = 0
+        self.members_record_bytes_max = 0
         """The sum of the members' `record_bytes`."""
         self.static_ids: dict[str, str] = {}
         """Member ids by instance id."""
@@ -97,7 +97,7 @@ class ClassicGroup(Group):
         self.protocol_type: str | None = None
         """The protocol type that all members share. None if the group never had one."""
         self.leader_id: str | None = None
-        self.join_round: JoinRound | None = None
+        self.join_round: JoinPhase | None = None
         self.sync_pending: set[str] = set()
         """Members that have not yet requested their assignment of this generation."""
         self.sync_deadline_ms: int | None = None
@@ -185,7 +185,7 @@ class ClassicGroup(Group):
         return self.stored is None and not is_waited_for
 
     @property
-    def is_leaderless(self) -> bool:
+    def lacks_leader_and_rebalance(self) -> bool:
         """Whether the group has members but neither a leader nor an open round.
 
         This happens just after a consumer group was converted back to a classic group.
@@ -205,14 +205,14 @@ class ClassicGroup(Group):
 
     def add(self, member: Member) -> None:
         self.members[member.member_id] = member
-        self.members_bytes += member.record_bytes
+        self.members_record_bytes_max += member.record_bytes
         self._protocol_counts.update({name for name, _ in member.protocols})
         if member.instance_id is not None:
             self.static_ids[member.instance_id] = member.member_id
 
     def remove(self, member: Member) -> None:
         del self.members[member.member_id]
-        self.members_bytes -= member.record_bytes
+        self.members_record_bytes_max -= member.record_bytes
         self._protocol_counts.subtract({name for name, _ in member.protocols})
         self.sync_pending.discard(member.member_id)
         if (
@@ -223,7 +223,7 @@ class ClassicGroup(Group):
         if self.leader_id == member.member_id:
             self.leader_id = None
 
-    def replace_id(self, member: Member, member_id: str) -> None:
+    def replace_static_member_id(self, member: Member, member_id: str) -> None:
         """Give a restarted static member a new id. It keeps its place in the group (KIP-345)."""
         was_leader = self.leader_id == member.member_id
         was_sync_pending = member.member_id in self.sync_pending
@@ -238,9 +238,9 @@ class ClassicGroup(Group):
     def update(self, member: Member, protocols: Protocols, client_id: str) -> None:
         """Replace a member's protocols and client id, and update the group's totals."""
         self._protocol_counts.subtract({name for name, _ in member.protocols})
-        self.members_bytes -= member.record_bytes
+        self.members_record_bytes_max -= member.record_bytes
         member.protocols, member.client_id = protocols, client_id
-        self.members_bytes += member.record_bytes
+        self.members_record_bytes_max += member.record_bytes
         self._protocol_counts.update({name for name, _ in protocols})
 
     def member(self, member_id: str, instance_id: str | None) -> Member:
@@ -314,7 +314,7 @@ class ClassicGroup(Group):
         if request.generation < 0 and self.state is GroupState.EMPTY:
             return
         # An anonymous request has no member id, no instance id and no generation.
-        if request.is_anonymous:
+        if request.has_no_member_identity:
             if is_transactional:
                 return
             raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the group has members")
@@ -335,9 +335,9 @@ class ClassicGroup(Group):
         """
         if self.state is GroupState.EMPTY:
             return frozenset()
-        if self.state is not GroupState.STABLE or self.protocol_type != CONSUMER_PROTOCOL:
+        if self.state is not GroupState.STABLE or self.protocol_type != CONSUMER_PROTOCOL_TYPE:
             return None
-        return self._generation_topics()
+        return self._stored_generation_topics()
 
     def subscribed_topics(self) -> frozenset[str] | None:
         """Return the subscribed topics.
@@ -347,11 +347,11 @@ class ClassicGroup(Group):
         in_use = self.topics_in_use()
         if in_use is not None:
             return in_use
-        if self.protocol_type != CONSUMER_PROTOCOL:
+        if self.protocol_type != CONSUMER_PROTOCOL_TYPE:
             raise ProtocolError(ErrorCode.NON_EMPTY_GROUP, "its members are not consumers")
-        return self._generation_topics()
+        return self._stored_generation_topics()
 
-    def _generation_topics(self) -> frozenset[str] | None:
+    def _stored_generation_topics(self) -> frozenset[str] | None:
         """Return the topics to which the members of the stored generation subscribe.
 
         Returns None if there is no such generation, or if a subscription cannot be read."""
@@ -390,9 +390,9 @@ class ClassicGroup(Group):
     def partitions_of(
         self, member_id: str, name_of: Callable[[Uuid], str | None]
     ) -> Sequence[tuple[str, int]]:
-        if self.state is not GroupState.STABLE or self.protocol_type != CONSUMER_PROTOCOL:
+        if self.state is not GroupState.STABLE or self.protocol_type != CONSUMER_PROTOCOL_TYPE:
             return ()
-        return read_assignment(self.assignments.get(member_id, b""))
+        return assigned_partitions(self.assignments.get(member_id, b""))
 
     def describe(self) -> GroupDescription:
         """Describe the group. Metadata and assignments are included only if it is stable."""
@@ -437,7 +437,7 @@ class ClassicGroup(Group):
         """Return the earliest deadline in monotonic ms. Takes time in proportion to the members."""
         deadlines = [m.deadline_ms for m in self.members.values() if m.deadline_ms is not None]
         deadlines += self.pending.values()
-        if self.is_leaderless:
+        if self.lacks_leader_and_rebalance:
             deadlines.append(0)
         if self.join_round is not None:
             deadlines.append(self.join_round.deadline_ms)

@@ -26,11 +26,14 @@ from broker.coordinators.groups.classic.rebalance import (
 )
 from broker.coordinators.groups.classic.records import GroupRecord, member_overhead_bytes
 from broker.coordinators.groups.classic.states import GroupState
-from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL, subscribed_topics
+from broker.coordinators.groups.classic.subscriptions import (
+    CONSUMER_PROTOCOL_TYPE,
+    subscribed_topics,
+)
 from broker.coordinators.groups.requests import JoinRequest, JoinResult
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 
 PENDING_MEMBERS_MAX = 10_000
@@ -44,7 +47,7 @@ def decide_join(
     group: ClassicGroup,
     request: JoinRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Respond to JoinGroup at once, or when the rebalance round ends.
@@ -65,9 +68,9 @@ def decide_join(
         )
     member = _known_member(group, request)
     if member is None:
-        _join_new(group, request, ticket, turn, settings)
+        _join_new_member(group, request, ticket, turn, settings)
     elif request.member_id == "":
-        _replace_static(group, member, request, ticket, turn, settings)
+        _replace_static_member(group, member, request, ticket, turn, settings)
     else:
         _rejoin(group, member, request, ticket, turn, settings)
 
@@ -95,18 +98,18 @@ def _has_capacity(
             count = sum(member.has_joined for member in group.members.values())
         if count >= settings.max_size:
             return False
-    size = group.members_bytes - (0 if existing is None else existing.record_bytes)
+    size = group.members_record_bytes_max - (0 if existing is None else existing.record_bytes)
     size += max((len(metadata) for _, metadata in request.protocols), default=0)
     member_id = request.member_id or request.fresh_member_id
     size += member_overhead_bytes(member_id, request.instance_id, request.client_id)
     return size <= settings.record_bytes_max
 
 
-def _join_new(
+def _join_new_member(
     group: ClassicGroup,
     request: JoinRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     is_dynamic = request.instance_id is None
@@ -127,15 +130,15 @@ def _join_new(
     if group.leader_id is None:
         group.leader_id = member_id
     reason = _rebalance_reason(request, "joins")
-    _add_to_round(group, member, ticket, turn, settings, reason, "member_joined")
+    _park_join_request(group, member, ticket, turn, settings, reason, "member_joined")
 
 
-def _replace_static(
+def _replace_static_member(
     group: ClassicGroup,
     member: Member,
     request: JoinRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Give a restarted static member a new id, and fence all users of its old one.
@@ -150,14 +153,14 @@ def _replace_static(
     if member.sync_ticket is not None:
         turn.respond(member.sync_ticket, ProtocolError(ErrorCode.FENCED_INSTANCE_ID))
     member.join_ticket = member.sync_ticket = None
-    group.replace_id(member, request.fresh_member_id)
+    group.replace_static_member_id(member, request.fresh_member_id)
     _update_member(group, member, request)
     reason = _rebalance_reason(request, f"(instance {request.instance_id}) replaces {former_id}")
     if group.state is not GroupState.STABLE or stored is None:
-        _add_to_round(group, member, ticket, turn, settings, reason, "member_replaced")
+        _park_join_request(group, member, ticket, turn, settings, reason, "member_replaced")
         return
     if not is_same_subscription or group.select_protocol() != group.protocol:
-        _add_to_round(group, member, ticket, turn, settings, reason, "member_replaced")
+        _park_join_request(group, member, ticket, turn, settings, reason, "member_replaced")
         return
     member.refresh(turn.moment.now_ms)
     replaced = replace(
@@ -196,7 +199,7 @@ def _is_same_subscription(group: ClassicGroup, member: Member, protocols: Protoc
     compares the topics instead of the subscriptions' raw bytes, because the bytes also contain the
     partitions that the member owned, and a restarted member owns none.
     """
-    if group.protocol_type != CONSUMER_PROTOCOL or group.protocol is None:
+    if group.protocol_type != CONSUMER_PROTOCOL_TYPE or group.protocol is None:
         return True
     before = subscribed_topics(member.metadata(group.protocol))
     after = subscribed_topics(dict(protocols).get(group.protocol, b""))
@@ -208,7 +211,7 @@ def _rejoin(
     member: Member,
     request: JoinRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Handle JoinGroup from a current member: repeat the last response, or add it to a round."""
@@ -231,7 +234,7 @@ def _rejoin(
     what = "changed its metadata" if is_changed else "leads and joins again"
     _update_member(group, member, request)
     reason = _rebalance_reason(request, what, member.member_id)
-    _add_to_round(group, member, ticket, turn, settings, reason, "member_rejoined")
+    _park_join_request(group, member, ticket, turn, settings, reason, "member_rejoined")
 
 
 def _update_member(group: ClassicGroup, member: Member, request: JoinRequest) -> None:
@@ -243,11 +246,11 @@ def _update_member(group: ClassicGroup, member: Member, request: JoinRequest) ->
     member.rebalance_timeout_ms = request.rebalance_timeout_ms
 
 
-def _add_to_round(
+def _park_join_request(
     group: ClassicGroup,
     member: Member,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
     reason: str,
     cause: str,

@@ -25,7 +25,7 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
@@ -34,7 +34,7 @@ def decide_sync(
     group: ClassicGroup,
     request: SyncRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Send a member its assignment. The leader's request contains all assignments.
@@ -84,7 +84,7 @@ def _append_assignment(
     group: ClassicGroup,
     stored: StoredGroup,
     request: SyncRequest,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Append the record that makes the group stable.
@@ -100,7 +100,7 @@ def _append_assignment(
             for member in paced(group.members.values())
         ),
     )
-    if (size := assigned.members_bytes) > settings.record_bytes_max:
+    if (size := assigned.members_record_bytes_max) > settings.record_bytes_max:
         raise ProtocolError(
             ErrorCode.UNKNOWN_SERVER_ERROR,
             f"the group's metadata has {size} bytes, a record holds {settings.record_bytes_max}",
@@ -110,7 +110,7 @@ def _append_assignment(
 
 
 def _defer_sync_response(
-    group: ClassicGroup, member: Member, ticket: RequestTicket, turn: Turn[Record]
+    group: ClassicGroup, member: Member, ticket: RequestTicket, turn: DecisionEffects[Record]
 ) -> None:
     """Park the SyncGroup request until the leader has sent the assignments."""
     if member.sync_ticket is not None:
@@ -124,7 +124,9 @@ def _defer_sync_response(
     member.refresh(turn.moment.now_ms)
 
 
-def _send_assignments(group: ClassicGroup, stored: StoredGroup, turn: Turn[Record]) -> None:
+def _send_assignments(
+    group: ClassicGroup, stored: StoredGroup, turn: DecisionEffects[Record]
+) -> None:
     """Send all waiting members their assignments after the leader has assigned."""
     record = turn.records[-1]
     assigned = record.group if isinstance(record, GroupRecord) else None
@@ -141,7 +143,10 @@ def _send_assignments(group: ClassicGroup, stored: StoredGroup, turn: Turn[Recor
 
 
 def decide_heartbeat(
-    group: ClassicGroup, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
+    group: ClassicGroup,
+    request: HeartbeatRequest,
+    ticket: RequestTicket,
+    turn: DecisionEffects[Record],
 ) -> None:
     """Extend a session.
 
@@ -162,7 +167,7 @@ def decide_leave(
     group: ClassicGroup,
     request: LeaveRequest,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Remove members. The result has one ErrorCode for each, in order: NONE, UNKNOWN_MEMBER_ID or
@@ -200,7 +205,7 @@ def _leaving_member(group: ClassicGroup, leaving: LeavingMember) -> Member | Non
     return group.member(leaving.member_id, leaving.instance_id)
 
 
-def abandon_request(group: ClassicGroup, ticket: RequestTicket, now_ms: int) -> None:
+def on_waiting_member_disconnect(group: ClassicGroup, ticket: RequestTicket, now_ms: int) -> None:
     """Handle the lost connection of a member that waits for a response.
 
     A member that was never in a generation is removed at once. It owns nothing, and joins again if

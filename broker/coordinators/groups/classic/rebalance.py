@@ -18,14 +18,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from broker.coordinators.groups.classic.group import ClassicGroup, JoinRound
+from broker.coordinators.groups.classic.group import ClassicGroup, JoinPhase
 from broker.coordinators.groups.classic.member import Member
 from broker.coordinators.groups.classic.records import GroupRecord, StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import JoinedMember, JoinResult
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
@@ -39,7 +39,11 @@ def unknown_member_error() -> ProtocolError:
 
 
 def prepare_rebalance(
-    group: ClassicGroup, turn: Turn[Record], settings: GroupSettings, reason: str, cause: str
+    group: ClassicGroup,
+    turn: DecisionEffects[Record],
+    settings: GroupSettings,
+    reason: str,
+    cause: str,
 ) -> None:
     """Start a round, in which all members must join again. `cause` is a label of the metrics.
 
@@ -49,7 +53,7 @@ def prepare_rebalance(
     """
     now_ms = turn.moment.now_ms
     limit_ms = now_ms + group.rebalance_timeout_ms
-    join_round = JoinRound(limit_ms, limit_ms)
+    join_round = JoinPhase(limit_ms, limit_ms)
     if group.state is GroupState.EMPTY:
         join_round.delay_ms = settings.initial_rebalance_delay_ms
         join_round.deadline_ms = min(now_ms + join_round.delay_ms, limit_ms)
@@ -67,7 +71,7 @@ def prepare_rebalance(
     turn.note(f"group {group.group_id}: generation {group.generation} is rebalanced: {reason}")
 
 
-def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
+def maybe_complete_join(group: ClassicGroup, turn: DecisionEffects[Record]) -> bool:
     """End the round if all members have joined, or if its deadline has passed.
 
     Returns whether the round has ended.
@@ -89,7 +93,9 @@ def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
     return _complete_join(group, join_round, turn)
 
 
-def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record]) -> bool:
+def _complete_join(
+    group: ClassicGroup, join_round: JoinPhase, turn: DecisionEffects[Record]
+) -> bool:
     """End the round, and store the next generation. Returns False if the round must continue."""
     now_ms = turn.moment.now_ms
     late = [m for m in group.members.values() if not m.has_joined and not m.is_static]
@@ -177,7 +183,7 @@ def join_result(
 def remove_members(
     group: ClassicGroup,
     members: Iterable[Member],
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
     reason: str,
     cause: str,
@@ -196,12 +202,12 @@ def remove_members(
     maybe_complete_join(group, turn)
 
 
-def expire(group: ClassicGroup, turn: Turn[Record], settings: GroupSettings) -> None:
+def expire(group: ClassicGroup, turn: DecisionEffects[Record], settings: GroupSettings) -> None:
     """Apply all deadlines that have passed: those of unused member ids, of sessions, of SyncGroup
     and of the round.
     """
     now_ms = turn.moment.now_ms
-    if group.is_leaderless:
+    if group.lacks_leader_and_rebalance:
         prepare_rebalance(group, turn, settings, "it was a consumer group", "protocol_changed")
     for member_id in [m for m, deadline_ms in group.pending.items() if deadline_ms <= now_ms]:
         del group.pending[member_id]

@@ -13,7 +13,7 @@ from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, MemberMetadata
 
-CLASSIC: Final = "classic"
+CLASSIC_GROUP_TYPE: Final = "classic"
 GENERATION_MAX = 2**31 - 1
 _MEMBER_FIELDS_BYTES: Final = 128
 """An upper bound for a member's integer fields, host address and length prefixes, in bytes."""
@@ -65,7 +65,7 @@ class StoredGroup:
     members: tuple[StoredMember, ...]
 
     @property
-    def members_bytes(self) -> int:
+    def members_record_bytes_max(self) -> int:
         """The most bytes that the members need in the record."""
         return sum(
             member_overhead_bytes(m.member_id, m.instance_id, m.client_id)
@@ -87,7 +87,7 @@ class StoredGroup:
 
 @dataclass(frozen=True, slots=True)
 class GroupRecord(GroupStateRecord):
-    kind = CLASSIC
+    kind = CLASSIC_GROUP_TYPE
     group_id: str
     group: StoredGroup | None
     """The group's state, or None for a tombstone."""

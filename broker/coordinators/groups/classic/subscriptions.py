@@ -20,8 +20,8 @@ from ottla.protocol.messages import consumer_protocol_assignment
 from ottla.protocol.messages.consumer_protocol_assignment import ConsumerProtocolAssignment
 from ottla.protocol.messages.consumer_protocol_subscription import ConsumerProtocolSubscription
 
-_VERSION: Final = Struct(">h")
-CONSUMER_PROTOCOL: Final = "consumer"
+_VERSION_STRUCT: Final = Struct(">h")
+CONSUMER_PROTOCOL_TYPE: Final = "consumer"
 """The protocol type of groups whose members are consumers."""
 
 
@@ -56,7 +56,7 @@ def decode_assignment(assignment: bytes) -> ConsumerProtocolAssignment | None:
         return None
 
 
-def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
+def assigned_partitions(assignment: bytes) -> list[tuple[str, int]]:
     """Return (topic, partition) for each assigned partition, or nothing if it cannot be read."""
     decoded = decode_assignment(assignment)
     if decoded is None:
@@ -64,15 +64,15 @@ def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
     return [(t.topic, index) for t in decoded.assigned_partitions for index in t.partitions]
 
 
-def write_assignment(topics: Iterable[tuple[str, list[int]]], metadata: bytes) -> bytes:
+def encode_assignment(topics: Iterable[tuple[str, list[int]]], metadata: bytes) -> bytes:
     """Encode an assignment for the member with `metadata`, in the version that this member uses."""
     version = _readable_version(metadata, ConsumerProtocolAssignment.MAX_VERSION) or 0
     parts = [consumer_protocol_assignment.TopicPartition(*topic) for topic in topics]
-    return _VERSION.pack(version) + ConsumerProtocolAssignment(parts).encode(version)
+    return _VERSION_STRUCT.pack(version) + ConsumerProtocolAssignment(parts).encode(version)
 
 
 def _readable_version(data: bytes, newest: int) -> int | None:
-    if len(data) < _VERSION.size:
+    if len(data) < _VERSION_STRUCT.size:
         return None
-    version: int = _VERSION.unpack_from(data)[0]
+    version: int = _VERSION_STRUCT.unpack_from(data)[0]
     return None if version < 0 else min(version, newest)

@@ -14,18 +14,18 @@ from itertools import chain, islice
 from typing import Final
 
 from broker.coordinators.groups.consumer.mixed_subscriptions import assign_mixed
-from broker.coordinators.groups.consumer.records import StoredRegex, StoredSubscriber
+from broker.coordinators.groups.consumer.records import ResolvedRegex, StoredMemberMetadata
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import TopicPartitions
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
-UNIFORM: Final = "uniform"
-RANGE: Final = "range"
+UNIFORM_ASSIGNOR: Final = "uniform"
+RANGE_ASSIGNOR: Final = "range"
 
 
-def choose_assignor(members: Mapping[str, StoredSubscriber], allowed: Sequence[str]) -> str:
+def choose_assignor(members: Mapping[str, StoredMemberMetadata], allowed: Sequence[str]) -> str:
     """Return the assignor that most members request.
 
     On a tie, return the first one in `allowed`.
@@ -36,8 +36,8 @@ def choose_assignor(members: Mapping[str, StoredSubscriber], allowed: Sequence[s
 
 def assign(
     assignor: str,
-    members: Mapping[str, StoredSubscriber],
-    regexes: Mapping[str, StoredRegex],
+    members: Mapping[str, StoredMemberMetadata],
+    regexes: Mapping[str, ResolvedRegex],
     previous: Mapping[str, TopicPartitions],
     view: TopicsView,
 ) -> dict[str, TopicPartitions]:
@@ -58,7 +58,7 @@ def assign(
     subscriptions = {
         m: topic_ids(member.topics, member.regex) for m, member in paced(members.items())
     }
-    if assignor == RANGE:
+    if assignor == RANGE_ASSIGNOR:
         instances = {
             member_id: member.instance_id
             for member_id, member in members.items()

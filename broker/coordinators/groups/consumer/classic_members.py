@@ -19,16 +19,16 @@ from collections.abc import Iterable
 from typing import Final
 
 from broker.coordinators.groups.classic.subscriptions import (
-    CONSUMER_PROTOCOL,
+    CONSUMER_PROTOCOL_TYPE,
+    encode_assignment,
     read_subscription,
-    write_assignment,
 )
 from broker.coordinators.groups.consumer.group import ConsumerGroup
-from broker.coordinators.groups.consumer.heartbeat import check_capacity
+from broker.coordinators.groups.consumer.heartbeat import check_group_max_size
 from broker.coordinators.groups.consumer.records import (
     ClassicMemberState,
     CurrentAssignment,
-    StoredSubscriber,
+    StoredMemberMetadata,
 )
 from broker.coordinators.groups.consumer.step import (
     MemberUpdate,
@@ -47,7 +47,7 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
@@ -60,7 +60,7 @@ def decide_join(
     request: JoinRequest,
     view: TopicsView,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Add a classic member to the group, or advance it towards its target assignment.
@@ -73,13 +73,13 @@ def decide_join(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
             "the group uses the consumer protocol; group.consumer.migration.policy is disabled",
         )
-    if request.protocol_type != CONSUMER_PROTOCOL or not request.protocols:
+    if request.protocol_type != CONSUMER_PROTOCOL_TYPE or not request.protocols:
         raise ProtocolError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "the members are consumers")
     _check_protocols(group, request)
     now_ms = turn.moment.now_ms
     is_new_member = request.member_id == ""
     if is_new_member and request.instance_id is None and request.requires_known_member_id:
-        check_capacity(group, request.fresh_member_id, settings)
+        check_group_max_size(group, request.fresh_member_id, settings)
         if len(group.pending) >= PENDING_MEMBERS_MAX:
             raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         group.pending[request.fresh_member_id] = now_ms + request.session_timeout_ms
@@ -92,7 +92,7 @@ def decide_join(
         raise ProtocolError(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "the subscription cannot be read"
         )
-    subscriber = StoredSubscriber(
+    subscriber = StoredMemberMetadata(
         instance_id=request.instance_id,
         rack_id=subscription.rack_id,
         client_id=request.client_id,
@@ -116,7 +116,7 @@ def decide_join(
         JoinResult(
             member_id=member_id,
             generation=next_state.member_epoch,
-            protocol_type=CONSUMER_PROTOCOL,
+            protocol_type=CONSUMER_PROTOCOL_TYPE,
             protocol=request.protocols[0][0],
         ),
     )
@@ -133,22 +133,22 @@ def _resolve_member_id(
     """
     if request.member_id:
         if request.member_id in group.pending and request.instance_id is None:
-            check_capacity(group, request.member_id, settings)
+            check_group_max_size(group, request.member_id, settings)
         else:
             group.check_member(request.member_id, request.instance_id)
         return request.member_id, None
     former_id = None
     if request.instance_id is not None:
-        former_id = group.static_member(request.instance_id)
+        former_id = group.static_member_id(request.instance_id)
     if former_id is None:
-        check_capacity(group, request.fresh_member_id, settings)
+        check_group_max_size(group, request.fresh_member_id, settings)
     return request.fresh_member_id, former_id
 
 
 def _check_protocols(group: ConsumerGroup, request: JoinRequest) -> None:
     """Check that all classic members share a protocol, in case the group becomes a classic one."""
     joining_id = request.member_id or (
-        request.instance_id and group.static_member(request.instance_id)
+        request.instance_id and group.static_member_id(request.instance_id)
     )
     common = {name for name, _ in request.protocols}
     for other_id, member in group.members.items():
@@ -165,7 +165,7 @@ def decide_sync(
     request: SyncRequest,
     view: TopicsView,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
 ) -> None:
     """Send a member its partitions.
 
@@ -176,20 +176,23 @@ def decide_sync(
         group, request.member_id, request.instance_id, request.generation
     )
     name, metadata = classic.protocols[0]
-    if request.protocol_type not in (None, CONSUMER_PROTOCOL) or request.protocol not in (
+    if request.protocol_type not in (None, CONSUMER_PROTOCOL_TYPE) or request.protocol not in (
         None,
         name,
     ):
         raise ProtocolError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     is_unrevoked = current.state is MemberState.UNREVOKED_PARTITIONS
     now_ms = turn.moment.now_ms
-    if _next_epoch(group, group.group_epoch, now_ms) > current.member_epoch and not is_unrevoked:
+    if (
+        _member_epoch_after_join(group, group.group_epoch, now_ms) > current.member_epoch
+        and not is_unrevoked
+    ):
         raise ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS)
     group.sessions[request.member_id] = now_ms + classic.session_timeout_ms
     if not is_unrevoked:
         group.revocation_deadlines.pop(request.member_id, None)
-    assignment = write_assignment(partitions_by_topic_name(current.assigned, view), metadata)
-    turn.respond(ticket, SyncResult(CONSUMER_PROTOCOL, name, assignment))
+    assignment = encode_assignment(partitions_by_topic_name(current.assigned, view), metadata)
+    turn.respond(ticket, SyncResult(CONSUMER_PROTOCOL_TYPE, name, assignment))
 
 
 def decide_heartbeat(
@@ -197,7 +200,7 @@ def decide_heartbeat(
     request: HeartbeatRequest,
     view: TopicsView,
     ticket: RequestTicket,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     """Extend a session.
@@ -211,7 +214,9 @@ def decide_heartbeat(
         group, member_id, request.instance_id, request.generation
     )
     now_ms = turn.moment.now_ms
-    epoch = _next_epoch(group, refresh_topic_metadata(group, view, turn, settings), now_ms)
+    epoch = _member_epoch_after_join(
+        group, refresh_topic_metadata(group, view, turn, settings), now_ms
+    )
     group.sessions[member_id] = now_ms + classic.session_timeout_ms
     is_due = epoch > current.member_epoch or current.state is MemberState.UNREVOKED_PARTITIONS
     if not is_due and current.state is MemberState.UNRELEASED_PARTITIONS:
@@ -225,7 +230,7 @@ def decide_heartbeat(
     turn.respond(ticket, ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS))
 
 
-def _next_epoch(group: ConsumerGroup, group_epoch: int, now_ms: int) -> int:
+def _member_epoch_after_join(group: ConsumerGroup, group_epoch: int, now_ms: int) -> int:
     """Return the member epoch that a JoinGroup would result in.
 
     A large group delays its next assignment, so that one assignment covers a burst of changes.
@@ -235,7 +240,7 @@ def _next_epoch(group: ConsumerGroup, group_epoch: int, now_ms: int) -> int:
     return group.assignment_epoch if group.assignment_wait_ms(now_ms) else group_epoch
 
 
-def leaving_members(
+def validate_leaving_members(
     group: ConsumerGroup, request: LeaveRequest
 ) -> tuple[list[ErrorCode], list[str]]:
     """Return a code for each leaving member, and the ids of the members to remove.
@@ -246,7 +251,7 @@ def leaving_members(
     for leaving in paced(request.members):
         member_id: str | None = leaving.member_id
         if not member_id:
-            member_id = group.static_member(leaving.instance_id or "")
+            member_id = group.static_member_id(leaving.instance_id or "")
         elif leaving.instance_id is None and group.pending.pop(member_id, None) is not None:
             codes.append(ErrorCode.NONE)
             continue

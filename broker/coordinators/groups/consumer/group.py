@@ -11,15 +11,15 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
 
-from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL
+from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from broker.coordinators.groups.consumer.records import (
-    CONSUMER,
+    CONSUMER_GROUP_TYPE,
     CurrentAssignment,
     RegexRecord,
-    StoredRegex,
-    StoredSubscriber,
+    ResolvedRegex,
+    StoredMemberMetadata,
 )
-from broker.coordinators.groups.modern.group import put_or_delete
+from broker.coordinators.groups.modern.group import put_or_delete_if_none
 from broker.coordinators.groups.modern.reconciliation import ReconcilingGroup
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
@@ -52,7 +52,7 @@ class ConsumerGroupState(Enum):
     Previous: ASSIGNING, RECONCILING."""
 
 
-class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], CurrentAssignment]):
+class ConsumerGroup(ReconcilingGroup[StoredMemberMetadata, tuple[Uuid, int], CurrentAssignment]):
     __slots__ = (
         "assigned_since",
         "extra_owner_counts",
@@ -64,14 +64,14 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
         "view_version",
     )
 
-    kind = CONSUMER
-    protocol_type = CONSUMER_PROTOCOL
+    kind = CONSUMER_GROUP_TYPE
+    protocol_type = CONSUMER_PROTOCOL_TYPE
     NEW_MEMBER = CurrentAssignment(0, 0, MemberState.STABLE, NO_PARTITIONS, NO_PARTITIONS)
-    MEMBERS_DESCRIPTION = "members of the consumer protocol"
+    MEMBERS_TEXT_FOR_ERRORS = "members of the consumer protocol"
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
-        self.regexes: dict[str, StoredRegex] = {}
+        self.regexes: dict[str, ResolvedRegex] = {}
         self.regexes_due_ms = 0
         """When to match the regular expressions again, even if no topic changed. Not in the log."""
         self.assigned_since: dict[str, dict[int, TopicPartitions]] = {}
@@ -105,7 +105,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
             case CurrentAssignmentRecord():
                 self._update_ownership(record.member_id, record.value or self.NEW_MEMBER)
             case RegexRecord():
-                put_or_delete(self.regexes, record.regex, record.value)
+                put_or_delete_if_none(self.regexes, record.regex, record.value)
         super().replay(record)
 
     def _update_ownership(self, member_id: str, next_state: CurrentAssignment) -> None:
@@ -125,7 +125,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
             # is used.
             epoch = max(next_state.member_epoch, next_state.previous_epoch)
             since[epoch] = since[epoch] | gained if epoch in since else gained
-        put_or_delete(self.assigned_since, member_id, since or None)
+        put_or_delete_if_none(self.assigned_since, member_id, since or None)
         still_held = lost.intersection(self.extra_owner_counts)
         self.extra_owner_counts -= Counter(still_held)
         self.extra_owner_counts.update(gained & self.held)
@@ -148,7 +148,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
 
     def topics_in_use(self) -> frozenset[str]:
         """Return all topics to which any member subscribes."""
-        return frozenset(subscribed_names(self.members, self.regexes))
+        return frozenset(subscribed_topic_names(self.members, self.regexes))
 
     @property
     def is_gone(self) -> bool:
@@ -193,8 +193,8 @@ def _owned_partitions(current: CurrentAssignment) -> TopicPartitions:
     return current.assigned | revoked if revoked else current.assigned
 
 
-def subscribed_names(
-    members: Mapping[str, StoredSubscriber], regexes: Mapping[str, StoredRegex]
+def subscribed_topic_names(
+    members: Mapping[str, StoredMemberMetadata], regexes: Mapping[str, ResolvedRegex]
 ) -> set[str]:
     """Return the topics to which any member subscribes, by name or by regular expression."""
     names: set[str] = set()

@@ -13,33 +13,34 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.coordinators.groups.consumer.group import ConsumerGroup
-from broker.coordinators.groups.consumer.records import CurrentAssignment, StoredSubscriber
+from broker.coordinators.groups.consumer.records import CurrentAssignment, StoredMemberMetadata
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat, ConsumerHeartbeatResult
 from broker.coordinators.groups.consumer.step import MemberUpdate, apply_member_update, check_regex
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
-    JOIN_EPOCH,
-    LEAVE_EPOCH,
-    QUOTED_LENGTH_MAX,
+    ERROR_QUOTE_CHARACTERS_MAX,
+    JOIN_MEMBER_EPOCH,
+    LEAVE_MEMBER_EPOCH,
     STATIC_LEAVE_EPOCH,
 )
-from broker.coordinators.groups.modern.reconciliation import check_epoch
+from broker.coordinators.groups.modern.reconciliation import check_member_epoch
 from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import paced_sorted
+from storage.process.slicing import sorted_with_pauses
 
 
 def decide_heartbeat(
     group: ConsumerGroup,
     request: ConsumerHeartbeat,
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> ConsumerHeartbeatResult:
-    """Respond to the heartbeat of a member that joins or stays. `check_leaving` handles the others.
+    """Respond to the heartbeat of a member that joins or stays. `validate_leave_heartbeat` handles
+    the others.
 
     Raises UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH, FENCED_INSTANCE_ID, UNRELEASED_INSTANCE_ID,
     UNSUPPORTED_ASSIGNOR, GROUP_MAX_SIZE_REACHED, INVALID_REQUEST or INVALID_REGULAR_EXPRESSION.
@@ -48,22 +49,22 @@ def decide_heartbeat(
     if request.assignor is not None and request.assignor not in allowed:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"ServerAssignor {request.assignor[:QUOTED_LENGTH_MAX]} is not supported. "
+            f"ServerAssignor {request.assignor[:ERROR_QUOTE_CHARACTERS_MAX]} is not supported. "
             f"Supported assignors: {', '.join(allowed)}.",
         )
     former_id = None
-    if request.member_epoch == JOIN_EPOCH:
+    if request.member_epoch == JOIN_MEMBER_EPOCH:
         former_id = _check_join(group, request, settings)
     else:
         group.check_member(request.member_id, request.instance_id)
         stored_assignment = group.current(request.member_id)
-        check_epoch(stored_assignment, request.member_epoch, request.owned)
+        check_member_epoch(stored_assignment, request.member_epoch, request.owned)
     if request.regex:
         check_regex(request.regex)
     member_id = request.member_id
     stored_id = former_id or member_id
     current = group.current(stored_id)
-    subscriber = _updated_subscriber(group.members.get(stored_id), request)
+    subscriber = _updated_member_metadata(group.members.get(stored_id), request)
     update = MemberUpdate(member_id, former_id, subscriber, request.owned, request.may_describe)
     next_state = apply_member_update(group, update, view, turn, settings)
     _set_deadlines(group, member_id, subscriber, next_state, turn, settings)
@@ -73,12 +74,12 @@ def decide_heartbeat(
     # which makes the coordinator send the assignment again. But librdkafka only repeats its request
     # after one heartbeat interval. Every response therefore includes a changed assignment until the
     # member reports that it owns exactly those partitions.
-    if request.member_epoch == JOIN_EPOCH or request.owned == next_state.assigned:
+    if request.member_epoch == JOIN_MEMBER_EPOCH or request.owned == next_state.assigned:
         group.unconfirmed.discard(member_id)
     elif next_state.assigned != current.assigned:
         group.unconfirmed.add(member_id)
     knows_assignment = (
-        request.member_epoch != JOIN_EPOCH
+        request.member_epoch != JOIN_MEMBER_EPOCH
         and member_id not in group.unconfirmed
         and request.topics is None
         and request.regex is None
@@ -105,41 +106,41 @@ def _check_join(
         )
     former_id = None
     if request.instance_id is not None:
-        former_id = group.static_member(request.instance_id)
+        former_id = group.static_member_id(request.instance_id)
     if former_id is not None and former_id != request.member_id:
         # In the classic protocol, the latest client with an instance id replaces the former one.
         is_classic = group.members[former_id].classic is not None
         if not is_classic and group.current(former_id).member_epoch != STATIC_LEAVE_EPOCH:
             raise ProtocolError(ErrorCode.UNRELEASED_INSTANCE_ID, "the instance is in use")
         return former_id
-    check_capacity(group, request.member_id, settings)
+    check_group_max_size(group, request.member_id, settings)
     return None
 
 
-def check_capacity(group: ConsumerGroup, member_id: str, settings: GroupSettings) -> None:
+def check_group_max_size(group: ConsumerGroup, member_id: str, settings: GroupSettings) -> None:
     """Raise GROUP_MAX_SIZE_REACHED if the group cannot have another member."""
     if member_id not in group.members and len(group.members) >= settings.consumer_max_size:
         raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def _updated_subscriber(
-    before: StoredSubscriber | None, request: ConsumerHeartbeat
-) -> StoredSubscriber:
+def _updated_member_metadata(
+    before: StoredMemberMetadata | None, request: ConsumerHeartbeat
+) -> StoredMemberMetadata:
     """Return the member's stored properties with the heartbeat applied.
 
     Omitted fields keep their values.
     """
-    requested = StoredSubscriber(
+    requested = StoredMemberMetadata(
         instance_id=request.instance_id,
         rack_id=request.rack_id,
         client_id=request.client_id,
         client_host=request.client_host,
-        topics=tuple(paced_sorted(set(request.topics or ()))),
+        topics=tuple(sorted_with_pauses(set(request.topics or ()))),
         rebalance_timeout_ms=request.rebalance_timeout_ms,
         assignor=request.assignor,
         regex=request.regex or "",
     )
-    if before is None or request.member_epoch == JOIN_EPOCH:
+    if before is None or request.member_epoch == JOIN_MEMBER_EPOCH:
         return requested
     return replace(
         requested,
@@ -157,7 +158,10 @@ def _updated_subscriber(
 
 
 def _heartbeat_interval_ms(
-    group: ConsumerGroup, current: CurrentAssignment, turn: Turn[Record], settings: GroupSettings
+    group: ConsumerGroup,
+    current: CurrentAssignment,
+    turn: DecisionEffects[Record],
+    settings: GroupSettings,
 ) -> int:
     """Return the heartbeat interval. It is shorter for a member that waits for partitions, and in
     a group that waits for its next assignment or may soon need one."""
@@ -172,9 +176,9 @@ def _heartbeat_interval_ms(
 def _set_deadlines(
     group: ConsumerGroup,
     member_id: str,
-    subscriber: StoredSubscriber,
+    subscriber: StoredMemberMetadata,
     current: CurrentAssignment,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> None:
     now_ms = turn.moment.now_ms
@@ -185,7 +189,9 @@ def _set_deadlines(
         group.revocation_deadlines[member_id] = now_ms + subscriber.rebalance_timeout_ms
 
 
-def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[Record]) -> bool:
+def validate_leave_heartbeat(
+    group: ConsumerGroup, request: ConsumerHeartbeat, turn: DecisionEffects[Record]
+) -> bool:
     """Validate a leaving member's heartbeat, and return whether the member must be removed.
 
     A static member that sends epoch -2 leaves only temporarily. In that case, this appends a record
@@ -193,18 +199,18 @@ def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[R
 
     Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID or INVALID_REQUEST.
     """
-    if request.member_epoch not in (LEAVE_EPOCH, STATIC_LEAVE_EPOCH):
+    if request.member_epoch not in (LEAVE_MEMBER_EPOCH, STATIC_LEAVE_EPOCH):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "invalid member epoch")
     group.check_member(request.member_id, request.instance_id)
     is_static = group.members[request.member_id].instance_id is not None
-    if request.member_epoch == LEAVE_EPOCH or not is_static:
+    if request.member_epoch == LEAVE_MEMBER_EPOCH or not is_static:
         return True
     current = group.current(request.member_id)
     if current.member_epoch != STATIC_LEAVE_EPOCH:
         left_state = replace(
             current, member_epoch=STATIC_LEAVE_EPOCH, previous_epoch=current.member_epoch
         )
-        turn.append(group.current_record(request.member_id, left_state))
+        turn.append(group.current_assignment_record(request.member_id, left_state))
     return False
 
 

@@ -14,25 +14,25 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from broker.coordinators.groups.classic.group import ClassicGroup
-from broker.coordinators.groups.classic.kind import replace_by_classic
+from broker.coordinators.groups.classic.kind import join_replacing_empty_group
 from broker.coordinators.groups.consumer import classic_members, heartbeat, migration, records
 from broker.coordinators.groups.consumer.assignors import choose_assignor
 from broker.coordinators.groups.consumer.group import ConsumerGroup, ConsumerGroupState
-from broker.coordinators.groups.consumer.records import CONSUMER
+from broker.coordinators.groups.consumer.records import CONSUMER_GROUP_TYPE
 from broker.coordinators.groups.consumer.requests import (
     ConsumerGroupDescription,
     ConsumerHeartbeat,
     ConsumerHeartbeatResult,
-    DescribeConsumers,
+    DescribeConsumerGroupRequest,
     DescribedConsumer,
 )
 from broker.coordinators.groups.kind import (
-    Decide,
-    GroupKind,
-    KindRequest,
+    GroupRequestHandler,
+    GroupTypeHandler,
+    KindSpecificRequest,
     RecordFormat,
 )
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, yield_before_join_or_leave
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH, yield_before_join_or_leave
 from broker.coordinators.groups.modern.records import NO_PARTITIONS
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
@@ -42,16 +42,16 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-class ConsumerKind(GroupKind[ConsumerGroup]):
+class ConsumerKind(GroupTypeHandler[ConsumerGroup]):
     """Passes the requests of consumer groups to the functions that decide them."""
 
-    name = CONSUMER
+    name = CONSUMER_GROUP_TYPE
     states = tuple(state.value for state in ConsumerGroupState)
-    record_format: ClassVar[RecordFormat] = records.FORMAT
+    record_format: ClassVar[RecordFormat] = records.RECORD_FORMAT
 
     def new_group(self, group_id: str) -> ConsumerGroup:
         return ConsumerGroup(group_id)
@@ -60,16 +60,19 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         settings = self._context.settings_of(group.group_id)
         heartbeat.restore_deadlines(group, now_ms, settings)
         # Assignments whose member record was lost are removed at the next deadline.
-        group.expire_unknown_members(now_ms)
+        group.expire_orphaned_assignments(now_ms)
 
     @property
-    def requests(self) -> Mapping[type[KindRequest[Any]], Decide]:
-        return {ConsumerHeartbeat: self.consumer_heartbeat, DescribeConsumers: self.describe}
+    def requests(self) -> Mapping[type[KindSpecificRequest[Any]], GroupRequestHandler]:
+        return {
+            ConsumerHeartbeat: self.consumer_heartbeat,
+            DescribeConsumerGroupRequest: self.describe,
+        }
 
     # ---- members of the consumer protocol
 
     def consumer_heartbeat(
-        self, request: ConsumerHeartbeat, ticket: RequestTicket, turn: Turn[Record]
+        self, request: ConsumerHeartbeat, ticket: RequestTicket, turn: DecisionEffects[Record]
     ) -> None:
         """Respond to a heartbeat. Raises the errors of `decide_heartbeat`.
 
@@ -80,13 +83,13 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         group_id = request.group_id
         group = self._context.groups.get(group_id)
         if isinstance(group, ClassicGroup):
-            if request.member_epoch != JOIN_EPOCH:
+            if request.member_epoch != JOIN_MEMBER_EPOCH:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the group is classic")
             self._upgrade(group, request, ticket, turn)
             return
         group = ConsumerGroup(group_id) if group is None else self.existing_group(group_id)
-        if request.member_epoch < JOIN_EPOCH:
-            if heartbeat.check_leaving(group, request, turn):
+        if request.member_epoch < JOIN_MEMBER_EPOCH:
+            if heartbeat.validate_leave_heartbeat(group, request, turn):
                 self._remove(group, [request.member_id], turn)
             left = ConsumerHeartbeatResult(request.member_id, request.member_epoch, 0, None)
             turn.respond(ticket, left)
@@ -103,13 +106,13 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         classic: ClassicGroup,
         request: ConsumerHeartbeat,
         ticket: RequestTicket,
-        turn: Turn[Record],
+        turn: DecisionEffects[Record],
     ) -> None:
         """Convert a classic group into a consumer group, and handle the heartbeat."""
-        migration.check_upgrade(classic, self._settings)
+        migration.check_upgrade_allowed(classic, self._settings)
         view = self._context.topics()
         group, upgrade_records = migration.upgrade(classic, view, turn.moment.now_ms)
-        heartbeat_turn: Turn[Record] = Turn(turn.moment)
+        heartbeat_turn: DecisionEffects[Record] = DecisionEffects(turn.moment)
         settings = self._context.settings_of(group.group_id)
         result = heartbeat.decide_heartbeat(group, request, view, heartbeat_turn, settings)
         # The heartbeat above may raise an error, so the classic group is only replaced from here
@@ -123,11 +126,15 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     # ---- members of the classic protocol
 
     def join(
-        self, group: ConsumerGroup, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: ConsumerGroup,
+        request: JoinRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond to JoinGroup. An empty group becomes a classic one."""
         if not group.members:
-            replace_by_classic(group, request, ticket, turn, self._context)
+            join_replacing_empty_group(group, request, ticket, turn, self._context)
             return
         view = self._context.topics()
         try:
@@ -141,7 +148,11 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         group.needs_downgrade_check = request.instance_id is not None
 
     def sync(
-        self, group: ConsumerGroup, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: ConsumerGroup,
+        request: SyncRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         classic_members.decide_sync(group, request, self._context.topics(), ticket, turn)
 
@@ -150,7 +161,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         group: ConsumerGroup,
         request: HeartbeatRequest,
         ticket: RequestTicket,
-        turn: Turn[Record],
+        turn: DecisionEffects[Record],
     ) -> None:
         view = self._context.topics()
         classic_members.decide_heartbeat(group, request, view, ticket, turn, self._settings)
@@ -158,17 +169,21 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         self._context.wake(group)
 
     def leave(
-        self, group: ConsumerGroup, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: ConsumerGroup,
+        request: LeaveRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond to LeaveGroup, which may remove members of both protocols."""
-        codes, removed_ids = classic_members.leaving_members(group, request)
+        codes, removed_ids = classic_members.validate_leaving_members(group, request)
         if removed_ids:
             self._remove(group, removed_ids, turn)
         turn.respond(ticket, codes)
 
     # ---- members that leave or expire
 
-    def expire(self, group: ConsumerGroup, turn: Turn[Record]) -> None:
+    def expire(self, group: ConsumerGroup, turn: DecisionEffects[Record]) -> None:
         """Remove members whose session or rebalance time-out has expired."""
         now_ms = turn.moment.now_ms
         # If an assignment was just computed, this starts the minimum wait before the next one.
@@ -186,7 +201,9 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             )
             self._remove(group, expired_ids, turn)
 
-    def _remove(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> None:
+    def _remove(
+        self, group: ConsumerGroup, member_ids: list[str], turn: DecisionEffects[Record]
+    ) -> None:
         """Remove members and free their partitions.
 
         The next heartbeat of a remaining member computes a new target assignment.
@@ -197,7 +214,9 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             return
         turn.records += [*group.member_tombstones(member_ids), group.next_epoch_record()]
 
-    def _downgrade(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> bool:
+    def _downgrade(
+        self, group: ConsumerGroup, member_ids: list[str], turn: DecisionEffects[Record]
+    ) -> bool:
         """Convert the group into a classic group without `member_ids`, if only classic members
         remain. Returns whether it was converted.
         """
@@ -210,7 +229,10 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     # ---- tools
 
     def describe(
-        self, request: DescribeConsumers, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        request: DescribeConsumerGroupRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         group_id = request.group_id
         group = self.existing_group(group_id)

@@ -20,11 +20,11 @@ from broker.coordinators.groups.classic.rebalance import rebalance_in_progress_e
 from broker.coordinators.groups.classic.records import GroupRecord, StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.classic.subscriptions import (
-    CONSUMER_PROTOCOL,
+    CONSUMER_PROTOCOL_TYPE,
+    assigned_partitions,
     decode_assignment,
-    read_assignment,
+    encode_assignment,
     read_subscription,
-    write_assignment,
 )
 from broker.coordinators.groups.consumer.classic_members import (
     partitions_by_topic_id,
@@ -34,23 +34,23 @@ from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.records import (
     ClassicMemberState,
     CurrentAssignment,
-    StoredSubscriber,
+    StoredMemberMetadata,
 )
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
     MemberState,
     ModernRecord,
-    StoredEpoch,
+    StoredGroupEpoch,
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
-_STANDARD_ASSIGNORS: Final = frozenset({"range", "roundrobin", "sticky", "cooperative-sticky"})
+_UPGRADABLE_ASSIGNORS: Final = frozenset({"range", "roundrobin", "sticky", "cooperative-sticky"})
 """The classic assignors whose user data may be dropped in an upgrade.
 
 librdkafka's sticky assignor puts user data in every assignment. It uses the data only to keep
@@ -58,7 +58,7 @@ partitions with their owners, which the broker's assignors do too.
 """
 
 
-def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
+def check_upgrade_allowed(group: ClassicGroup, settings: GroupSettings) -> None:
     """Raise GROUP_ID_NOT_FOUND if the group must stay classic."""
     if group.stored is None and not group.members:
         return
@@ -69,11 +69,11 @@ def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
             "the group has members of the classic protocol; "
             "group.consumer.migration.policy does not allow an upgrade",
         )
-    if not is_empty and group.protocol_type != CONSUMER_PROTOCOL:
+    if not is_empty and group.protocol_type != CONSUMER_PROTOCOL_TYPE:
         raise ProtocolError(
             ErrorCode.GROUP_ID_NOT_FOUND, f"the group's protocol type is {group.protocol_type!r}"
         )
-    if not is_empty and group.stored is not None and _needs_user_data(group.stored):
+    if not is_empty and group.stored is not None and _has_custom_assignor_data(group.stored):
         raise ProtocolError(
             ErrorCode.GROUP_ID_NOT_FOUND,
             f"Cannot upgrade classic group {group.group_id} to consumer group because an "
@@ -82,14 +82,14 @@ def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
         )
 
 
-def _needs_user_data(stored: StoredGroup) -> bool:
+def _has_custom_assignor_data(stored: StoredGroup) -> bool:
     """Whether the group has a custom assignor, such as that of Kafka Streams, whose own data the
     consumer protocol would lose.
 
     Between JoinGroup and SyncGroup a member has no assignment, so the user data of its subscription
     is checked instead.
     """
-    if stored.protocol in _STANDARD_ASSIGNORS:
+    if stored.protocol in _UPGRADABLE_ASSIGNORS:
         return False
     for member in paced(stored.members):
         if member.assignment:
@@ -115,7 +115,7 @@ def upgrade(
     stored = group.stored
     if stored is not None:
         epoch = stored.generation
-        records.append(upgraded.epoch_record(StoredEpoch(epoch, 0)))
+        records.append(upgraded.epoch_record(StoredGroupEpoch(epoch, 0)))
         records.append(upgraded.target_epoch_record(epoch))
     taken: set[tuple[Uuid, int]] = set()
     for stored_member in () if stored is None else paced(stored.members):
@@ -124,7 +124,7 @@ def upgrade(
         if member is None or subscription is None:
             continue
         if stored_member.assignment:
-            partitions = partitions_by_topic_id(read_assignment(stored_member.assignment), view)
+            partitions = partitions_by_topic_id(assigned_partitions(stored_member.assignment), view)
         else:
             # The leader has not assigned yet, and a cooperative member still uses its former
             # partitions.
@@ -133,7 +133,7 @@ def upgrade(
             )
         assigned = partitions - taken  # a faulty leader may assign a partition twice
         taken |= assigned
-        subscriber = StoredSubscriber(
+        subscriber = StoredMemberMetadata(
             instance_id=stored_member.instance_id,
             rack_id=subscription.rack_id,
             client_id=stored_member.client_id,
@@ -145,15 +145,15 @@ def upgrade(
         )
         current = CurrentAssignment(epoch, epoch, MemberState.STABLE, assigned, NO_PARTITIONS)
         records.append(upgraded.member_record(stored_member.member_id, subscriber))
-        records.append(upgraded.target_record(stored_member.member_id, assigned))
-        records.append(upgraded.current_record(stored_member.member_id, current))
+        records.append(upgraded.target_assignment_record(stored_member.member_id, assigned))
+        records.append(upgraded.current_assignment_record(stored_member.member_id, current))
         upgraded.sessions[stored_member.member_id] = now_ms + stored_member.session_timeout_ms
     for record in paced(records):
         upgraded.replay(record)
     return upgraded, [*group.tombstones(), *records]
 
 
-def fail_waiting_requests(group: ClassicGroup, turn: Turn[Record]) -> None:
+def fail_waiting_requests(group: ClassicGroup, turn: DecisionEffects[Record]) -> None:
     """Respond to the waiting requests of an upgraded group, so that their members join again."""
     for member in group.members.values():
         for waiting in (member.join_ticket, member.sync_ticket):
@@ -165,7 +165,7 @@ def downgrade(
     group: ConsumerGroup,
     gone: frozenset[str],
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> ClassicGroup | None:
     """Return the classic group that replaces `group` without the members in `gone`.
@@ -180,7 +180,7 @@ def downgrade(
     if not remaining or not settings.may_downgrade or len(remaining) > settings.max_size:
         return None
     classic = ClassicGroup(group.group_id)
-    classic.protocol_type = CONSUMER_PROTOCOL
+    classic.protocol_type = CONSUMER_PROTOCOL_TYPE
     for member_id, subscriber in remaining.items():
         if subscriber.classic is None:
             return None
@@ -198,7 +198,7 @@ def downgrade(
         classic.add(member)
     protocol = classic.select_protocol()
     stored = StoredGroup(
-        protocol_type=CONSUMER_PROTOCOL,
+        protocol_type=CONSUMER_PROTOCOL_TYPE,
         generation=group.group_epoch,
         protocol=protocol,
         leader_id=None,
@@ -206,7 +206,7 @@ def downgrade(
         members=tuple(
             member.to_stored(
                 protocol,
-                write_assignment(
+                encode_assignment(
                     partitions_by_topic_name(group.current(member.member_id).assigned, view),
                     member.metadata(protocol),
                 ),
@@ -214,7 +214,7 @@ def downgrade(
             for member in paced(classic.members.values())
         ),
     )
-    if stored.members_bytes > settings.record_bytes_max:
+    if stored.members_record_bytes_max > settings.record_bytes_max:
         return None
     turn.records += group.tombstones()
     turn.append(GroupRecord(group.group_id, stored))

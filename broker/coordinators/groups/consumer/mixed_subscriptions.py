@@ -19,7 +19,7 @@ from broker.coordinators.groups.modern.records import TopicPartitions
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced, pause
 
-ROUNDS_MAX: Final = 16
+BALANCING_ROUNDS_MAX: Final = 16
 """The most balancing rounds. Each round roughly halves the differences between the loads."""
 
 
@@ -54,12 +54,12 @@ def assign_mixed(
 
     topic_ids = sorted(subscribers, key=urgency)
     for topic_id in topic_ids:
-        receivers = _least_loaded(_sorted_by_load(subscribers[topic_id], loads), loads)
+        receivers = _iter_least_loaded_members(_sorted_by_load(subscribers[topic_id], loads), loads)
         for index in paced(range(partition_counts.get(topic_id, 0))):
             if (topic_id, index) not in owners:
                 owners[topic_id, index], _ = receiver, _ = next(receivers)
                 loads[receiver] += 1
-    for _ in range(ROUNDS_MAX):
+    for _ in range(BALANCING_ROUNDS_MAX):
         moved = [
             _balance_topic(topic_id, partition_counts.get(topic_id, 0), members, owners, loads)
             for topic_id, members in ((t, subscribers[t]) for t in topic_ids)
@@ -89,8 +89,8 @@ def _balance_topic(
     for index in range(partition_count):
         indexes_by_member[owners[topic_id, index]].append(index)
     was_moved = False
-    receivers = _least_loaded(ranked, loads)
-    for donor, most in paced(_most_loaded(ranked, loads, indexes_by_member)):
+    receivers = _iter_least_loaded_members(ranked, loads)
+    for donor, most in paced(_iter_most_loaded_members(ranked, loads, indexes_by_member)):
         receiver, least = next(receivers)
         if most - least <= 1:
             break
@@ -106,7 +106,9 @@ def _sorted_by_load(members: Sequence[str], loads: Mapping[str, int]) -> list[st
     return sorted(members, key=loads.__getitem__)
 
 
-def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _iter_least_loaded_members(
+    ranked: Sequence[str], loads: Mapping[str, int]
+) -> Iterator[tuple[str, int]]:
     """Yield the member that receives the next partition, with its current load, endlessly.
 
     All members with the smallest load receive one partition each. They then have the same load as
@@ -121,7 +123,7 @@ def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[t
         load += 1
 
 
-def _most_loaded(
+def _iter_most_loaded_members(
     ranked: Sequence[str], loads: Mapping[str, int], indexes_by_member: Mapping[str, Sequence[int]]
 ) -> Iterator[tuple[str, int]]:
     """Yield the member that gives up the next partition, with its current load.

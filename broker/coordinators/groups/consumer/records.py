@@ -11,14 +11,14 @@ from typing import Final
 
 from broker.coordinators.groups.modern.records import (
     CurrentAssignmentRecord,
-    EpochRecord,
+    GroupEpochRecord,
+    GroupRecordCodec,
     MemberAssignment,
     MemberRecord,
     MemberState,
     ModernRecord,
-    Schema,
-    Schemas,
-    StoredEpoch,
+    RecordSchema,
+    StoredGroupEpoch,
     TargetAssignmentRecord,
     TargetEpochRecord,
     flatten_partitions,
@@ -63,7 +63,7 @@ from ottla.protocol.messages.consumer_group_target_assignment_metadata_value imp
     ConsumerGroupTargetAssignmentMetadataValue,
 )
 
-CONSUMER: Final = "consumer"
+CONSUMER_GROUP_TYPE: Final = "consumer"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class ClassicMemberState:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredSubscriber:
+class StoredMemberMetadata:
     """The properties and the subscription that a member sent."""
 
     instance_id: str | None
@@ -101,7 +101,7 @@ class StoredSubscriber:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredRegex:
+class ResolvedRegex:
     """The topics that matched a regular expression when it was last resolved."""
 
     topics: tuple[str, ...]
@@ -121,11 +121,11 @@ class CurrentAssignment(MemberAssignment[tuple[Uuid, int]]):
 class RegexRecord(ModernRecord):
     group_id: str
     regex: str
-    value: StoredRegex | None
-    kind: str = CONSUMER
+    value: ResolvedRegex | None
+    kind: str = CONSUMER_GROUP_TYPE
 
 
-def _write_subscriber(member: StoredSubscriber) -> ConsumerGroupMemberMetadataValue:
+def _encode_member_metadata(member: StoredMemberMetadata) -> ConsumerGroupMemberMetadataValue:
     classic = None
     if member.classic is not None:
         protocols = [ClassicProtocol(*protocol) for protocol in member.classic.protocols]
@@ -143,14 +143,14 @@ def _write_subscriber(member: StoredSubscriber) -> ConsumerGroupMemberMetadataVa
     )
 
 
-def _read_subscriber(value: ConsumerGroupMemberMetadataValue) -> StoredSubscriber:
+def _decode_member_metadata(value: ConsumerGroupMemberMetadataValue) -> StoredMemberMetadata:
     classic = None
     if (classic_metadata := value.classic_member_metadata) is not None:
         protocols = tuple(
             (protocol.name, protocol.metadata) for protocol in classic_metadata.supported_protocols
         )
         classic = ClassicMemberState(classic_metadata.session_timeout_ms, protocols)
-    return StoredSubscriber(
+    return StoredMemberMetadata(
         instance_id=value.instance_id,
         rack_id=value.rack_id,
         client_id=value.client_id,
@@ -163,7 +163,9 @@ def _read_subscriber(value: ConsumerGroupMemberMetadataValue) -> StoredSubscribe
     )
 
 
-def _write_current(current: CurrentAssignment) -> ConsumerGroupCurrentMemberAssignmentValue:
+def _encode_current_assignment(
+    current: CurrentAssignment,
+) -> ConsumerGroupCurrentMemberAssignmentValue:
     return ConsumerGroupCurrentMemberAssignmentValue(
         current.member_epoch,
         current.previous_epoch,
@@ -173,7 +175,9 @@ def _write_current(current: CurrentAssignment) -> ConsumerGroupCurrentMemberAssi
     )
 
 
-def _read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment:
+def _decode_current_assignment(
+    value: ConsumerGroupCurrentMemberAssignmentValue,
+) -> CurrentAssignment:
     try:
         state = MemberState(value.state)
     except ValueError:
@@ -187,31 +191,31 @@ def _read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAs
     )
 
 
-FORMAT: Final = Schemas(
-    CONSUMER,
+RECORD_FORMAT: Final = GroupRecordCodec(
+    CONSUMER_GROUP_TYPE,
     {
-        3: Schema(
-            EpochRecord,
+        3: RecordSchema(
+            GroupEpochRecord,
             ConsumerGroupMetadataKey,
             ConsumerGroupMetadataValue,
             lambda stored: ConsumerGroupMetadataValue(stored.group_epoch, stored.metadata_hash),
-            lambda value: StoredEpoch(value.epoch, value.metadata_hash),
+            lambda value: StoredGroupEpoch(value.epoch, value.metadata_hash),
         ),
-        5: Schema(
+        5: RecordSchema(
             MemberRecord,
             ConsumerGroupMemberMetadataKey,
             ConsumerGroupMemberMetadataValue,
-            _write_subscriber,
-            _read_subscriber,
+            _encode_member_metadata,
+            _decode_member_metadata,
         ),
-        6: Schema(
+        6: RecordSchema(
             TargetEpochRecord,
             ConsumerGroupTargetAssignmentMetadataKey,
             ConsumerGroupTargetAssignmentMetadataValue,
             ConsumerGroupTargetAssignmentMetadataValue,
             lambda value: value.assignment_epoch,
         ),
-        7: Schema(
+        7: RecordSchema(
             TargetAssignmentRecord,
             ConsumerGroupTargetAssignmentMemberKey,
             ConsumerGroupTargetAssignmentMemberValue,
@@ -220,21 +224,21 @@ FORMAT: Final = Schemas(
             ),
             lambda value: flatten_partitions(value.topic_partitions),
         ),
-        8: Schema(
+        8: RecordSchema(
             CurrentAssignmentRecord,
             ConsumerGroupCurrentMemberAssignmentKey,
             ConsumerGroupCurrentMemberAssignmentValue,
-            _write_current,
-            _read_current,
+            _encode_current_assignment,
+            _decode_current_assignment,
         ),
-        16: Schema(
+        16: RecordSchema(
             RegexRecord,
             ConsumerGroupRegularExpressionKey,
             ConsumerGroupRegularExpressionValue,
             lambda regex: ConsumerGroupRegularExpressionValue(
                 list(regex.topics), regex.metadata_version, regex.timestamp_ms
             ),
-            lambda value: StoredRegex(tuple(value.topics), value.version, value.timestamp),
+            lambda value: ResolvedRegex(tuple(value.topics), value.version, value.timestamp),
         ),
     },
 )

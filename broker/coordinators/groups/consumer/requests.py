@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from broker.coordinators.groups.consumer.records import StoredSubscriber
-from broker.coordinators.groups.kind import KindRequest
+from broker.coordinators.groups.consumer.records import StoredMemberMetadata
+from broker.coordinators.groups.kind import KindSpecificRequest
 from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH
 from broker.coordinators.groups.modern.records import TopicPartitions
 from broker.coordinators.groups.stored import all_fit_in_record
@@ -27,7 +27,7 @@ class ConsumerHeartbeatResult:
 
 
 @dataclass(frozen=True, slots=True)
-class ConsumerHeartbeat(KindRequest[ConsumerHeartbeatResult]):
+class ConsumerHeartbeat(KindSpecificRequest[ConsumerHeartbeatResult]):
     group_id: str
     member_id: str
     member_epoch: int
@@ -69,7 +69,7 @@ class DescribedConsumer:
     """One member of a described group."""
 
     member_id: str
-    subscriber: StoredSubscriber
+    subscriber: StoredMemberMetadata
     member_epoch: int
     assigned: TopicPartitions
     """The member's partitions, including those that it has yet to give up."""
@@ -87,7 +87,7 @@ class ConsumerGroupDescription:
 
 
 @dataclass(frozen=True, slots=True)
-class DescribeConsumers(KindRequest[ConsumerGroupDescription]):
+class DescribeConsumerGroupRequest(KindSpecificRequest[ConsumerGroupDescription]):
     """A request to describe a consumer group.
 
     It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.

@@ -22,12 +22,12 @@ from typing import Any, Final
 from zlib import crc32
 
 from broker.coordinators.groups.consumer.assignors import assign, choose_assignor
-from broker.coordinators.groups.consumer.group import ConsumerGroup, subscribed_names
+from broker.coordinators.groups.consumer.group import ConsumerGroup, subscribed_topic_names
 from broker.coordinators.groups.consumer.records import (
     CurrentAssignment,
     RegexRecord,
-    StoredRegex,
-    StoredSubscriber,
+    ResolvedRegex,
+    StoredMemberMetadata,
 )
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import pregroup_by_topic, yield_before_join_or_leave
@@ -37,15 +37,15 @@ from broker.coordinators.groups.modern.records import (
     RECORD_BYTES_PER_PARTITION,
     RECORD_BYTES_PER_TOPIC,
     MemberState,
-    StoredEpoch,
+    StoredGroupEpoch,
     TopicPartitions,
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Turn
-from controller.decisions.expressions import compile_expression
+from broker.coordinators.runtime.machine import DecisionEffects
+from controller.decisions.expressions import compile_regex
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import paced, paced_sorted
+from storage.process.slicing import paced, sorted_with_pauses
 
 REGEX_LENGTH_MAX: Final = 4_096
 
@@ -57,7 +57,7 @@ class MemberUpdate:
     member_id: str
     former_id: str | None
     """The former id of a static member that has returned under a new one."""
-    subscriber: StoredSubscriber
+    subscriber: StoredMemberMetadata
     owned: TopicPartitions | None
     """The partitions that the member reports to use, or None if it reported none."""
     may_describe: Callable[[str], bool] | None = None
@@ -71,7 +71,7 @@ def apply_member_update(
     group: ConsumerGroup,
     step: MemberUpdate,
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
 ) -> CurrentAssignment:
     """Append the records for a member's request, and return the member's next state.
@@ -99,7 +99,7 @@ def apply_member_update(
         renamed_targets[member_id] = renamed_targets.pop(stored_id, frozenset())
         targets = renamed_targets
         records += group.member_tombstones([stored_id])
-        records.append(group.target_record(member_id, renamed_targets[member_id]))
+        records.append(group.target_assignment_record(member_id, renamed_targets[member_id]))
     if former_subscriber != step.subscriber or is_replaced:
         _check_subscription_size(step.subscriber, settings)
         records.append(group.member_record(member_id, step.subscriber))
@@ -134,7 +134,7 @@ def apply_member_update(
         metadata_hash = _metadata_hash(members, regexes, view)
         if is_changed or (metadata_hash != group.stored.metadata_hash and epoch == target_epoch):
             epoch += 1
-        if (stored := StoredEpoch(epoch, metadata_hash)) != group.stored:
+        if (stored := StoredGroupEpoch(epoch, metadata_hash)) != group.stored:
             records.append(group.epoch_record(stored))
         if refreshes_regexes or not regexes:
             view_version = view.version
@@ -145,8 +145,10 @@ def apply_member_update(
             targets = assign(assignor, members, regexes, former_targets, view)
             for other_id, target in targets.items():
                 if target != former_targets.get(other_id):
-                    _check_target_size(target, settings)
-                    records.append(group.target_record(other_id, pregroup_by_topic(target)))
+                    _check_target_assignment_size(target, settings)
+                    records.append(
+                        group.target_assignment_record(other_id, pregroup_by_topic(target))
+                    )
             records.append(group.target_epoch_record(epoch))
             group.delay_next_assignment(targets, settings.consumer_assignment_interval_ms)
     target = targets.get(member_id, NO_PARTITIONS)
@@ -160,14 +162,14 @@ def apply_member_update(
             pregroup_by_topic(next_state.assigned),
             pregroup_by_topic(next_state.pending_revocation),
         )
-        records.append(group.current_record(member_id, next_state))
+        records.append(group.current_assignment_record(member_id, next_state))
     turn.records += records
     group.view_version, group.regexes_due_ms = view_version, regexes_due_ms
     return next_state
 
 
 def refresh_topic_metadata(
-    group: ConsumerGroup, view: TopicsView, turn: Turn[Record], settings: GroupSettings
+    group: ConsumerGroup, view: TopicsView, turn: DecisionEffects[Record], settings: GroupSettings
 ) -> int:
     """Return the group's epoch. A change of the subscribed topics starts a new one."""
     if view.version == group.view_version:
@@ -180,7 +182,7 @@ def refresh_topic_metadata(
     epoch = group.group_epoch
     if metadata_hash != group.stored.metadata_hash:
         epoch += 1
-        records.append(group.epoch_record(StoredEpoch(epoch, metadata_hash)))
+        records.append(group.epoch_record(StoredGroupEpoch(epoch, metadata_hash)))
     turn.records += records
     if not regexes:
         group.view_version = view.version
@@ -189,14 +191,14 @@ def refresh_topic_metadata(
 
 def _resolve_regexes(
     group: ConsumerGroup,
-    members: Mapping[str, StoredSubscriber],
+    members: Mapping[str, StoredMemberMetadata],
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     settings: GroupSettings,
     records: list[Record],
     may_describe: Callable[[str], bool] | None,
     frozen_regexes: Container[str],
-) -> Mapping[str, StoredRegex]:
+) -> Mapping[str, ResolvedRegex]:
     """Return the topics that match each expression in use, and append a record for each change.
 
     The expressions in `frozen_regexes` keep their topics. The others match only topics that the
@@ -205,7 +207,7 @@ def _resolve_regexes(
     used = {member.regex for member in members.values() if member.regex}
     if not used and not group.regexes:
         return group.regexes
-    regexes: dict[str, StoredRegex] = {}
+    regexes: dict[str, ResolvedRegex] = {}
     for regex in sorted(used):
         stored_regex = group.regexes.get(regex)
         if stored_regex is not None and regex in frozen_regexes:
@@ -220,22 +222,24 @@ def _resolve_regexes(
                 ErrorCode.INVALID_REGULAR_EXPRESSION,
                 f"the expression matches {len(topics)} topics, more than a record holds",
             )
-        regexes[regex] = StoredRegex(topics, view.version, turn.moment.timestamp_ms)
+        regexes[regex] = ResolvedRegex(topics, view.version, turn.moment.timestamp_ms)
         records.append(RegexRecord(group.group_id, regex, regexes[regex]))
     records += [RegexRecord(group.group_id, regex, None) for regex in group.regexes.keys() - used]
     return regexes
 
 
 def _metadata_hash(
-    members: Mapping[str, StoredSubscriber], regexes: Mapping[str, StoredRegex], view: TopicsView
+    members: Mapping[str, StoredMemberMetadata],
+    regexes: Mapping[str, ResolvedRegex],
+    view: TopicsView,
 ) -> int:
     """Hash the ids and partition counts of all subscribed topics. The result is never 0."""
-    names = paced_sorted(subscribed_names(members, regexes))
+    names = sorted_with_pauses(subscribed_topic_names(members, regexes))
     text = ", ".join(repr((name, view.topics[name])) for name in names if name in view.topics)
     return crc32(f"[{text}]".encode()) + 1
 
 
-def _check_subscription_size(subscriber: StoredSubscriber, settings: GroupSettings) -> None:
+def _check_subscription_size(subscriber: StoredMemberMetadata, settings: GroupSettings) -> None:
     size = sum(len(topic) + 2 for topic in subscriber.topics)
     if subscriber.classic is not None:
         size += sum(len(name) + len(data) for name, data in subscriber.classic.protocols)
@@ -245,7 +249,7 @@ def _check_subscription_size(subscriber: StoredSubscriber, settings: GroupSettin
         )
 
 
-def _check_target_size(target: TopicPartitions, settings: GroupSettings) -> None:
+def _check_target_assignment_size(target: TopicPartitions, settings: GroupSettings) -> None:
     """Raise INVALID_REQUEST if twice the target's size does not fit in a record.
 
     A member's record contains both its assigned partitions and those that it must still revoke.
@@ -276,13 +280,13 @@ def matching_topics(regex: str, names: Iterable[str]) -> tuple[str, ...]:
     look-around. An expression must match the whole name. `.*` includes internal topics.
     """
     pattern = _compile(regex)
-    return tuple(paced_sorted(n for n in paced(names) if pattern.fullmatch(n)))
+    return tuple(sorted_with_pauses(n for n in paced(names) if pattern.fullmatch(n)))
 
 
 @lru_cache(maxsize=256)
 def _compile(regex: str) -> Any:
     try:
-        return compile_expression(regex)
+        return compile_regex(regex)
     except ValueError as error:
         raise ProtocolError(
             ErrorCode.INVALID_REGULAR_EXPRESSION, f"{regex!r} is not an RE2 expression: {error}"

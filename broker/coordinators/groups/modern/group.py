@@ -1,4 +1,4 @@
-"""The state that consumer, share and streams groups have in common (Kafka's ModernGroup).
+"""The state that consumer, share and streams groups have in common (Kafka's ServerAssignedGroup).
 
 A *kind* is one of these group types. A member's *target* is the set of partitions or tasks that the
 assignor chose for it. Fields marked "Not in the log" exist only in memory, and are lost when the
@@ -18,10 +18,10 @@ from typing import ClassVar, Final, Generic, TypeVar
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.modern.records import (
     CurrentAssignmentRecord,
-    EpochRecord,
+    GroupEpochRecord,
     MemberRecord,
     ModernRecord,
-    StoredEpoch,
+    StoredGroupEpoch,
     TargetAssignmentRecord,
     TargetEpochRecord,
     TopicPartitions,
@@ -33,8 +33,8 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 
 FIRST_GROUP_EPOCH: Final = 1
 """A new group has this epoch before any member joins, as in Kafka. Its first member gets 2."""
-JOIN_EPOCH: Final = 0
-LEAVE_EPOCH: Final = -1
+JOIN_MEMBER_EPOCH: Final = 0
+LEAVE_MEMBER_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
 SMALL_GROUP_SIZE_MAX: Final = 500
@@ -44,7 +44,7 @@ MEMBER_WEIGHT_IN_PARTITIONS: Final = 10
 The size is the number of assigned partitions plus this amount per member. Up to
 `SMALL_GROUP_SIZE_MAX`, an assignment takes only a few milliseconds, so it is never delayed.
 """
-QUOTED_LENGTH_MAX: Final = 255
+ERROR_QUOTE_CHARACTERS_MAX: Final = 255
 """The most characters of a client's string that an error message quotes."""
 _UNGROUPED_PARTITIONS_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
@@ -52,7 +52,7 @@ CurrentT = TypeVar("CurrentT")
 _ValueT = TypeVar("_ValueT")
 
 
-class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
+class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     """A group whose members only send heartbeats, and whose coordinator assigns the work.
 
     A change of members or topics starts a new group epoch. The assignor then computes a target for
@@ -77,7 +77,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         "unconfirmed",
     )
 
-    NO_EPOCH: ClassVar[StoredEpoch] = StoredEpoch()
+    NO_EPOCH: ClassVar[StoredGroupEpoch] = StoredGroupEpoch()
     NEW_MEMBER: CurrentT
     """The current assignment of a member that has no record of it yet."""
     members: dict[str, MemberT]
@@ -116,40 +116,40 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Return a member's current assignment, with its epoch."""
         return self.current_assignments.get(member_id, self.NEW_MEMBER)
 
-    def unknown_member(self, member_id: str) -> ProtocolError:
+    def unknown_member_error(self, member_id: str) -> ProtocolError:
         """Return UNKNOWN_MEMBER_ID in Kafka's words."""
         return ProtocolError(
             ErrorCode.UNKNOWN_MEMBER_ID,
-            f"Member {member_id[:QUOTED_LENGTH_MAX]} is not a member of group "
-            f"{self.group_id[:QUOTED_LENGTH_MAX]}.",
+            f"Member {member_id[:ERROR_QUOTE_CHARACTERS_MAX]} is not a member of group "
+            f"{self.group_id[:ERROR_QUOTE_CHARACTERS_MAX]}.",
         )
 
     # ---- the log
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         match record:
-            case EpochRecord():
+            case GroupEpochRecord():
                 self.stored = record.value or self.NO_EPOCH
             case TargetEpochRecord():
                 self.assignment_epoch = record.value or 0
             case MemberRecord():
-                put_or_delete(self.members, record.member_id, record.value)
+                put_or_delete_if_none(self.members, record.member_id, record.value)
                 if record.value is None:
                     self.forget(record.member_id)
             case TargetAssignmentRecord():
-                put_or_delete(self.targets, record.member_id, record.value)
+                put_or_delete_if_none(self.targets, record.member_id, record.value)
             case CurrentAssignmentRecord():
-                put_or_delete(self.current_assignments, record.member_id, record.value)
+                put_or_delete_if_none(self.current_assignments, record.member_id, record.value)
 
     @property
     def is_gone(self) -> bool:
         has_members = self.members or self.targets or self.current_assignments
         return not (self.stored.group_epoch or self.assignment_epoch or has_members)
 
-    def epoch_record(self, stored: StoredEpoch | None) -> EpochRecord:
-        return EpochRecord(self.group_id, stored, self.kind)
+    def epoch_record(self, stored: StoredGroupEpoch | None) -> GroupEpochRecord:
+        return GroupEpochRecord(self.group_id, stored, self.kind)
 
-    def next_epoch_record(self) -> EpochRecord:
+    def next_epoch_record(self) -> GroupEpochRecord:
         return self.epoch_record(replace(self.stored, group_epoch=self.group_epoch + 1))
 
     def target_epoch_record(self, group_epoch: int | None) -> TargetEpochRecord:
@@ -158,17 +158,23 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     def member_record(self, member_id: str, member: MemberT | None) -> MemberRecord:
         return MemberRecord(self.group_id, member_id, member, self.kind)
 
-    def target_record(
+    def target_assignment_record(
         self, member_id: str, target: frozenset[UnitT] | None
     ) -> TargetAssignmentRecord:
         return TargetAssignmentRecord(self.group_id, member_id, target, self.kind)
 
-    def current_record(self, member_id: str, current: CurrentT | None) -> CurrentAssignmentRecord:
+    def current_assignment_record(
+        self, member_id: str, current: CurrentT | None
+    ) -> CurrentAssignmentRecord:
         return CurrentAssignmentRecord(self.group_id, member_id, current, self.kind)
 
     def member_tombstones(self, member_ids: Iterable[str]) -> list[ModernRecord]:
         """Return tombstones for all records of these members."""
-        records = (self.current_record, self.target_record, self.member_record)
+        records = (
+            self.current_assignment_record,
+            self.target_assignment_record,
+            self.member_record,
+        )
         return [record(member_id, None) for member_id in paced(member_ids) for record in records]
 
     @abstractmethod
@@ -236,7 +242,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             if member_id not in spared:
                 self.sessions[member_id] -= by_ms
 
-    def expire_unknown_members(self, now_ms: int) -> None:
+    def expire_orphaned_assignments(self, now_ms: int) -> None:
         """After a load, make assignments without a member due for removal.
 
         If a damaged batch of the log was skipped, a member's record may be lost while its
@@ -278,7 +284,7 @@ def pregroup_by_topic(partitions: TopicPartitions) -> TopicPartitions:
     return prepared
 
 
-def put_or_delete(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:
+def put_or_delete_if_none(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:
     """Apply the value of a record, which is None for a tombstone."""
     if value is None:
         values.pop(key, None)

@@ -13,7 +13,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any, ClassVar, Final, Protocol, TypeVar
 
-from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH, ModernGroup
+from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH, ServerAssignedGroup
 from broker.coordinators.groups.modern.records import MemberAssignment, MemberState, UnitT
 from broker.coordinators.groups.requests import CommitRequest
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -36,12 +36,12 @@ MemberT = TypeVar("MemberT", bound=_Member)
 ProgressT = TypeVar("ProgressT", bound=MemberAssignment[Any])
 
 
-class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
+class ReconcilingGroup(ServerAssignedGroup[MemberT, UnitT, ProgressT]):
     """A consumer group or a streams group. Its members may be static, and commit offsets."""
 
     __slots__ = ()
 
-    MEMBERS_DESCRIPTION: ClassVar[str]
+    MEMBERS_TEXT_FOR_ERRORS: ClassVar[str]
     """What error messages call the members."""
 
     @property
@@ -59,7 +59,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         """
         return max(FAST_HEARTBEAT_INTERVAL_MS_MIN, len(self.members) * FAST_HEARTBEAT_MS_PER_MEMBER)
 
-    def static_member(self, instance_id: str) -> str | None:
+    def static_member_id(self, instance_id: str) -> str | None:
         """Return the id of the member with this instance id, or None."""
         return next(
             (m for m, member in self.members.items() if member.instance_id == instance_id), None
@@ -68,13 +68,13 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
     def check_member(self, member_id: str, instance_id: str | None = None) -> None:
         """Raise UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID unless the member is in the group."""
         if instance_id is not None:
-            known_id = self.static_member(instance_id)
+            known_id = self.static_member_id(instance_id)
             if known_id is None:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "no member has this instance id")
             if known_id != member_id:
                 raise ProtocolError(ErrorCode.FENCED_INSTANCE_ID)
         if member_id not in self.members:
-            raise self.unknown_member(member_id)
+            raise self.unknown_member_error(member_id)
 
     # ---- offsets
 
@@ -83,14 +83,14 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
     ) -> None:
         if request.generation < 0 and not self.members:
             return
-        if is_transactional and request.is_anonymous:
+        if is_transactional and request.has_no_member_identity:
             return
         self.check_member(request.member_id)
         # `is_old` means that the request's version predates the consumer protocol.
         if request.is_old and not is_transactional and not self._is_classic(request.member_id):
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION,
-                f"{self.MEMBERS_DESCRIPTION} must commit with OffsetCommit version 9 or later",
+                f"{self.MEMBERS_TEXT_FOR_ERRORS} must commit with OffsetCommit version 9 or later",
             )
         member_epoch = self.current(request.member_id).member_epoch
         # In these groups, the request's generation field carries the member epoch.
@@ -123,7 +123,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         return ProtocolError(code, f"the member is in epoch {self.current(member_id).member_epoch}")
 
 
-def check_epoch(
+def check_member_epoch(
     current: MemberAssignment[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
 ) -> None:
     """Raise FENCED_MEMBER_EPOCH unless the heartbeat has the member's current epoch.

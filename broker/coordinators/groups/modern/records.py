@@ -42,7 +42,7 @@ class MemberState(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class StoredEpoch:
+class StoredGroupEpoch:
     group_epoch: int = 0
     metadata_hash: int = 0
     """The hash of the subscribed topics when the epoch began."""
@@ -75,9 +75,9 @@ class ModernRecord(GroupStateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class EpochRecord(ModernRecord):
+class GroupEpochRecord(ModernRecord):
     group_id: str
-    value: StoredEpoch | None
+    value: StoredGroupEpoch | None
     kind: str
 
 
@@ -116,7 +116,7 @@ class CurrentAssignmentRecord(_MemberKeyedRecord):
     __slots__ = ()
 
 
-class Schema(NamedTuple):
+class RecordSchema(NamedTuple):
     """Kafka's messages for one type of records, and the conversions of its value."""
 
     record_type: Any
@@ -126,13 +126,13 @@ class Schema(NamedTuple):
     from_message: Callable[[Any], Any]
 
 
-class Schemas:
+class GroupRecordCodec:
     """Encodes and decodes the records of one kind of group; implements `RecordFormat`.
 
     `schemas` maps the record type at the start of a key to its schema.
     """
 
-    def __init__(self, kind: str, schemas: Mapping[int, Schema]) -> None:
+    def __init__(self, kind: str, schemas: Mapping[int, RecordSchema]) -> None:
         self._kind = kind
         self._schemas = schemas
         self._versions = {schema.record_type: version for version, schema in schemas.items()}

@@ -22,8 +22,8 @@ from typing import Final
 
 from broker.coordinators.groups.streams.standbys import place_standbys
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
-    STANDBY,
+    ACTIVE_ROLE,
+    STANDBY_ROLE,
     Task,
     TaskOffsets,
     Tasks,
@@ -58,7 +58,7 @@ def assign(
     holders: defaultdict[Task, list[str]] = defaultdict(list)
     for member in sorted(processes.keys() & former.keys()):
         for task, role in paced(former[member]):
-            if role == ACTIVE:
+            if role == ACTIVE_ROLE:
                 owners[task] = member
             else:
                 holders[task].append(member)
@@ -73,18 +73,18 @@ def assign(
         for task in sorted(tasks, key=lambda task: task[1]):
             if task in owners:
                 capacity.offer(task, owners[task])
-        _place_near_state(capacity, tasks, holders, processes, offsets)
+        _assign_to_state_holders(capacity, tasks, holders, processes, offsets)
         capacity.fill(tasks)
         active |= capacity.placed
     targets: dict[str, list[TaskWithRole]] = {member: [] for member in processes}
     for task, member in active.items():
-        targets[member].append((task, ACTIVE))
+        targets[member].append((task, ACTIVE_ROLE))
     placed = {task: [active[task]] for task in stateful}
     # A domain is a set of members that may fail together: first a zone, then a process.
     for domains in ({member: zones[process] for member, process in processes.items()}, processes):
         for task, member in place_standbys(placed, standby_replicas, holders, domains, loads):
             placed[task].append(member)
-            targets[member].append((task, STANDBY))
+            targets[member].append((task, STANDBY_ROLE))
     return {member: frozenset(copies) for member, copies in targets.items()}
 
 
@@ -94,7 +94,7 @@ def _interleave_by_process(threads: Mapping[str, list[str]]) -> list[str]:
     return sorted(ranks, key=ranks.__getitem__)
 
 
-def _place_near_state(
+def _assign_to_state_holders(
     capacity: _ActiveTaskCapacity,
     tasks: Sequence[Task],
     holders: Mapping[Task, list[str]],
@@ -110,13 +110,13 @@ def _place_near_state(
     for task, member in copies:
         capacity.offer(task, member)
     for task, member in copies:
-        capacity.offer_to_process(task, processes[member])
+        capacity.try_assign_to_process(task, processes[member])
     unplaced = {task for task in moving if task not in capacity.placed}
     by_newest_state = [
         (-sums[t], t, process) for process, sums in offsets.items() for t in sums.keys() & unplaced
     ]
     for _, task, process in sorted(by_newest_state):
-        capacity.offer_to_process(task, process)
+        capacity.try_assign_to_process(task, process)
 
 
 class _ActiveTaskCapacity:
@@ -161,17 +161,17 @@ class _ActiveTaskCapacity:
         self.placed[task] = member
         return True
 
-    def offer_to_process(self, task: Task, process: str) -> None:
+    def try_assign_to_process(self, task: Task, process: str) -> None:
         """Place the task on any member of `process` that has capacity."""
-        self._offer_round_robin(task, self._open[process])
+        self._try_assign_round_robin(task, self._open[process])
 
     def fill(self, tasks: Sequence[Task]) -> None:
         """Place all remaining tasks."""
         members = deque(sorted(self._loads, key=self._loads.__getitem__))
         for task in tasks:
-            self._offer_round_robin(task, members)
+            self._try_assign_round_robin(task, members)
 
-    def _offer_round_robin(self, task: Task, members: deque[str]) -> None:
+    def _try_assign_round_robin(self, task: Task, members: deque[str]) -> None:
         while members and task not in self.placed:
             member = members.popleft()
             if self.offer(task, member):

@@ -24,7 +24,7 @@ from zlib import crc32
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.streams.topology import (
     TASKS_MAX,
-    ManagedTopic,
+    StreamsInternalTopic,
     Subtopology,
     Topology,
 )
@@ -59,7 +59,7 @@ def abbreviated_list(names: Iterable[str]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Configuration:
+class ConfiguredTopology:
     """The result of fitting a topology to the cluster's topics at one moment."""
 
     metadata_hash: int
@@ -69,7 +69,7 @@ class Configuration:
     partition_counts: Mapping[str, int] = field(default_factory=dict)
     task_counts: Mapping[str, int] = field(default_factory=dict)
     """The number of tasks of each subtopology. It is empty if there is a problem."""
-    missing: tuple[ManagedTopic, ...] = ()
+    missing: tuple[StreamsInternalTopic, ...] = ()
     """The topics to create, with their numbers of partitions."""
 
 
@@ -77,7 +77,7 @@ class _WrongPartitionCount(Exception):
     """A topic has a wrong partition count. The text is the detail of the status."""
 
 
-def configure(topology: Topology, view: TopicsView) -> Configuration:
+def configure_topology(topology: Topology, view: TopicsView) -> ConfiguredTopology:
     """Fit a topology to the topics in `view`. It must have passed the checks of validation.py."""
     existing_topics = {name: view.topics[name] for name in topology.topics if name in view.topics}
     metadata_hash = crc32(repr(existing_topics).encode())
@@ -85,11 +85,13 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
     parts = topology.subtopologies
     if absent := [name for part in parts for name in part.sources if name not in existing]:
         detail = f"Source topics {abbreviated_list(absent)} are missing."
-        return Configuration(metadata_hash, (Status.MISSING_SOURCE_TOPICS, detail))
+        return ConfiguredTopology(metadata_hash, (Status.MISSING_SOURCE_TOPICS, detail))
     try:
         counts, task_counts = _partition_and_task_counts(topology, existing)
     except _WrongPartitionCount as error:
-        return Configuration(metadata_hash, (Status.INCORRECTLY_PARTITIONED_TOPICS, str(error)))
+        return ConfiguredTopology(
+            metadata_hash, (Status.INCORRECTLY_PARTITIONED_TOPICS, str(error))
+        )
     missing = {
         topic.name: replace(topic, partition_count=counts[topic.name])
         for part in parts
@@ -101,8 +103,8 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
             Status.MISSING_INTERNAL_TOPICS,
             f"Internal topics are missing: {abbreviated_list(missing)}",
         )
-        return Configuration(metadata_hash, problem, counts, missing=tuple(missing.values()))
-    return Configuration(metadata_hash, None, counts, task_counts)
+        return ConfiguredTopology(metadata_hash, problem, counts, missing=tuple(missing.values()))
+    return ConfiguredTopology(metadata_hash, None, counts, task_counts)
 
 
 def _partition_and_task_counts(
@@ -110,10 +112,12 @@ def _partition_and_task_counts(
 ) -> tuple[dict[str, int], dict[str, int]]:
     """Return the number of partitions of each topic, and of tasks of each subtopology."""
     parts = topology.subtopologies
-    counts = repartition_counts(topology, {n: existing[n] for part in parts for n in part.sources})
+    counts = repartition_partition_counts(
+        topology, {n: existing[n] for part in parts for n in part.sources}
+    )
     task_counts = {}
     for part in parts:
-        _copartition(part, counts, existing)
+        _enforce_copartitioning(part, counts, existing)
         task_counts[part.subtopology_id] = tasks = max(counts[name] for name in part.inputs)
         for topic in part.changelogs:
             counts.setdefault(topic.name, tasks)  # the source of a table may be its changelog
@@ -130,7 +134,7 @@ def _partition_and_task_counts(
     return counts, task_counts
 
 
-def repartition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[str, int]:
+def repartition_partition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[str, int]:
     """Return the numbers of partitions of `sources`, and of the repartition topics that follow.
 
     Counts are propagated downstream, starting with the largest. The first count that reaches a
@@ -155,7 +159,9 @@ def repartition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[s
     return counts
 
 
-def _copartition(part: Subtopology, counts: dict[str, int], existing: Mapping[str, int]) -> None:
+def _enforce_copartitioning(
+    part: Subtopology, counts: dict[str, int], existing: Mapping[str, int]
+) -> None:
     """Apply step 3 to one subtopology, and update `counts`.
 
     Raises _WrongPartitionCount if the counts disagree.

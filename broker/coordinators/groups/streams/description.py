@@ -10,11 +10,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from broker.coordinators.groups.modern.group import JOIN_EPOCH
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH
 from broker.coordinators.groups.modern.records import ModernRecord
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import DescriptionRecord
-from broker.coordinators.groups.streams.requests import StoreDescription, StreamsHeartbeat
+from broker.coordinators.groups.streams.requests import StoreTopologyDescription, StreamsHeartbeat
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.streams_group_topology_description_update_request import (
     StreamsGroupTopologyDescriptionUpdateRequest,
@@ -27,7 +27,7 @@ DESCRIPTION_NAMES_MAX: Final = 20_000
 DESCRIPTION_REQUEST_INTERVAL_MS: Final = 30_000
 
 
-def pack(description: TopologyDescription) -> bytes | None:
+def pack_description(description: TopologyDescription) -> bytes | None:
     """Return the bytes to store, or None if the description is too large."""
     nodes = [node for part in description.subtopologies for node in part.nodes]
     nodes += [
@@ -40,7 +40,7 @@ def pack(description: TopologyDescription) -> bytes | None:
     return data if len(data) <= DESCRIPTION_BYTES_MAX else None
 
 
-def unpack(data: bytes) -> TopologyDescription:
+def unpack_description(data: bytes) -> TopologyDescription:
     return StreamsGroupTopologyDescriptionUpdateRequest.decode(data, 0).topology_description
 
 
@@ -54,17 +54,19 @@ def should_request_description(group: StreamsGroup, request: StreamsHeartbeat, n
     topology_epoch, stored = group.topology.topology_epoch, group.stored
     handled_epochs = (stored.described_topology_epoch, stored.oversized_description_topology_epoch)
     if (
-        not request.can_describe
-        or now_ms < group.transient.next_description_ms
+        not request.can_send_topology_description
+        or now_ms < group.transient.next_description_request_ms
         or group.members[request.member_id].topology_epoch != topology_epoch
-        or (topology_epoch in handled_epochs and request.member_epoch != JOIN_EPOCH)
+        or (topology_epoch in handled_epochs and request.member_epoch != JOIN_MEMBER_EPOCH)
     ):
         return False
-    group.transient.next_description_ms = now_ms + DESCRIPTION_REQUEST_INTERVAL_MS
+    group.transient.next_description_request_ms = now_ms + DESCRIPTION_REQUEST_INTERVAL_MS
     return True
 
 
-def description_records(group: StreamsGroup, request: StoreDescription) -> list[ModernRecord]:
+def description_records(
+    group: StreamsGroup, request: StoreTopologyDescription
+) -> list[ModernRecord]:
     """Return the records that store a description, or that mark it as rejected for its size.
 
     Raises UNKNOWN_MEMBER_ID or INVALID_REQUEST.

@@ -14,19 +14,19 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import NamedTuple
 
-from broker.coordinators.groups.streams.configuration import Configuration
+from broker.coordinators.groups.streams.configuration import ConfiguredTopology
 from broker.coordinators.groups.streams.records import (
-    NEW_MEMBER,
+    NEW_MEMBER_TASKS,
     CurrentTasks,
     Endpoint,
     StoredMember,
 )
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
-    STANDBY,
+    ACTIVE_ROLE,
+    STANDBY_ROLE,
     Tasks,
     Topology,
-    by_subtopology,
+    task_ids_by_subtopology,
 )
 from ottla.core.configs.config_spec import INT_MAX
 from storage.process.slicing import paced
@@ -40,7 +40,7 @@ class MemberEndpointPartitions(NamedTuple):
     standby: list[tuple[str, list[int]]]
 
 
-class Endpoints:
+class EndpointPartitionTable:
     """The table of one group. A row is computed again only if its member or the topics change."""
 
     __slots__ = ("_cached_rows", "_configuration", "endpoint_epoch", "rows")
@@ -53,7 +53,7 @@ class Endpoints:
             tuple[Endpoint, Tasks, int], tuple[MemberEndpointPartitions, int]
         ] = {}
         # The rows are current for this configuration.
-        self._configuration: Configuration | None = None
+        self._configuration: ConfiguredTopology | None = None
 
     def invalidate(self) -> None:
         """Mark the rows as outdated, because the members or their tasks may have changed."""
@@ -64,12 +64,16 @@ class Endpoints:
         members: Mapping[str, StoredMember],
         currents: Mapping[str, CurrentTasks],
         topology: Topology,
-        configuration: Configuration,
+        configuration: ConfiguredTopology,
     ) -> None:
         if configuration is self._configuration:
             return
         keys = [
-            (member.endpoint, currents.get(m, NEW_MEMBER).assigned, configuration.metadata_hash)
+            (
+                member.endpoint,
+                currents.get(m, NEW_MEMBER_TASKS).assigned,
+                configuration.metadata_hash,
+            )
             for m, member in members.items()
             if member.endpoint is not None
         ]
@@ -85,19 +89,19 @@ class Endpoints:
 
 
 def _build_endpoint_partitions(
-    endpoint: Endpoint, tasks: Tasks, topology: Topology, configuration: Configuration
+    endpoint: Endpoint, tasks: Tasks, topology: Topology, configuration: ConfiguredTopology
 ) -> tuple[MemberEndpointPartitions, int]:
     """Return a row and its hash."""
 
     def partitions(role: bool) -> list[tuple[str, list[int]]]:
         # An input may have fewer partitions than its subtopology has tasks.
         inputs: list[tuple[str, list[int]]] = []
-        for subtopology_id, indexes in by_subtopology(tasks, role):
+        for subtopology_id, indexes in task_ids_by_subtopology(tasks, role):
             for topic in topology.by_id[subtopology_id].inputs:
                 partition_count = configuration.partition_counts.get(topic, 0)
                 if count := bisect_left(indexes, partition_count):
                     inputs.append((topic, indexes[:count]))
         return inputs
 
-    row = MemberEndpointPartitions(endpoint, partitions(ACTIVE), partitions(STANDBY))
+    row = MemberEndpointPartitions(endpoint, partitions(ACTIVE_ROLE), partitions(STANDBY_ROLE))
     return row, int.from_bytes(blake2b(repr(row).encode(), digest_size=8).digest())

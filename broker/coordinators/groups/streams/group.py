@@ -18,11 +18,10 @@ from broker.coordinators.groups.modern.records import (
     ModernRecord,
 )
 from broker.coordinators.groups.requests import CommitRequest
-from broker.coordinators.groups.streams.configuration import Configuration, configure
-from broker.coordinators.groups.streams.endpoints import Endpoints
+from broker.coordinators.groups.streams.configuration import ConfiguredTopology, configure_topology
+from broker.coordinators.groups.streams.endpoints import EndpointPartitionTable
 from broker.coordinators.groups.streams.records import (
-    NEW_MEMBER,
-    STREAMS,
+    STREAMS_GROUP_TYPE,
     CurrentTasks,
     DescriptionRecord,
     StoredGroup,
@@ -54,26 +53,26 @@ class TransientState:
 
     task_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
     task_end_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
-    first_assignment_ms: int = 0
+    initial_delay_end_ms: int = 0
     """The end of the initial rebalance delay."""
     next_assignment_ms: int = 0
-    next_description_ms: int = 0
+    next_description_request_ms: int = 0
     """The earliest time at which a member is asked again for the topology's description."""
     shutdown_requester: str | None = None
     """The member that asked all instances to stop."""
-    cached_configuration: tuple[Topology, int, Configuration] | None = None
+    cached_configuration: tuple[Topology, int, ConfiguredTopology] | None = None
     """The last configuration, with the topology and the version of the topics that it is for."""
-    endpoints: Endpoints = field(default_factory=Endpoints)
+    endpoints: EndpointPartitionTable = field(default_factory=EndpointPartitionTable)
 
 
 class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
     __slots__ = ("description", "topology", "transient")
 
-    kind = STREAMS
-    protocol_type = STREAMS
+    kind = STREAMS_GROUP_TYPE
+    protocol_type = STREAMS_GROUP_TYPE
     NO_EPOCH = StoredGroup()
     NEW_MEMBER = NEW_MEMBER
-    MEMBERS_DESCRIPTION = "members of a streams group"
+    MEMBERS_TEXT_FOR_ERRORS = "members of a streams group"
     stored: StoredGroup
 
     def __init__(self, group_id: str) -> None:
@@ -128,11 +127,11 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
             return StreamsGroupState.ASSIGNING
         return StreamsGroupState.STABLE if self.is_reconciled else StreamsGroupState.RECONCILING
 
-    def configuration(self, view: TopicsView) -> Configuration:
+    def configuration(self, view: TopicsView) -> ConfiguredTopology:
         """Return the partition and task counts for the topics in `view`. The result is cached."""
         cached = self.transient.cached_configuration
         if cached is None or cached[0] is not self.topology or cached[1] != view.version:
-            cached = self.topology, view.version, configure(self.topology, view)
+            cached = self.topology, view.version, configure_topology(self.topology, view)
             self.transient.cached_configuration = cached
         return cached[2]
 
@@ -149,7 +148,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
         parts = self.topology.by_id
         return [
             (name, index)
-            for subtopology_id, index in self.current(member_id).active_since
+            for subtopology_id, index in self.current(member_id).epoch_by_active_task
             if subtopology_id in parts
             for name in parts[subtopology_id].inputs
         ]
@@ -161,7 +160,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
         """Whether the member has run the tasks of all committed partitions since the epoch in its
         request.
         """
-        active_since = self.current(request.member_id).active_since
+        active_since = self.current(request.member_id).epoch_by_active_task
         for offset in request.offsets:
             reader = self.topology.readers.get(offset.topic)
             if reader is None:

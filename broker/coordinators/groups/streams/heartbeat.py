@@ -21,18 +21,25 @@ from dataclasses import replace
 
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
-    JOIN_EPOCH,
-    QUOTED_LENGTH_MAX,
+    ERROR_QUOTE_CHARACTERS_MAX,
+    JOIN_MEMBER_EPOCH,
     yield_before_join_or_leave,
 )
 from broker.coordinators.groups.modern.records import MemberState, ModernRecord
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.groups.streams import membership
 from broker.coordinators.groups.streams.assignor import assign
-from broker.coordinators.groups.streams.configuration import Configuration, Status, abbreviated_list
+from broker.coordinators.groups.streams.configuration import (
+    ConfiguredTopology,
+    Status,
+    abbreviated_list,
+)
 from broker.coordinators.groups.streams.description import should_request_description
 from broker.coordinators.groups.streams.group import NO_TOPOLOGY, StreamsGroup, TransientState
-from broker.coordinators.groups.streams.reconciliation import apply_missed_promotions, next_tasks
+from broker.coordinators.groups.streams.reconciliation import (
+    apply_missed_promotions,
+    reconcile_member_tasks,
+)
 from broker.coordinators.groups.streams.records import (
     DescriptionRecord,
     StoredGroup,
@@ -41,7 +48,7 @@ from broker.coordinators.groups.streams.records import (
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat, StreamsHeartbeatResult
 from broker.coordinators.groups.streams.topology import Task, Topology
 from broker.coordinators.groups.streams_settings import StreamsGroupSettings
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.configs.config_spec import shown
 
 
@@ -49,7 +56,7 @@ def decide_heartbeat(
     group: StreamsGroup,
     request: StreamsHeartbeat,
     view: TopicsView,
-    turn: Turn[Record],
+    turn: DecisionEffects[Record],
     rules: StreamsGroupSettings,
 ) -> StreamsHeartbeatResult:
     """Respond to the heartbeat of a member that joins or stays.
@@ -59,7 +66,7 @@ def decide_heartbeat(
     now_ms = turn.moment.now_ms
     # `known_id` becomes the former id if a static member returns under a new one.
     member_id = known_id = request.member_id
-    is_joining = request.member_epoch == JOIN_EPOCH
+    is_joining = request.member_epoch == JOIN_MEMBER_EPOCH
     if is_joining:
         known_id = membership.check_joining_member(group, request, rules.max_size)
         yield_before_join_or_leave()
@@ -67,14 +74,14 @@ def decide_heartbeat(
         membership.check_existing_member(group, request)
     if request.topology is not None and not group.members:
         due_ms = now_ms + rules.initial_rebalance_delay_ms
-        group.transient = TransientState(first_assignment_ms=due_ms, next_assignment_ms=due_ms)
-        group = _append_and_replay(group, topology_records(group, request.topology), turn)
+        group.transient = TransientState(initial_delay_end_ms=due_ms, next_assignment_ms=due_ms)
+        group = _append_and_replay(group, initial_topology_records(group, request.topology), turn)
 
     configuration = group.configuration(view)
     before = group.members.get(known_id)
     member = membership.updated_member(before, request)
     is_new = before is None or (before.process_id, before.tags) != (member.process_id, member.tags)
-    records = epoch_records(group, configuration, rules, is_member_new=is_new)
+    records = group_epoch_bump_records(group, configuration, rules, is_member_new=is_new)
     records += membership.member_records(group, known_id, member_id, member)
     group = _append_and_replay(group, records, turn)
     _store_task_offsets(group, request)
@@ -84,11 +91,13 @@ def decide_heartbeat(
     current = group.NEW_MEMBER if is_joining else group.current(member_id)
     # A member that missed a response may still report a task as standby that is active by now.
     # `apply_missed_promotions` corrects that.
-    next_state = next_tasks(
+    next_state = reconcile_member_tasks(
         group, member_id, current, apply_missed_promotions(request.owned, current)
     )
     if next_state is not current:
-        group = _append_and_replay(group, [group.current_record(member_id, next_state)], turn)
+        group = _append_and_replay(
+            group, [group.current_assignment_record(member_id, next_state)], turn
+        )
         group.revocation_deadlines.pop(member_id, None)
     set_deadlines(group, member_id, rules, now_ms)
 
@@ -108,13 +117,13 @@ def decide_heartbeat(
         assignment=None if has_assignment else next_state.assigned,
         endpoint_epoch=table.endpoint_epoch,
         endpoints=None if request.endpoint_epoch == table.endpoint_epoch else table.rows,
-        needs_description=should_request_description(group, request, now_ms),
+        requests_topology_description=should_request_description(group, request, now_ms),
         missing_topics=configuration.missing,
     )
 
 
 def _append_and_replay(
-    group: StreamsGroup, records: list[ModernRecord], turn: Turn[Record]
+    group: StreamsGroup, records: list[ModernRecord], turn: DecisionEffects[Record]
 ) -> StreamsGroup:
     turn.records += records
     return group.with_records_replayed(records) if records else group
@@ -134,7 +143,7 @@ def _store_task_offsets(group: StreamsGroup, request: StreamsHeartbeat) -> None:
 
 
 def record_shutdown_request(
-    group: StreamsGroup, request: StreamsHeartbeat, turn: Turn[Record]
+    group: StreamsGroup, request: StreamsHeartbeat, turn: DecisionEffects[Record]
 ) -> None:
     """Remember a request to stop the application. It applies until the group is empty."""
     if request.wants_shutdown and group.transient.shutdown_requester is None:
@@ -143,17 +152,17 @@ def record_shutdown_request(
 
 
 def _assign_if_due(
-    group: StreamsGroup, configuration: Configuration, rules: StreamsGroupSettings, now_ms: int
+    group: StreamsGroup, configuration: ConfiguredTopology, rules: StreamsGroupSettings, now_ms: int
 ) -> list[ModernRecord]:
     """Return new target records, unless the targets are current or the group must wait."""
-    if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.first_assignment_ms:
+    if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.initial_delay_end_ms:
         return []
     # If topics are missing or wrong, all tasks are revoked without waiting for the interval.
     if configuration.problem is None:
         if now_ms < group.transient.next_assignment_ms:
             return []
         group.transient.next_assignment_ms = now_ms + rules.assignment_interval_ms
-    return target_records(group, configuration, rules)
+    return compute_target_records(group, configuration, rules)
 
 
 def set_deadlines(
@@ -181,7 +190,7 @@ def _heartbeat_interval_ms(
 def _statuses(
     group: StreamsGroup,
     member_id: str,
-    configuration: Configuration,
+    configuration: ConfiguredTopology,
     rules: StreamsGroupSettings,
     now_ms: int,
 ) -> dict[Status, str]:
@@ -194,14 +203,14 @@ def _statuses(
             f"epoch {group.topology.topology_epoch}."
         )
     if group.group_epoch > group.assignment_epoch:
-        is_first = now_ms < group.transient.first_assignment_ms
+        is_first = now_ms < group.transient.initial_delay_end_ms
         cause = "initial rebalance delay" if is_first else "assignment interval"
         statuses[Status.ASSIGNMENT_DELAYED] = f"Assignment delayed due to the configured {cause}."
     if configuration.problem:
         statuses.update([configuration.problem])
     if (requester := group.transient.shutdown_requester) is not None:
         statuses[Status.SHUTDOWN_APPLICATION] = (
-            f"Streams group member {requester[:QUOTED_LENGTH_MAX]} encountered a fatal error and "
+            f"Streams group member {requester[:ERROR_QUOTE_CHARACTERS_MAX]} encountered a fatal error and "
             "requested a shutdown for the entire application."
         )
     if absent := set(rules.zone_tags) - dict(member.tags).keys():
@@ -210,7 +219,7 @@ def _statuses(
     return statuses
 
 
-def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernRecord]:
+def initial_topology_records(group: StreamsGroup, topology: Topology) -> list[ModernRecord]:
     """Return the records that give an empty group the topology of its first member."""
     group_id = group.group_id
     if topology == group.topology and group.topology is not NO_TOPOLOGY:
@@ -227,9 +236,9 @@ def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernReco
     return [*records, TopologyRecord(group_id, topology)]
 
 
-def epoch_records(
+def group_epoch_bump_records(
     group: StreamsGroup,
-    configuration: Configuration,
+    configuration: ConfiguredTopology,
     rules: StreamsGroupSettings,
     *,
     is_member_new: bool,
@@ -252,8 +261,8 @@ def epoch_records(
     return [group.epoch_record(replace(stored, group_epoch=stored.group_epoch + 1))]
 
 
-def target_records(
-    group: StreamsGroup, configuration: Configuration, rules: StreamsGroupSettings
+def compute_target_records(
+    group: StreamsGroup, configuration: ConfiguredTopology, rules: StreamsGroupSettings
 ) -> list[ModernRecord]:
     """Run the assignor, and return the records of the changed targets and of their epoch."""
     stateful: list[Task] = []
@@ -272,7 +281,7 @@ def target_records(
         processes, stateful, stateless, rules.standby_replicas, group.targets, offsets, zones
     )
     records: list[ModernRecord] = [
-        group.target_record(member_id, target)
+        group.target_assignment_record(member_id, target)
         for member_id, target in targets.items()
         if target != group.targets.get(member_id)
     ]

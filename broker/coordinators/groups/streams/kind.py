@@ -11,31 +11,36 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from broker.coordinators.groups.classic.group import ClassicGroup
-from broker.coordinators.groups.classic.kind import replace_by_classic
-from broker.coordinators.groups.kind import Decide, GroupKind, KindRequest, RecordFormat
-from broker.coordinators.groups.modern.group import JOIN_EPOCH
+from broker.coordinators.groups.classic.kind import join_replacing_empty_group
+from broker.coordinators.groups.kind import (
+    GroupRequestHandler,
+    GroupTypeHandler,
+    KindSpecificRequest,
+    RecordFormat,
+)
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH
 from broker.coordinators.groups.requests import JoinRequest
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.groups.streams import heartbeat, membership, records
 from broker.coordinators.groups.streams.description import description_records
 from broker.coordinators.groups.streams.group import StreamsGroup, StreamsGroupState
-from broker.coordinators.groups.streams.records import STREAMS
+from broker.coordinators.groups.streams.records import STREAMS_GROUP_TYPE
 from broker.coordinators.groups.streams.requests import (
-    DescribeStreams,
-    StoreDescription,
+    DescribeStreamsGroupRequest,
+    StoreTopologyDescription,
     StreamsHeartbeat,
     StreamsHeartbeatResult,
 )
 from broker.coordinators.groups.streams_settings import StreamsGroupSettings
-from broker.coordinators.runtime.machine import RequestTicket, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 
 
-class StreamsKind(GroupKind[StreamsGroup]):
+class StreamsKind(GroupTypeHandler[StreamsGroup]):
     """Passes the requests of streams groups to the functions that decide them."""
 
-    name = STREAMS
+    name = STREAMS_GROUP_TYPE
     states = tuple(state.value for state in StreamsGroupState)
-    record_format: ClassVar[RecordFormat] = records.FORMAT
+    record_format: ClassVar[RecordFormat] = records.RECORD_FORMAT
 
     def new_group(self, group_id: str) -> StreamsGroup:
         return StreamsGroup(group_id)
@@ -44,33 +49,37 @@ class StreamsKind(GroupKind[StreamsGroup]):
         rules = self._group_settings(group.group_id)
         for member_id in group.members:
             heartbeat.set_deadlines(group, member_id, rules, now_ms)
-        group.expire_unknown_members(now_ms)
+        group.expire_orphaned_assignments(now_ms)
 
-    def expire(self, group: StreamsGroup, turn: Turn[Record]) -> None:
+    def expire(self, group: StreamsGroup, turn: DecisionEffects[Record]) -> None:
         """Remove members whose session has expired, or that did not give up tasks in time."""
         if due := sorted(group.expired_members(turn.moment.now_ms)):
             turn.note(f"group {group.group_id}: {', '.join(due)} did not respond in time")
             turn.records += membership.remove(group, due)
 
     @property
-    def requests(self) -> Mapping[type[KindRequest[Any]], Decide]:
+    def requests(self) -> Mapping[type[KindSpecificRequest[Any]], GroupRequestHandler]:
         return {
             StreamsHeartbeat: self._heartbeat,
-            StoreDescription: self._store_description,
-            DescribeStreams: self._describe,
+            StoreTopologyDescription: self._store_description,
+            DescribeStreamsGroupRequest: self._describe,
         }
 
     def join(
-        self, group: StreamsGroup, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        group: StreamsGroup,
+        request: JoinRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         """Respond to JoinGroup. An empty group becomes a classic one."""
         if group.members:
             super().join(group, request, ticket, turn)
         else:
-            replace_by_classic(group, request, ticket, turn, self._context)
+            join_replacing_empty_group(group, request, ticket, turn, self._context)
 
     def _heartbeat(
-        self, request: StreamsHeartbeat, ticket: RequestTicket, turn: Turn[Record]
+        self, request: StreamsHeartbeat, ticket: RequestTicket, turn: DecisionEffects[Record]
     ) -> None:
         """Respond to a heartbeat.
 
@@ -80,7 +89,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
         former = self._context.groups.get(group_id)
         is_free = former is None or (isinstance(former, ClassicGroup) and not former.members)
         group = StreamsGroup(group_id) if is_free else self.existing_group(group_id)
-        if request.member_epoch < JOIN_EPOCH:
+        if request.member_epoch < JOIN_MEMBER_EPOCH:
             turn.records += membership.leave(group, request)
             heartbeat.record_shutdown_request(group, request, turn)
             turn.respond(ticket, StreamsHeartbeatResult(request.member_epoch, 0, {}))
@@ -92,13 +101,19 @@ class StreamsKind(GroupKind[StreamsGroup]):
         self._context.groups[group_id] = group
 
     def _store_description(
-        self, request: StoreDescription, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        request: StoreTopologyDescription,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         turn.records += description_records(self.existing_group(request.group_id), request)
         turn.respond(ticket, None)
 
     def _describe(
-        self, request: DescribeStreams, ticket: RequestTicket, turn: Turn[Record]
+        self,
+        request: DescribeStreamsGroupRequest,
+        ticket: RequestTicket,
+        turn: DecisionEffects[Record],
     ) -> None:
         group = self.existing_group(request.group_id)
         turn.respond(
@@ -107,4 +122,4 @@ class StreamsKind(GroupKind[StreamsGroup]):
         )
 
     def _group_settings(self, group_id: str) -> StreamsGroupSettings:
-        return self._settings.streams_rules(self._context.configs(group_id))
+        return self._settings.streams_group_settings(self._context.configs(group_id))

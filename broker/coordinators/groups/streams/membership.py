@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import Any
 
 from broker.coordinators.groups.modern.group import (
-    JOIN_EPOCH,
-    LEAVE_EPOCH,
+    JOIN_MEMBER_EPOCH,
+    LEAVE_MEMBER_EPOCH,
     STATIC_LEAVE_EPOCH,
     yield_before_join_or_leave,
 )
-from broker.coordinators.groups.modern.reconciliation import check_epoch
+from broker.coordinators.groups.modern.reconciliation import check_member_epoch
 from broker.coordinators.groups.modern.records import (
     MemberState,
     ModernRecord,
@@ -21,7 +21,7 @@ from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.reconciliation import apply_missed_promotions
 from broker.coordinators.groups.streams.records import CurrentTasks, StoredMember
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat
-from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS
+from broker.coordinators.groups.streams.topology import ACTIVE_ROLE, NO_TASKS
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -31,7 +31,7 @@ def check_joining_member(group: StreamsGroup, request: StreamsHeartbeat, max_siz
     Raises UNRELEASED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
     """
     member_id, topology = request.member_id, request.topology
-    known_id = (request.instance_id and group.static_member(request.instance_id)) or member_id
+    known_id = (request.instance_id and group.static_member_id(request.instance_id)) or member_id
     if known_id != member_id:
         if group.current(known_id).member_epoch != STATIC_LEAVE_EPOCH:
             raise ProtocolError(ErrorCode.UNRELEASED_INSTANCE_ID, "the instance id is in use")
@@ -58,7 +58,9 @@ def check_existing_member(group: StreamsGroup, request: StreamsHeartbeat) -> Non
     """
     group.check_member(request.member_id, request.instance_id)
     current = group.current(request.member_id)
-    check_epoch(current, request.member_epoch, apply_missed_promotions(request.owned, current))
+    check_member_epoch(
+        current, request.member_epoch, apply_missed_promotions(request.owned, current)
+    )
     if request.process_id not in (None, group.members[request.member_id].process_id):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "only a joining member may set its process")
     for (subtopology_id, index), _ in request.owned or ():
@@ -73,7 +75,7 @@ def updated_member(before: StoredMember | None, request: StreamsHeartbeat) -> St
 
     Omitted fields keep their values.
     """
-    if before is None or request.member_epoch == JOIN_EPOCH:
+    if before is None or request.member_epoch == JOIN_MEMBER_EPOCH:
         before = StoredMember(request.instance_id)
     sent: dict[str, Any] = {
         "client_id": request.client_id,
@@ -100,7 +102,7 @@ def member_records(
     if known_id == member_id:
         return [] if group.members.get(member_id) == member else [stored]
     group.forget(known_id)
-    target = group.target_record(member_id, group.targets.get(known_id, NO_TASKS))
+    target = group.target_assignment_record(member_id, group.targets.get(known_id, NO_TASKS))
     return [*group.member_tombstones([known_id]), stored, target]
 
 
@@ -114,13 +116,13 @@ def leave(group: StreamsGroup, request: StreamsHeartbeat) -> list[ModernRecord]:
     """
     member_id = request.member_id
     group.check_member(member_id, request.instance_id)
-    if request.member_epoch == LEAVE_EPOCH:
+    if request.member_epoch == LEAVE_MEMBER_EPOCH:
         return remove(group, [member_id])
     group.revocation_deadlines.pop(member_id, None)
     kept = group.current(member_id).assigned
-    since = {task: 0 for task, role in kept if role == ACTIVE}
+    since = {task: 0 for task, role in kept if role == ACTIVE_ROLE}
     left_state = CurrentTasks(STATIC_LEAVE_EPOCH, 0, MemberState.STABLE, kept, NO_TASKS, since)
-    return [group.current_record(member_id, left_state)]
+    return [group.current_assignment_record(member_id, left_state)]
 
 
 def remove(group: StreamsGroup, member_ids: Collection[str]) -> list[ModernRecord]:

@@ -15,15 +15,15 @@ from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import CurrentTasks
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
+    ACTIVE_ROLE,
     NO_TASKS,
-    STANDBY,
+    STANDBY_ROLE,
     Tasks,
     TaskWithRole,
 )
 
 
-def next_tasks(
+def reconcile_member_tasks(
     group: StreamsGroup, member_id: str, current: CurrentTasks, owned: Tasks | None
 ) -> CurrentTasks:
     """Return the member's next state. `owned` is the result of `apply_missed_promotions`."""
@@ -40,16 +40,16 @@ def next_tasks(
     demoted = _as_standby(next_state.pending_revocation) & target
     assigned = (next_state.assigned - _as_standby(next_state.assigned)) | demoted
     active_since = {
-        task: current.active_since.get(task, next_state.member_epoch)
+        task: current.epoch_by_active_task.get(task, next_state.member_epoch)
         for task, role in assigned | next_state.pending_revocation
-        if role == ACTIVE
+        if role == ACTIVE_ROLE
     }
     # If the epoch does not advance, keep the previous epoch valid. The member may still not have
     # received the response with the current one.
     has_advanced = next_state.member_epoch != current.member_epoch
     previous = current.member_epoch if has_advanced else current.previous_epoch
     return replace(
-        next_state, previous_epoch=previous, assigned=assigned, active_since=active_since
+        next_state, previous_epoch=previous, assigned=assigned, epoch_by_active_task=active_since
     )
 
 
@@ -61,13 +61,13 @@ def apply_missed_promotions(owned: Tasks | None, current: CurrentTasks) -> Tasks
     if owned is None:
         return None
     unassigned = owned - current.assigned
-    missed = {(task, role) for task, role in unassigned if task in current.active_since}
-    return (owned - missed) | {(task, ACTIVE) for task, _ in missed}
+    missed = {(task, role) for task, role in unassigned if task in current.epoch_by_active_task}
+    return (owned - missed) | {(task, ACTIVE_ROLE) for task, _ in missed}
 
 
 def _as_standby(tasks: Tasks) -> Tasks:
     """Return a standby copy for each active task."""
-    return frozenset((task, STANDBY) for task, role in tasks if role == ACTIVE)
+    return frozenset((task, STANDBY_ROLE) for task, role in tasks if role == ACTIVE_ROLE)
 
 
 def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskWithRole]:
@@ -76,8 +76,8 @@ def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) ->
     if not wanted:
         return blocked
     process_id = group.members[member_id].process_id
-    active = {(task, role) for task, role in wanted if role == ACTIVE}
-    any_role = {(task, role) for task, _ in wanted for role in (ACTIVE, STANDBY)}
+    active = {(task, role) for task, role in wanted if role == ACTIVE_ROLE}
+    any_role = {(task, role) for task, _ in wanted for role in (ACTIVE_ROLE, STANDBY_ROLE)}
     for other_id, other in group.members.items():
         if other_id != member_id:
             current = group.current(other_id)
@@ -85,5 +85,5 @@ def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) ->
             assigned = conflicts & current.assigned
             being_revoked = conflicts & current.pending_revocation
             for task, _ in assigned | being_revoked:
-                blocked |= {(task, ACTIVE), (task, STANDBY)}
+                blocked |= {(task, ACTIVE_ROLE), (task, STANDBY_ROLE)}
     return blocked

@@ -14,29 +14,29 @@ from typing import Final, TypeAlias
 
 from broker.coordinators.groups.modern.records import (
     CurrentAssignmentRecord,
-    EpochRecord,
+    GroupEpochRecord,
+    GroupRecordCodec,
     MemberAssignment,
     MemberRecord,
     MemberState,
     ModernRecord,
-    Schema,
-    Schemas,
-    StoredEpoch,
+    RecordSchema,
+    StoredGroupEpoch,
     TargetAssignmentRecord,
     TargetEpochRecord,
 )
 from broker.coordinators.groups.streams.topology import (
-    ACTIVE,
+    ACTIVE_ROLE,
     NO_TASKS,
-    STANDBY,
+    STANDBY_ROLE,
     Task,
     Tasks,
     TaskWithRole,
     Topology,
-    by_subtopology,
-    read_topology,
+    task_ids_by_subtopology,
     tasks_of,
-    write_topology,
+    topology_from_message,
+    topology_to_message,
 )
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages import streams_group_current_member_assignment_value as current_value
@@ -50,15 +50,15 @@ from ottla.protocol.messages.streams_group_target_assignment_metadata_value impo
 )
 from ottla.protocol.messages.streams_group_topology_value import StreamsGroupTopologyValue
 
-STREAMS: Final = "streams"
+STREAMS_GROUP_TYPE: Final = "streams"
 Endpoint: TypeAlias = tuple[str, int]
 """The host and port at which an instance serves interactive queries."""
-_STATES: Final = {state + 1: state for state in MemberState}
+_MEMBER_STATES_BY_CODE: Final = {state + 1: state for state in MemberState}
 """Streams groups number the states of a member from 1."""
 
 
 @dataclass(frozen=True, slots=True)
-class StoredGroup(StoredEpoch):
+class StoredGroup(StoredGroupEpoch):
     """The group's epoch, and the conditions under which it began."""
 
     ready_topology_epoch: int | None = None
@@ -89,18 +89,18 @@ class StoredMember:
 class CurrentTasks(MemberAssignment[TaskWithRole]):
     """The tasks of a member, and its epoch."""
 
-    active_since: Mapping[Task, int] = field(default_factory=dict)
+    epoch_by_active_task: Mapping[Task, int] = field(default_factory=dict)
     """The member epoch in which the member received each active task that it has not given up."""
 
 
-NEW_MEMBER: Final = CurrentTasks(0, 0, MemberState.STABLE, NO_TASKS, NO_TASKS)
+NEW_MEMBER_TASKS: Final = CurrentTasks(0, 0, MemberState.STABLE, NO_TASKS, NO_TASKS)
 
 
 @dataclass(frozen=True, slots=True)
 class TopologyRecord(ModernRecord):
     group_id: str
     value: Topology | None
-    kind: str = STREAMS
+    kind: str = STREAMS_GROUP_TYPE
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +108,10 @@ class DescriptionRecord(ModernRecord):
     group_id: str
     value: bytes | None
     """The packed description of the topology (description.py), or None for a tombstone."""
-    kind: str = STREAMS
+    kind: str = STREAMS_GROUP_TYPE
 
 
-def _write_group(group: StoredGroup) -> group_value.StreamsGroupMetadataValue:
+def _encode_group(group: StoredGroup) -> group_value.StreamsGroupMetadataValue:
     def number(topology_epoch: int | None) -> int:
         return -1 if topology_epoch is None else topology_epoch
 
@@ -125,7 +125,7 @@ def _write_group(group: StoredGroup) -> group_value.StreamsGroupMetadataValue:
     )
 
 
-def _read_group(value: group_value.StreamsGroupMetadataValue) -> StoredGroup:
+def _decode_group(value: group_value.StreamsGroupMetadataValue) -> StoredGroup:
     def optional(topology_epoch: int) -> int | None:
         return None if topology_epoch < 0 else topology_epoch
 
@@ -139,7 +139,7 @@ def _read_group(value: group_value.StreamsGroupMetadataValue) -> StoredGroup:
     )
 
 
-def _write_member(member: StoredMember) -> member_value.StreamsGroupMemberMetadataValue:
+def _encode_member(member: StoredMember) -> member_value.StreamsGroupMemberMetadataValue:
     return member_value.StreamsGroupMemberMetadataValue(
         member.instance_id,
         member.rack_id,
@@ -153,7 +153,7 @@ def _write_member(member: StoredMember) -> member_value.StreamsGroupMemberMetada
     )
 
 
-def _read_member(value: member_value.StreamsGroupMemberMetadataValue) -> StoredMember:
+def _decode_member(value: member_value.StreamsGroupMemberMetadataValue) -> StoredMember:
     endpoint = value.user_endpoint
     return StoredMember(
         value.instance_id,
@@ -168,26 +168,30 @@ def _read_member(value: member_value.StreamsGroupMemberMetadataValue) -> StoredM
     )
 
 
-def _write_target(target: Tasks) -> target_value.StreamsGroupTargetAssignmentMemberValue:
+def _encode_target_tasks(target: Tasks) -> target_value.StreamsGroupTargetAssignmentMemberValue:
     return target_value.StreamsGroupTargetAssignmentMemberValue(
-        [target_value.TaskIds(*ids) for ids in by_subtopology(target, ACTIVE)],
-        [target_value.TaskIds(*ids) for ids in by_subtopology(target, STANDBY)],
+        [target_value.TaskIds(*ids) for ids in task_ids_by_subtopology(target, ACTIVE_ROLE)],
+        [target_value.TaskIds(*ids) for ids in task_ids_by_subtopology(target, STANDBY_ROLE)],
     )
 
 
-def _read_target(value: target_value.StreamsGroupTargetAssignmentMemberValue) -> Tasks:
+def _decode_target_tasks(value: target_value.StreamsGroupTargetAssignmentMemberValue) -> Tasks:
     return tasks_of(value.active_tasks, value.standby_tasks)
 
 
-def _write_current(current: CurrentTasks) -> current_value.StreamsGroupCurrentMemberAssignmentValue:
+def _encode_current_tasks(
+    current: CurrentTasks,
+) -> current_value.StreamsGroupCurrentMemberAssignmentValue:
     def active(tasks: Tasks) -> list[current_value.TaskIds]:
         return [
-            current_value.TaskIds(name, indexes, [current.active_since[name, i] for i in indexes])
-            for name, indexes in by_subtopology(tasks, ACTIVE)
+            current_value.TaskIds(
+                name, indexes, [current.epoch_by_active_task[name, i] for i in indexes]
+            )
+            for name, indexes in task_ids_by_subtopology(tasks, ACTIVE_ROLE)
         ]
 
     def standby(tasks: Tasks) -> list[current_value.TaskIds]:
-        return [current_value.TaskIds(*ids) for ids in by_subtopology(tasks, STANDBY)]
+        return [current_value.TaskIds(*ids) for ids in task_ids_by_subtopology(tasks, STANDBY_ROLE)]
 
     return current_value.StreamsGroupCurrentMemberAssignmentValue(
         member_epoch=current.member_epoch,
@@ -200,8 +204,10 @@ def _write_current(current: CurrentTasks) -> current_value.StreamsGroupCurrentMe
     )
 
 
-def _read_current(value: current_value.StreamsGroupCurrentMemberAssignmentValue) -> CurrentTasks:
-    if value.state not in _STATES:
+def _decode_current_tasks(
+    value: current_value.StreamsGroupCurrentMemberAssignmentValue,
+) -> CurrentTasks:
+    if value.state not in _MEMBER_STATES_BY_CODE:
         raise DecodeError(f"a member of a streams group has the unknown state {value.state}")
     active_since = {}
     for ids in (*value.active_tasks, *value.active_tasks_pending_revocation):
@@ -211,7 +217,7 @@ def _read_current(value: current_value.StreamsGroupCurrentMemberAssignmentValue)
     return CurrentTasks(
         value.member_epoch,
         value.previous_member_epoch,
-        _STATES[value.state],
+        _MEMBER_STATES_BY_CODE[value.state],
         tasks_of(value.active_tasks, value.standby_tasks),
         tasks_of(value.active_tasks_pending_revocation, value.standby_tasks_pending_revocation),
         active_since,
@@ -220,13 +226,13 @@ def _read_current(value: current_value.StreamsGroupCurrentMemberAssignmentValue)
 
 def _read_topology(value: StreamsGroupTopologyValue) -> Topology:
     try:
-        return read_topology(value)
+        return topology_from_message(value)
     except KeyError as error:
         raise DecodeError(f"a copartition group has the invalid index {error}") from None
 
 
 @dataclass(frozen=True, slots=True)
-class _Description:
+class _RawDescriptionValue:
     """The value of key 10,000. It has `encode` and `decode` like a generated message class."""
 
     data: bytes
@@ -242,53 +248,57 @@ class _Description:
 
 
 # All keys have the layout of key 17 or key 19.
-FORMAT: Final = Schemas(
-    STREAMS,
+RECORD_FORMAT: Final = GroupRecordCodec(
+    STREAMS_GROUP_TYPE,
     {
-        17: Schema(
-            EpochRecord,
+        17: RecordSchema(
+            GroupEpochRecord,
             StreamsGroupMetadataKey,
             group_value.StreamsGroupMetadataValue,
-            _write_group,
-            _read_group,
+            _encode_group,
+            _decode_group,
         ),
-        19: Schema(
+        19: RecordSchema(
             MemberRecord,
             StreamsGroupMemberMetadataKey,
             member_value.StreamsGroupMemberMetadataValue,
-            _write_member,
-            _read_member,
+            _encode_member,
+            _decode_member,
         ),
-        20: Schema(
+        20: RecordSchema(
             TargetEpochRecord,
             StreamsGroupMetadataKey,
             StreamsGroupTargetAssignmentMetadataValue,
             StreamsGroupTargetAssignmentMetadataValue,
             lambda value: value.assignment_epoch,
         ),
-        21: Schema(
+        21: RecordSchema(
             TargetAssignmentRecord,
             StreamsGroupMemberMetadataKey,
             target_value.StreamsGroupTargetAssignmentMemberValue,
-            _write_target,
-            _read_target,
+            _encode_target_tasks,
+            _decode_target_tasks,
         ),
-        22: Schema(
+        22: RecordSchema(
             CurrentAssignmentRecord,
             StreamsGroupMemberMetadataKey,
             current_value.StreamsGroupCurrentMemberAssignmentValue,
-            _write_current,
-            _read_current,
+            _encode_current_tasks,
+            _decode_current_tasks,
         ),
-        23: Schema(
+        23: RecordSchema(
             TopologyRecord,
             StreamsGroupMetadataKey,
             StreamsGroupTopologyValue,
-            write_topology,
+            topology_to_message,
             _read_topology,
         ),
-        10_000: Schema(
-            DescriptionRecord, StreamsGroupMetadataKey, _Description, _Description, bytes
+        10_000: RecordSchema(
+            DescriptionRecord,
+            StreamsGroupMetadataKey,
+            _RawDescriptionValue,
+            _RawDescriptionValue,
+            bytes,
         ),
     },
 )

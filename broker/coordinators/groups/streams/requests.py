@@ -6,21 +6,21 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from broker.coordinators.groups.kind import KindRequest
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, STATIC_LEAVE_EPOCH
-from broker.coordinators.groups.stored import TEXT_BYTES_MAX, all_fit_in_record
-from broker.coordinators.groups.streams.configuration import Configuration, Status
+from broker.coordinators.groups.kind import KindSpecificRequest
+from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH, STATIC_LEAVE_EPOCH
+from broker.coordinators.groups.stored import RECORD_STRING_BYTES_MAX, all_fit_in_record
+from broker.coordinators.groups.streams.configuration import ConfiguredTopology, Status
 from broker.coordinators.groups.streams.endpoints import MemberEndpointPartitions
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import Endpoint
 from broker.coordinators.groups.streams.topology import (
     NO_TASKS,
-    ManagedTopic,
+    StreamsInternalTopic,
     TaskOffsets,
     Tasks,
     Topology,
 )
-from controller.metadata.rules import level_fault
+from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -39,13 +39,13 @@ class StreamsHeartbeatResult:
     endpoint_epoch: int = 0
     endpoints: tuple[MemberEndpointPartitions, ...] | None = None
     """The partitions of each endpoint, or None if the member already has this table."""
-    needs_description: bool = False
-    missing_topics: tuple[ManagedTopic, ...] = ()
+    requests_topology_description: bool = False
+    missing_topics: tuple[StreamsInternalTopic, ...] = ()
     """The missing internal topics. The handler creates them, subject to the member's ACLs."""
 
 
 @dataclass(frozen=True, slots=True)
-class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
+class StreamsHeartbeat(KindSpecificRequest[StreamsHeartbeatResult]):
     """The heartbeat of a member. A field is None if it is unchanged since the last heartbeat."""
 
     group_id: str
@@ -65,32 +65,32 @@ class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
     task_offsets: TaskOffsets | None = None
     task_end_offsets: TaskOffsets | None = None
     wants_shutdown: bool = False
-    can_describe: bool = False
+    can_send_topology_description: bool = False
     """Whether the client can be asked for the description of its topology."""
 
     def check(self) -> None:
         """Raise INVALID_REQUEST if a field is invalid."""
-        if fault := self._text_fault() or self._epoch_fault():
+        if fault := self._invalid_string_reason() or self._invalid_epoch_reason():
             raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 
-    def _text_fault(self) -> str | None:
+    def _invalid_string_reason(self) -> str | None:
         ids = (self.group_id, self.member_id, self.instance_id, self.rack_id)
         names = [name for name in ids if name is not None]
         if not all(name.strip() for name in names):
             return "group id, member id, instance id and rack id must not be empty"
         tags = "".join(key + value for key, value in self.tags or ())
         if not all_fit_in_record([*names, self.client_id, self.process_id or "", tags]):
-            return f"a name, or all client tags together, have more than {TEXT_BYTES_MAX} bytes"
+            return f"a name, or all client tags together, have more than {RECORD_STRING_BYTES_MAX} bytes"
         if self.endpoint is not None and len(self.endpoint[0]) > HOST_LENGTH_MAX:
             return f"the host of the endpoint has more than {HOST_LENGTH_MAX} characters"
         return None
 
-    def _epoch_fault(self) -> str | None:
+    def _invalid_epoch_reason(self) -> str | None:
         if self.member_epoch < STATIC_LEAVE_EPOCH:
             return "the member epoch must be at least -2"
         if self.member_epoch == STATIC_LEAVE_EPOCH and self.instance_id is None:
             return "a member without instance id must leave with epoch -1"
-        if self.member_epoch != JOIN_EPOCH:
+        if self.member_epoch != JOIN_MEMBER_EPOCH:
             return None if self.topology is None else "only a joining member may send a topology"
         if self.topology is None or self.rebalance_timeout_ms is None or self.owned != NO_TASKS:
             return "a member must join with a topology, a rebalance time-out and empty task lists"
@@ -98,7 +98,7 @@ class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
 
 
 @dataclass(frozen=True, slots=True)
-class StoreDescription(KindRequest[None]):
+class StoreTopologyDescription(KindSpecificRequest[None]):
     """The request with which a member sends the description of its topology."""
 
     group_id: str
@@ -115,7 +115,7 @@ class StoreDescription(KindRequest[None]):
 
 
 @dataclass(frozen=True, slots=True)
-class DescribeStreams(KindRequest[tuple[StreamsGroup, Configuration]]):
+class DescribeStreamsGroupRequest(KindSpecificRequest[tuple[StreamsGroup, ConfiguredTopology]]):
     """A request for a copy of a streams group, and its configuration.
 
     It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.
@@ -129,5 +129,5 @@ def check_metadata_version(state: ClusterState) -> None:
 
     Brokers of older releases would skip the records of such groups.
     """
-    if fault := level_fault(state, Level.STREAMS_GROUPS, "streams groups need"):
+    if fault := level_too_low_message(state, Level.STREAMS_GROUPS, "streams groups need"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)

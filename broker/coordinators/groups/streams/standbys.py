@@ -15,7 +15,7 @@ from typing import Final
 from broker.coordinators.groups.streams.topology import Task
 from storage.process.slicing import paced
 
-_SPREAD_DOMAINS_MAX: Final = 8
+_SPREAD_FAILURE_DOMAINS_MAX: Final = 8
 """The number of domains over which the new standby copies of one member's active tasks are spread.
 
 If that member fails, its tasks then move to several members, and the load stays balanced.
@@ -50,8 +50,8 @@ def place_standbys(
                 task_domains.add(domains[member])
                 copies.append((task, member))
                 counts[member] += 1
-    loads = _Loads(counts, domains)
-    spread = min(_SPREAD_DOMAINS_MAX, len(set(domains.values())))
+    loads = _MembersByLoad(counts, domains)
+    spread = min(_SPREAD_FAILURE_DOMAINS_MAX, len(set(domains.values())))
     for _, owner_tasks in groupby(used, key=lambda task: placed[task][0]):
         # The domains that received the latest copies of this member's tasks.
         recent: set[str] = set()
@@ -76,7 +76,7 @@ def place_standbys(
 def _balance(
     copies: list[tuple[Task, str]],
     used: Mapping[Task, set[str]],
-    loads: _Loads,
+    loads: _MembersByLoad,
     domains: Mapping[str, str],
     above: int,
 ) -> bool:
@@ -99,7 +99,7 @@ def _balance(
     return has_moved
 
 
-class _Loads:
+class _MembersByLoad:
     """The members in the order of their numbers of tasks."""
 
     def __init__(self, counts: dict[str, int], domains: Mapping[str, str]) -> None:

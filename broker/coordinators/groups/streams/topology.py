@@ -20,8 +20,8 @@ Tasks: TypeAlias = frozenset[TaskWithRole]
 TaskOffsets: TypeAlias = Mapping[Task, int]
 """For each task, the sum of the offsets in its changelogs."""
 
-ACTIVE: Final = True
-STANDBY: Final = False
+ACTIVE_ROLE: Final = True
+STANDBY_ROLE: Final = False
 NO_TASKS: Final[Tasks] = frozenset()
 TASKS_MAX: Final = 10_000
 """The most tasks of one topology. It bounds the time of an assignment and the size of records."""
@@ -37,13 +37,13 @@ class TaskIds(Protocol):
 def tasks_of(active: Iterable[TaskIds], standby: Iterable[TaskIds]) -> Tasks:
     return frozenset(
         ((ids.subtopology_id, index), role)
-        for role, lists in ((ACTIVE, active), (STANDBY, standby))
+        for role, lists in ((ACTIVE_ROLE, active), (STANDBY_ROLE, standby))
         for ids in lists
         for index in ids.partitions
     )
 
 
-def by_subtopology(tasks: Tasks, role: bool) -> list[tuple[str, list[int]]]:
+def task_ids_by_subtopology(tasks: Tasks, role: bool) -> list[tuple[str, list[int]]]:
     """Return the tasks with one role in the shape of `TaskIds`, sorted."""
     indexes: dict[str, list[int]] = {}
     for (subtopology_id, index), task_role in tasks:
@@ -53,7 +53,7 @@ def by_subtopology(tasks: Tasks, role: bool) -> list[tuple[str, list[int]]]:
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class ManagedTopic:
+class StreamsInternalTopic:
     """A repartition or changelog topic, which the broker creates. Kafka calls it internal."""
 
     name: str
@@ -70,9 +70,9 @@ class Subtopology:
 
     subtopology_id: str
     sources: tuple[str, ...] = ()
-    repartition_sources: tuple[ManagedTopic, ...] = ()
+    repartition_sources: tuple[StreamsInternalTopic, ...] = ()
     repartition_sinks: tuple[str, ...] = ()
-    changelogs: tuple[ManagedTopic, ...] = ()
+    changelogs: tuple[StreamsInternalTopic, ...] = ()
     copartitioned: tuple[tuple[str, ...], ...] = ()
     """Sets of inputs that are joined, and so need the same number of partitions."""
 
@@ -108,7 +108,7 @@ if TYPE_CHECKING:
     from ottla.protocol.messages import streams_group_heartbeat_request as sent
 
 
-def read_topology(message: sent.Topology | stored.StreamsGroupTopologyValue) -> Topology:
+def topology_from_message(message: sent.Topology | stored.StreamsGroupTopologyValue) -> Topology:
     """Convert a message to a topology.
 
     Raises KeyError if a copartition group has an index outside its list of topics.
@@ -136,14 +136,14 @@ def _read_subtopology(part: sent.Subtopology | stored.Subtopology) -> Subtopolog
     )
 
 
-def _read_topic(topic: sent.TopicInfo | stored.TopicInfo) -> ManagedTopic:
+def _read_topic(topic: sent.TopicInfo | stored.TopicInfo) -> StreamsInternalTopic:
     configs = {config.key: config.value for config in topic.topic_configs}
-    return ManagedTopic(
+    return StreamsInternalTopic(
         topic.name, topic.partitions, topic.replication_factor, tuple(sorted(configs.items()))
     )
 
 
-def write_topology(topology: Topology) -> stored.StreamsGroupTopologyValue:
+def topology_to_message(topology: Topology) -> stored.StreamsGroupTopologyValue:
     parts = [_write_subtopology(part) for part in topology.subtopologies]
     return stored.StreamsGroupTopologyValue(topology.topology_epoch, parts)
 
@@ -167,6 +167,6 @@ def _write_subtopology(part: Subtopology) -> stored.Subtopology:
     )
 
 
-def _write_topic(topic: ManagedTopic) -> stored.TopicInfo:
+def _write_topic(topic: StreamsInternalTopic) -> stored.TopicInfo:
     configs = [stored.TopicConfig(*config) for config in topic.configs]
     return stored.TopicInfo(topic.name, topic.partition_count, topic.replication_factor, configs)

@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from broker.coordinators.groups.streams.configuration import repartition_counts
+from broker.coordinators.groups.streams.configuration import repartition_partition_counts
 from broker.coordinators.groups.streams.topology import (
     TASKS_MAX,
     Subtopology,
     Topology,
-    read_topology,
-    write_topology,
+    topology_from_message,
+    topology_to_message,
 )
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.configs.config_spec import shown
@@ -25,7 +25,7 @@ SUBTOPOLOGY_ID_BYTES_MAX: Final = 128
 """The longest id of a subtopology. A member's record repeats each id up to four times. Kafka
 Streams uses small numbers as ids.
 """
-ENTRIES_MAX: Final = 10_000
+TOPOLOGY_ENTRIES_MAX: Final = 10_000
 """The most topics, topic settings and entries of copartition groups in a topology, together."""
 TOPOLOGY_BYTES_MAX: Final = 512 * 1024
 
@@ -43,9 +43,9 @@ def checked_topology(message: sent.Topology) -> Topology:
         raise _invalid_topology_error(
             f"the topology has more than {SUBTOPOLOGIES_MAX} subtopologies"
         )
-    if sum(map(_entry_count, message.subtopologies)) > ENTRIES_MAX:
+    if sum(map(_entry_count, message.subtopologies)) > TOPOLOGY_ENTRIES_MAX:
         raise _invalid_topology_error(
-            f"the topology has more than {ENTRIES_MAX} topics and topic settings"
+            f"the topology has more than {TOPOLOGY_ENTRIES_MAX} topics and topic settings"
         )
     if any(part.source_topic_regex for part in message.subtopologies):
         raise ProtocolError(
@@ -54,7 +54,7 @@ def checked_topology(message: sent.Topology) -> Topology:
             "group.protocol=classic",
         )
     try:
-        topology = read_topology(message)
+        topology = topology_from_message(message)
     except KeyError as error:
         raise _invalid_topology_error(
             f"a copartition group has the index {error}, which no topic has"
@@ -63,7 +63,7 @@ def checked_topology(message: sent.Topology) -> Topology:
     for part in topology.subtopologies:
         _check_subtopology(part)
     _check_repartitioning(topology)
-    if len(write_topology(topology).encode(0)) > TOPOLOGY_BYTES_MAX:
+    if len(topology_to_message(topology).encode(0)) > TOPOLOGY_BYTES_MAX:
         raise _invalid_topology_error(f"the topology has more than {TOPOLOGY_BYTES_MAX} bytes")
     return topology
 
@@ -121,7 +121,7 @@ def _check_subtopology(part: Subtopology) -> None:
 
 def _check_repartitioning(topology: Topology) -> None:
     sources = {name: 1 for part in topology.subtopologies for name in part.sources}
-    counts = repartition_counts(topology, sources)
+    counts = repartition_partition_counts(topology, sources)
     for name in topology.readers:
         if name not in counts:
             raise _invalid_topology_error(

@@ -16,18 +16,18 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from broker.server.settings import NodeSettings
-from broker.server.settings.check import all_faults
-from broker.server.settings.folders import name_fault
+from broker.server.settings.check import collect_validation_errors
+from broker.server.settings.folders import describe_unexpanded_path
 from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
 from broker.server.settings.kafka.variables import SAFETY_PROPERTY_PATTERN, WHOLE_FILE_VARIABLE
 from broker.settings.declared import declared_settings
-from broker.settings.kafka import KAFKA_ALIASES, explain_kafka_setting
+from broker.settings.kafka import KAFKA_ALIASES, explain_missing_kafka_setting
 from broker.settings.listener_names import spec_of
-from broker.settings.loading import load, read_with_unit, strip_quotes
-from broker.settings.toml_text import assignment
+from broker.settings.loading import load, parse_value_with_unit, strip_quotes
+from broker.settings.toml_text import format_assignment_line
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, uuid_text
 from ottla.core.text.redaction import without_secrets
@@ -37,8 +37,8 @@ PLACEHOLDER_CLUSTER_ID: Final = uuid_text(NIL_UUID)
 """Replaces a missing cluster.id, so that the other settings can be checked."""
 _KAFKA_DEFAULT_BUFFER_BYTES: Final = 102_400
 """Kafka's example files set this size, so it is rarely an operator's choice."""
-_PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
-_PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
+_PLACEHOLDER_PATTERN: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
+_PRINTABLE_NAME_PATTERN: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
 """Matches the names that are safe to print.
 
 If a password or key spans several lines and a continuation backslash is missing, its next line is
@@ -47,7 +47,7 @@ parsed as a property name. Printing such a name would leak the secret.
 
 
 @dataclass(frozen=True, slots=True)
-class Conversion:
+class ConversionResult:
     """The result of a conversion. No node may start with `settings` while there are `problems`."""
 
     settings: Mapping[str, str] = field(repr=False)
@@ -74,7 +74,7 @@ def convert(
     defaults: Mapping[str, str] | None = None,
     overrides: Mapping[str, str] | None = None,
     guesses_lone_broker: bool = True,
-) -> Conversion:
+) -> ConversionResult:
     """Convert the configuration of one node. Ottla's own settings among `properties` are kept.
 
     A listener without a host advertises `hostname`. `defaults` are Ottla's settings that apply if
@@ -93,12 +93,12 @@ def convert(
     _convert_folders(draft)
     for name in list(draft.values):
         if (spec := spec_of(name, declared_settings(NodeSettings))) is not None:
-            _check_value(draft, name, spec)
+            _drop_value_if_invalid(draft, name, spec)
         else:
             _drop_unknown(draft, name)
     _validate_result(draft)
     unused = (f"{_printable_names(names)}: {reason}" for reason, names in draft.unused.items())
-    return Conversion(
+    return ConversionResult(
         draft.values,
         draft.users,
         _sanitized_lines(draft.problems),
@@ -167,7 +167,7 @@ def _convert_cluster_id(draft: ConversionDraft) -> None:
     if (
         cluster_id
         and not re.fullmatch(r"[\w-]{22}", cluster_id, re.ASCII)
-        and not _PLACEHOLDER.search(cluster_id)
+        and not _PLACEHOLDER_PATTERN.search(cluster_id)
     ):
         derived = uuid_text(hashlib.sha256(cluster_id.encode(errors="replace")).digest()[:16])
         draft.values["cluster.id"] = derived
@@ -182,7 +182,7 @@ def _convert_folders(draft: ConversionDraft) -> None:
     folders, metadata = draft.items("log.dirs"), draft.values.get("metadata.log.dir")
     for name, named in (("log.dirs", folders), ("metadata.log.dir", [metadata or ""])):
         for folder in named:
-            if fault := name_fault(folder):
+            if fault := describe_unexpanded_path(folder):
                 draft.refuse(f"{name}: '{folder}' {fault}", name)
     if len(set(folders)) < len(folders):
         draft.refuse("log.dirs names a directory twice; name each disk once")
@@ -190,21 +190,21 @@ def _convert_folders(draft: ConversionDraft) -> None:
         draft.values["metadata.log.dir"] = f"{(metadata or folders[0]).rstrip('/')}-metadata"
 
 
-def _check_value(draft: ConversionDraft, name: str, spec: SettingSpec) -> None:
+def _drop_value_if_invalid(draft: ConversionDraft, name: str, spec: SettingSpec) -> None:
     """Keep the value only if the setting allows it."""
     value = draft.values.pop(name)
     if not value and spec.default in (None, (), "") and name == spec.name:
         return
     if value.lower() in spec.choices:
         value = value.lower()
-    if _PLACEHOLDER.search(value) and spec.name != "ssl.principal.mapping.rules":
+    if _PLACEHOLDER_PATTERN.search(value) and spec.name != "ssl.principal.mapping.rules":
         if name not in draft.missing:
             draft.refuse(
                 f"{name} has a placeholder, which Ottla does not fill in; write the value", name
             )
         return
     try:
-        read_with_unit(spec, value, name)
+        parse_value_with_unit(spec, value, name)
     except ConfigError as error:
         draft.refuse(str(error).replace(f"{name}: {name}", name, 1), name)
     else:
@@ -238,7 +238,7 @@ def _drop_unknown(draft: ConversionDraft, name: str) -> None:
     elif ending in ("command", "file") and is_setting and draft.values[name]:
         draft.refuse(f"{name}: Ottla does not read values from a {ending}; set {base} itself")
     else:
-        draft.drop(name, explain_kafka_setting(name) or "Ottla has no such setting")
+        draft.drop(name, explain_missing_kafka_setting(name) or "Ottla has no such setting")
     draft.values.pop(name, None)
 
 
@@ -250,15 +250,17 @@ def _validate_result(draft: ConversionDraft) -> None:
     for name in required:
         if name not in draft.values and name not in draft.missing:
             draft.refuse(f"{name} is missing; set it")
-    text = "\n".join(assignment(*item, draft.values) for item in (required | draft.values).items())
+    text = "\n".join(
+        format_assignment_line(*item, draft.values) for item in (required | draft.values).items()
+    )
     with draft.collect_problems():
-        for fault in all_faults(load(NodeSettings, text=text).settings):
+        for fault in collect_validation_errors(load(NodeSettings, text=text).settings):
             if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):
                 draft.refuse(fault)
 
 
 def _printable_names(names: list[str]) -> str:
-    printable = [name for name in names if _PRINTABLE_NAME.fullmatch(name)]
+    printable = [name for name in names if _PRINTABLE_NAME_PATTERN.fullmatch(name)]
     hidden = len(names) - len(printable)
     if hidden:
         printable.append(f"{hidden} with an unusual name")

@@ -23,7 +23,7 @@ from broker.ports.addresses import (
 from broker.server.settings.kafka.draft import ConversionDraft
 from storage.process.setting_fields import LISTENER_PREFIX
 
-_PROTOCOL_MAP: Final = "listener.security.protocol.map"
+_PROTOCOL_MAP_SETTING: Final = "listener.security.protocol.map"
 _ADVERTISED_LISTENERS_SETTING: Final = "advertised.listeners"
 
 
@@ -79,14 +79,14 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> KafkaList
         _with_host(listener, listener.address.host or hostname or "") for listener in advertised
     ]
 
-    for name in ("listeners", _ADVERTISED_LISTENERS_SETTING, _PROTOCOL_MAP):
+    for name in ("listeners", _ADVERTISED_LISTENERS_SETTING, _PROTOCOL_MAP_SETTING):
         values.pop(name, None)
     if is_broker:
         values["listeners"] = _format_listeners(clients)
         values[_ADVERTISED_LISTENERS_SETTING] = _format_listeners(
             [listener for listener in advertised if listener.name not in controller_names]
         )
-        values[_PROTOCOL_MAP] = ",".join(
+        values[_PROTOCOL_MAP_SETTING] = ",".join(
             f"{listener.name}:{listener.security_protocol}" for listener in clients
         )
     if any(
@@ -158,10 +158,10 @@ def _protocols_by_listener(draft: ConversionDraft, controller_names: list[str]) 
     A controller listener defaults to PLAINTEXT, unless its name begins with SSL or SASL.
     """
     protocols: dict[str, str] = {}
-    for entry in draft.items(_PROTOCOL_MAP):
+    for entry in draft.items(_PROTOCOL_MAP_SETTING):
         name, _, protocol = map(_normalize_name, entry.partition(":"))
         if protocols.setdefault(name, protocol) != protocol:
-            draft.refuse(f"{_PROTOCOL_MAP} has two protocols for {name}; remove one")
+            draft.refuse(f"{_PROTOCOL_MAP_SETTING} has two protocols for {name}; remove one")
     plain = {name: "PLAINTEXT" for name in controller_names if not name.startswith(("SSL", "SASL"))}
     return plain | protocols
 

@@ -34,7 +34,7 @@ _BOOTSTRAP_SERVERS_SETTING: Final = "controller.quorum.bootstrap.servers"
 _CERTIFICATE_SETTING: Final = "internal.ssl.certificate.location"
 _OFFSETS_REPLICATION_SETTING: Final = "offsets.topic.replication.factor"
 _USUAL_FIRST_BROKER_IDS: Final = (0, 1, 1001)
-_NUMBERED_BROKER_HOST: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
+_NUMBERED_BROKER_HOST_PATTERN: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
 """Matches a host such as kafka2.
 
 Brokers that use ZooKeeper need no id, so the host name may be the only sign of other brokers.
@@ -226,7 +226,7 @@ def _sole_voter_address(
         )
         if _OFFSETS_REPLICATION_SETTING not in draft.values:
             is_alone &= not any(
-                map(_NUMBERED_BROKER_HOST.search, listeners.advertised_hosts.values())
+                map(_NUMBERED_BROKER_HOST_PATTERN.search, listeners.advertised_hosts.values())
             )
     if not is_alone:
         raise ConfigError(

@@ -12,13 +12,13 @@ from broker.server.settings.kafka.conversion import PLACEHOLDER_CLUSTER_ID, conv
 from broker.settings.declared import declared_settings
 from broker.settings.kafka import INCOMPLETE_CONVERSION_KEY
 from broker.settings.listener_names import spec_of
-from broker.settings.toml_text import assignment
+from broker.settings.toml_text import format_assignment_line
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.text.properties import parse_properties
 from ottla.core.text.redaction import without_secrets
 
 
-def report(text: str, path: str, hostname: str) -> str:
+def kafka_file_error_message(text: str, path: str, hostname: str) -> str:
     """Return the error message for Kafka's settings file `text`, with the converted settings.
 
     All lines but the first and the last are TOML. If the conversion has problems, or secrets were
@@ -41,9 +41,9 @@ def report(text: str, path: str, hostname: str) -> str:
                 'cluster.id = ""  # from ottla-server --new-cluster-id; the same on every node'
             )
         elif spec.config_type in (ConfigType.INT, ConfigType.LONG) and value.isdecimal():
-            lines.append(assignment(name, int(value), result.settings))
+            lines.append(format_assignment_line(name, int(value), result.settings))
         else:
-            lines.append(assignment(name, value, result.settings))
+            lines.append(format_assignment_line(name, value, result.settings))
     notes = [
         *result.notes,
         "log.dirs and metadata.log.dir must not contain Kafka's data; 'ottla restore --from-kafka' "

@@ -28,25 +28,25 @@ _ACL_AUTHORIZERS: Final = (
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 )
-_PLUGIN_SETTINGS: Final = re.compile(
+_PLUGIN_SETTING_PATTERN: Final = re.compile(
     r"(listener\.name\..*)?(principal\.builder\.class|sasl\.server\.callback\.handler\.class"
     r"|sasl\.oauthbearer\.jwt\.validator\.class|ssl\.engine\.factory\.class)"
     r"|.*\.policy\.class\.name|client\.quota\.callback\.class|security\.providers"
 )
 """Matches the settings that name Java classes which decide who may do what."""
-_BUILT_IN_CLASSES: Final = re.compile(
+_BUILT_IN_JAVA_CLASS_PATTERN: Final = re.compile(
     r"org\.apache\.kafka\.[\w.]+\.(Default\w+|BrokerJwtValidator"
     r"|(OAuthBearerValidator|PlainServer|ScramServer)CallbackHandler)|"
 )
 """Matches the Java classes whose behaviour Ottla has built in."""
-_UNSUPPORTED_LIMITS: Final = re.compile(
+_UNSUPPORTED_LIMIT_PATTERN: Final = re.compile(
     r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
     r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes"
 )
 _STORE_TYPES: Final = ("JKS", "PKCS12", "PEM")
-_STORE_PASSWORDS: Final = ("ssl.keystore.password", "ssl.truststore.password")
-_JAAS_ENTRY: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
-_UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
+_STORE_PASSWORD_SETTINGS: Final = ("ssl.keystore.password", "ssl.truststore.password")
+_JAAS_ENTRY_PATTERN: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
+_VALUES_MEANING_UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
 """The values of a limit that mean that there is no limit."""
 
 
@@ -55,8 +55,10 @@ def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> 
     with_tls = [listener for listener in clients if listener.uses_tls]
     with_sasl = [listener for listener in clients if listener.uses_sasl]
     for listener in with_tls:
-        _convert_stores(draft, listener)
-    passwords = {name for listener in with_tls for name in _store_passwords(draft, listener)}
+        _convert_key_and_trust_stores(draft, listener)
+    passwords = {
+        name for listener in with_tls for name in _store_password_setting_names(draft, listener)
+    }
     for listener in with_sasl:
         _check_mechanisms(draft, listener)
         _convert_reauthentication(draft, listener)
@@ -72,11 +74,13 @@ def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> 
             draft.values[name] = ",".join(offered)
         elif name.endswith("ssl.key.password") and not with_tls:
             draft.drop(name, "no listener of clients uses TLS")
-        elif name.endswith(_STORE_PASSWORDS) and name not in passwords:
+        elif name.endswith(_STORE_PASSWORD_SETTINGS) and name not in passwords:
             draft.drop(name, "no listener of clients reads that store")
-        elif _PLUGIN_SETTINGS.fullmatch(name) and _BUILT_IN_CLASSES.fullmatch(value):
+        elif _PLUGIN_SETTING_PATTERN.fullmatch(name) and _BUILT_IN_JAVA_CLASS_PATTERN.fullmatch(
+            value
+        ):
             draft.drop(name, "Ottla has this behaviour built in")
-        elif _PLUGIN_SETTINGS.fullmatch(name):
+        elif _PLUGIN_SETTING_PATTERN.fullmatch(name):
             _report_unsupported(draft, name, "Ottla loads no classes of Java")
         elif name == CHECK_REVOCATION_OPTION and not draft.values.get("ssl.crl.location"):
             _report_unsupported(
@@ -86,7 +90,7 @@ def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> 
             _report_unsupported(
                 draft, name, "Ottla has it only at run time, with 'ottla config set'"
             )
-        elif _UNSUPPORTED_LIMITS.fullmatch(name) and value not in _UNLIMITED:
+        elif _UNSUPPORTED_LIMIT_PATTERN.fullmatch(name) and value not in _VALUES_MEANING_UNLIMITED:
             _report_unsupported(draft, name, "Ottla does not have this limit")
 
 
@@ -99,15 +103,15 @@ def _listener_setting_prefix(listener: ListenerAddress) -> str:
     return f"{LISTENER_PREFIX}{listener.name.lower()}."
 
 
-def _effective_name(draft: ConversionDraft, listener: ListenerAddress, name: str) -> str:
+def _effective_setting_name(draft: ConversionDraft, listener: ListenerAddress, name: str) -> str:
     """Return the name of the listener's own setting if it exists, or else `name`."""
     own_name = _listener_setting_prefix(listener) + name
     return own_name if own_name in draft.values else name
 
 
-def _convert_stores(draft: ConversionDraft, listener: ListenerAddress) -> None:
+def _convert_key_and_trust_stores(draft: ConversionDraft, listener: ListenerAddress) -> None:
     _convert_store(draft, listener, "ssl.keystore", "ssl.certificate.location", "ssl.key.location")
-    client_auth = _effective_name(draft, listener, "ssl.client.auth")
+    client_auth = _effective_setting_name(draft, listener, "ssl.client.auth")
     if listener.uses_sasl:  # As in Kafka, a SASL listener ignores the node-wide ssl.client.auth.
         client_auth = _listener_setting_prefix(listener) + "ssl.client.auth"
     if draft.values.get(client_auth, "none").lower() != "none":
@@ -130,7 +134,7 @@ def _convert_store(
     if all(values.get(prefix + name) or values.get(scope + name) for name in files):
         return
     location = values.get(f"{scope}{store}.location")
-    kind = values.get(_effective_name(draft, listener, f"{store}.type")) or "JKS"
+    kind = values.get(_effective_setting_name(draft, listener, f"{store}.type")) or "JKS"
     if location and kind.upper() in _STORE_TYPES:
         for name in files:
             values[scope + name] = values.get(scope + name) or location
@@ -142,20 +146,24 @@ def _convert_store(
         )
 
 
-def _store_passwords(draft: ConversionDraft, listener: ListenerAddress) -> Iterator[str]:
+def _store_password_setting_names(
+    draft: ConversionDraft, listener: ListenerAddress
+) -> Iterator[str]:
     """Yield the names of the password settings for the stores that the listener reads."""
     for store, ottla_name in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
-        file = draft.values.get(_effective_name(draft, listener, f"{ottla_name}.location"))
-        location = draft.values.get(_effective_name(draft, listener, f"{store}.location"), file)
+        file = draft.values.get(_effective_setting_name(draft, listener, f"{ottla_name}.location"))
+        location = draft.values.get(
+            _effective_setting_name(draft, listener, f"{store}.location"), file
+        )
         if file and file == location:
-            yield _effective_name(draft, listener, f"{store}.password")
+            yield _effective_setting_name(draft, listener, f"{store}.password")
 
 
 def _mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> list[str]:
     """Return the listener's SASL mechanisms. Kafka's default is Kerberos."""
     return [
         mechanism.upper()
-        for mechanism in draft.items(_effective_name(draft, listener, _MECHANISMS_SETTING))
+        for mechanism in draft.items(_effective_setting_name(draft, listener, _MECHANISMS_SETTING))
     ] or ["GSSAPI"]
 
 
@@ -164,7 +172,7 @@ def _check_mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> None
     lacking = [mechanism for mechanism in mechanisms if mechanism not in MECHANISMS]
     sentence = f"listener {listener.name} offers {', '.join(lacking)}, which Ottla does not have"
     if lacking == mechanisms:
-        name = _effective_name(draft, listener, _MECHANISMS_SETTING)
+        name = _effective_setting_name(draft, listener, _MECHANISMS_SETTING)
         draft.refuse(
             f"{sentence}; set {name} to some of {', '.join(MECHANISMS)}", _MECHANISMS_SETTING
         )
@@ -185,7 +193,7 @@ def _convert_reauthentication(draft: ConversionDraft, listener: ListenerAddress)
     if names:
         times_ms = [
             draft.number(name, 0)
-            for name in (*names, _effective_name(draft, listener, _REAUTH_SETTING))
+            for name in (*names, _effective_setting_name(draft, listener, _REAUTH_SETTING))
         ]
         draft.values[_listener_setting_prefix(listener) + _REAUTH_SETTING] = str(
             min(time_ms for time_ms in times_ms if time_ms > 0)
@@ -235,7 +243,7 @@ def _jaas_users(draft: ConversionDraft, listener: ListenerAddress) -> dict[str, 
     if "PLAIN" not in _mechanisms(draft, listener):
         return {}
     users: dict[str, str] = {}
-    for entry in filter(str.strip, _JAAS_ENTRY.findall(draft.values.get(name, ""))):
+    for entry in filter(str.strip, _JAAS_ENTRY_PATTERN.findall(draft.values.get(name, ""))):
         with draft.collect_problems():
             module, options = jaas_options(entry)
             if module.endswith("PlainLoginModule"):

@@ -30,14 +30,14 @@ WHOLE_FILE_VARIABLE: Final = "KAFKA_CFG"
 An image that copies the variable into its properties file applies all lines but the first.
 """
 
-_NON_PROPERTY_VARIABLES: Final = re.compile(
+_NON_PROPERTY_VARIABLE_PATTERN: Final = re.compile(
     r"KAFKA_((\w+_)?OPTS|(JMX|LOG4J|TOOLS_LOG4J)_\w+|VERSION|HOME|DEBUG|LOG|LOG_LEVEL|ENABLE_KRAFT"
     r"|CREATE_TOPICS(_SEPARATOR)?|(\w+_)?(SERVICE_HOST|SERVICE_PORT\w*|PORT_\d+_(TCP|UDP)\w*))"
 )
 """Matches the variables that are not properties: options of the JVM and of scripts, and those that
 Kubernetes adds for a Service named kafka.
 """
-_SIGNS_OF_BITNAMI: Final = re.compile(
+_BITNAMI_VARIABLE_PATTERN: Final = re.compile(
     r"KAFKA_(CFG_(PROCESS_ROLES|ZOOKEEPER_CONNECT|NODE_ID|(ADVERTISED_)?LISTENERS)"
     r"|TLS_TYPE|TLS_CLIENT_AUTH|CERTIFICATE_PASSWORD|CLIENT_USERS)"
 )
@@ -46,7 +46,7 @@ SAFETY_PROPERTY_PATTERN: Final = re.compile(
     r"|ssl\.client\.auth|replication\.factor|min\.isr"
 )
 """Matches the properties whose wrong value could lose records or weaken access control."""
-_BITNAMI_ALIASES: Final = frozenset(
+_BITNAMI_DUAL_PREFIX_SETTINGS: Final = frozenset(
     {
         "log.retention.hours",
         "log.retention.bytes",
@@ -60,12 +60,12 @@ _BITNAMI_NAMES: Final = {
     "certificate.password": "ssl.key.password",
     "tls.client.auth": "ssl.client.auth",
 }
-BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
+BITNAMI_CERTIFICATES_FOLDER: Final = "/opt/bitnami/kafka/config/certs"
 SECRETS_FOLDER: Final = "/etc/kafka/secrets"
 """The folder of the key and trust stores in all images but Bitnami's."""
 
 
-def properties_of(
+def properties_from_environment(
     environment: Mapping[str, str], file: Mapping[str, str] | None = None
 ) -> dict[str, str]:
     """Return the properties that Kafka would start with. Variables override a mounted `file`.
@@ -74,7 +74,7 @@ def properties_of(
     safety, the result contains the variable under its own name (KAFKA_...) instead of a property
     name. `convert` reports such a name as a problem.
     """
-    is_bitnami = any(map(_SIGNS_OF_BITNAMI.fullmatch, environment))
+    is_bitnami = any(map(_BITNAMI_VARIABLE_PATTERN.fullmatch, environment))
     properties = {**(file or {}), **_read_variables(environment, is_bitnami)}
     if cluster_id := strip_quotes(environment.get("CLUSTER_ID", "")):
         properties["cluster.id"] = cluster_id
@@ -104,7 +104,7 @@ def _read_variables(environment: Mapping[str, str], is_bitnami: bool) -> dict[st
         variable: _unescape_value(variable, strip_quotes(value))
         for variable, value in sorted(environment.items())
         if variable.startswith("KAFKA_")
-        and not _NON_PROPERTY_VARIABLES.fullmatch(variable)
+        and not _NON_PROPERTY_VARIABLE_PATTERN.fullmatch(variable)
         and not value.startswith("tcp://")  # KAFKA_PORT of Kubernetes
     }
     is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in variables}) > 1
@@ -119,7 +119,7 @@ def _read_variables(environment: Mapping[str, str], is_bitnami: bool) -> dict[st
         elif name in properties:
             is_ambiguous = properties[name] != variables[variable]
         else:
-            is_alias = is_bitnami and name in _BITNAMI_ALIASES
+            is_alias = is_bitnami and name in _BITNAMI_DUAL_PREFIX_SETTINGS
             is_ambiguous = (
                 is_foreign and not is_alias and bool(SAFETY_PROPERTY_PATTERN.search(name))
             )
@@ -144,7 +144,7 @@ def _apply_bitnami(properties: dict[str, str], *, has_file: bool) -> None:
         defaults["ssl.client.auth"] = "required"
     is_pem = properties.pop("tls.type", "").upper() == "PEM"
     if is_pem or "SSL" in protocols:
-        defaults |= _bitnami_stores(properties, is_pem=is_pem)
+        defaults |= _bitnami_tls_store_defaults(properties, is_pem=is_pem)
     for name in list(properties):
         if matched := re.fullmatch(r"tls\.(.+)\.client\.auth", name):
             defaults[f"{LISTENER_PREFIX}{matched[1]}.ssl.client.auth"] = properties.pop(name)
@@ -154,9 +154,9 @@ def _apply_bitnami(properties: dict[str, str], *, has_file: bool) -> None:
         properties.setdefault(name, value)
 
 
-def _bitnami_stores(properties: dict[str, str], *, is_pem: bool) -> dict[str, str]:
+def _bitnami_tls_store_defaults(properties: dict[str, str], *, is_pem: bool) -> dict[str, str]:
     """Return the defaults of Bitnami's image for the TLS files and their passwords."""
-    defaults, stem = {}, f"{BITNAMI_CERTIFICATES}/kafka"
+    defaults, stem = {}, f"{BITNAMI_CERTIFICATES_FOLDER}/kafka"
     if not is_pem and (password := properties.get("ssl.key.password")):
         defaults = {"ssl.keystore.password": password, "ssl.truststore.password": password}
     if "ssl.keystore.location" in properties:

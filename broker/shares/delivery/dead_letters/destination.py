@@ -24,13 +24,13 @@ from ottla.core.configs.topic_configs import DEAD_LETTER_GROUP_ENABLE as ENABLE
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.record.batch import shift_timestamps
 
-COMMIT_SECONDS_MAX: Final = 45.0
+COMMIT_WAIT_SECONDS_MAX: Final = 45.0
 """How long an append waits for its commit. A retry would create duplicates. The wait is therefore
 longer than the default time after which a stalled follower leaves the ISR.
 """
 
 
-class Undeliverable(OttlaError):
+class DeadLetterNotAllowed(OttlaError):
     """The settings do not allow a dead letter, so a retry would fail in the same way."""
 
 
@@ -39,7 +39,7 @@ def topic_name(state: ClusterState, group_id: str) -> str:
     return state.configs.get((GROUP, group_id), {}).get(DEAD_LETTER_TOPIC_NAME, "").strip()
 
 
-def copies_records(state: ClusterState, group_id: str) -> bool:
+def dead_letters_include_records(state: ClusterState, group_id: str) -> bool:
     return _is_setting_enabled(state, GROUP, group_id, DEAD_LETTER_COPY_RECORD_ENABLE)
 
 
@@ -52,24 +52,28 @@ def find_topic(
 ) -> TopicMetadata | None:
     """Return the topic, or None if it has to be created. Raises Undeliverable."""
     if not name:
-        raise Undeliverable(f"{DEAD_LETTER_TOPIC_NAME} was removed from the group")
+        raise DeadLetterNotAllowed(f"{DEAD_LETTER_TOPIC_NAME} was removed from the group")
     if name.startswith("__"):
-        raise Undeliverable(f"'{shown(name)}' begins with '__', which is for internal topics")
+        raise DeadLetterNotAllowed(
+            f"'{shown(name)}' begins with '__', which is for internal topics"
+        )
     if not name.startswith(settings.topic_prefix):
-        raise Undeliverable(
+        raise DeadLetterNotAllowed(
             f"'{shown(name)}' does not begin with '{settings.topic_prefix}': choose another "
             f"topic, or change {DEAD_LETTER_TOPIC_PREFIX.name}"
         )
     topic = state.topic_named(name)
     if topic is None and not settings.creates_topics:
-        raise Undeliverable(
+        raise DeadLetterNotAllowed(
             f"the topic '{shown(name)}' does not exist: create it with {ENABLE}=true, or set "
             f"{DEAD_LETTER_AUTO_CREATE.name}"
         )
     if topic is not None and not accepts_dead_letters(state, name):
-        raise Undeliverable(f"the topic '{name}' does not accept them: set {ENABLE}=true on it")
+        raise DeadLetterNotAllowed(
+            f"the topic '{name}' does not accept them: set {ENABLE}=true on it"
+        )
     if topic is not None and state.is_mirrored(topic.topic_id):
-        raise Undeliverable(state.mirrored_topics[topic.topic_id].refusal(name).message)
+        raise DeadLetterNotAllowed(state.mirrored_topics[topic.topic_id].refusal(name).message)
     return topic
 
 
@@ -83,7 +87,7 @@ async def create_topic(controller: TopicCreator, name: str) -> None:
         [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS
     )
     if result.code is ErrorCode.INVALID_TOPIC_EXCEPTION:
-        raise Undeliverable(result.message)
+        raise DeadLetterNotAllowed(result.message)
     if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
         raise ProtocolError(result.code, f"'{name}' could not be created: {result.message}")
 
@@ -107,7 +111,7 @@ async def append_dead_letters(
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION, f"'{partition.topic}' does not accept dead letters"
         )
-    metadata.state.check_writable(batch.topic_id)
+    metadata.state.check_not_mirrored(batch.topic_id)
     records = memoryview(bytearray(batch.records))
     try:
         appended = partition.append(records, acks=ACKS_ALL)
@@ -119,7 +123,7 @@ async def append_dead_letters(
         shift_timestamps(records, timestamp_ms)
         appended = partition.append(records, acks=ACKS_ALL)
     try:
-        async with asyncio.timeout(COMMIT_SECONDS_MAX):
+        async with asyncio.timeout(COMMIT_WAIT_SECONDS_MAX):
             await partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
     except TimeoutError:
         raise ProtocolError(

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from broker.shares.state.interfaces import DeadLetterCause, ShareKey
+from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
 from ottla.core.errors import DecodeError
 from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import BatchBuilder
@@ -20,14 +20,18 @@ BATCH_BYTES_MAX: Final = 500_000
 """The most bytes of one batch, unless its only record is larger. Topics accept 1 MiB by default."""
 
 
-class Letter(NamedTuple):
+class DeadLetterEntry(NamedTuple):
     offset: int
     delivery_count: int
     cause: DeadLetterCause
 
 
-def build_letters(
-    key: ShareKey, topic: str, letters: Sequence[Letter], source: bytes, timestamp_ms: int
+def build_dead_letter_batch(
+    key: SharePartitionKey,
+    topic: str,
+    letters: Sequence[DeadLetterEntry],
+    source: bytes,
+    timestamp_ms: int,
 ) -> tuple[bytearray, int]:
     """Return a batch of the first letters, and their number, which is at least 1.
 
@@ -54,8 +58,8 @@ def build_letters(
 
 
 def _with_records(
-    letters: Sequence[Letter], source: bytes
-) -> Iterator[tuple[Letter, Record | None]]:
+    letters: Sequence[DeadLetterEntry], source: bytes
+) -> Iterator[tuple[DeadLetterEntry, Record | None]]:
     """Yield each letter with its record, or with None if the record is deleted or unreadable.
 
     This decompresses one batch at a time, and only batches with a wanted record.

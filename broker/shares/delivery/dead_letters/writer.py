@@ -13,14 +13,14 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.shares_pb2 import DeadLetterBatch
-from broker.rpc.links import Transport, call_with_idle_timeout
+from broker.rpc.links import InterBrokerTransport, call_with_idle_timeout
 from broker.shares.delivery.dead_letters import destination
 from broker.shares.delivery.dead_letters.destination import (
-    COMMIT_SECONDS_MAX,
-    Undeliverable,
+    COMMIT_WAIT_SECONDS_MAX,
+    DeadLetterNotAllowed,
     append_dead_letters,
 )
-from broker.shares.delivery.dead_letters.letters import Letter, build_letters
+from broker.shares.delivery.dead_letters.letters import DeadLetterEntry, build_dead_letter_batch
 from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from broker.coordinators.runtime.topic_settings import MetadataSource
     from broker.replication.manager import ReplicaManager
     from broker.shares.delivery.settings import DeadLetterSettings
-    from broker.shares.state.interfaces import DeadLetterCause, ShareKey
+    from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
     from ottla.core.clock import Clock
     from storage.segments.slices import LogSlice
 
 logger = logging.getLogger(__name__)
 
-LETTERS_MAX: Final = 200
+DEAD_LETTERS_PER_BATCH_MAX: Final = 200
 """The most letters in one batch."""
-BATCHES_MAX: Final = 16
+IN_FLIGHT_BATCHES_MAX: Final = 16
 """The most batches that one broker has in flight."""
 READ_BYTES_MAX: Final = 512 * 1024
 WARNING_INTERVAL_MS: Final = 60_000
@@ -90,7 +90,7 @@ class DeadLetterWriter:
         replicas: ReplicaManager,
         metadata: MetadataSource,
         controller: TopicCreator,
-        transport: Transport,
+        transport: InterBrokerTransport,
         settings: DeadLetterSettings,
         clock: Clock,
     ) -> None:
@@ -107,9 +107,9 @@ class DeadLetterWriter:
         self._controller = controller
         self._transport = transport
         self._clock = clock
-        self._queues: dict[ShareKey, deque[_PendingRange]] = {}
-        self._tasks: dict[ShareKey, asyncio.Task[None]] = {}
-        self._slots = asyncio.Semaphore(BATCHES_MAX)
+        self._queues: dict[SharePartitionKey, deque[_PendingRange]] = {}
+        self._tasks: dict[SharePartitionKey, asyncio.Task[None]] = {}
+        self._slots = asyncio.Semaphore(IN_FLIGHT_BATCHES_MAX)
         self._copying = asyncio.Lock()  # one decompressed batch at a time
         self._warned: set[str] = set()
         self._warned_until_ms = 0
@@ -120,7 +120,7 @@ class DeadLetterWriter:
 
     async def write(
         self,
-        key: ShareKey,
+        key: SharePartitionKey,
         first_offset: int,
         last_offset: int,
         delivery_count: int,
@@ -148,10 +148,10 @@ class DeadLetterWriter:
             for waiting in self._queues[key]:
                 waiting.finished.cancel()
 
-    async def _drain(self, key: ShareKey, queue: deque[_PendingRange]) -> None:
+    async def _drain(self, key: SharePartitionKey, queue: deque[_PendingRange]) -> None:
         """Write one queue's letters until it is empty. The batch size halves after a refusal."""
         backoff = Backoff(first_ms=20, max_ms=1_000)
-        count_max = LETTERS_MAX
+        count_max = DEAD_LETTERS_PER_BATCH_MAX
         try:
             while letters := _first_letters(queue, count_max):
                 try:
@@ -163,21 +163,25 @@ class DeadLetterWriter:
                         self._warn(key, f"dead letters have to wait: {str(error) or repr(error)}")
                 else:
                     _remove_letters(queue, count)
-                    count_max = min(2 * count_max, LETTERS_MAX) if count else len(letters) // 2
+                    count_max = (
+                        min(2 * count_max, DEAD_LETTERS_PER_BATCH_MAX)
+                        if count
+                        else len(letters) // 2
+                    )
                     backoff.reset()
                     await asyncio.sleep(0)
                     continue
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
         finally:
             del self._queues[key], self._tasks[key]
 
-    async def _deliver(self, key: ShareKey, letters: list[Letter]) -> int:
+    async def _deliver(self, key: SharePartitionKey, letters: list[DeadLetterEntry]) -> int:
         """Return how many letters are written or skipped; 0 if a batch of several was refused."""
-        copies = destination.copies_records(self._metadata.state, key.group_id)
+        copies = destination.dead_letters_include_records(self._metadata.state, key.group_id)
         while True:
             try:
                 return await self._send(key, letters, copies=copies)
-            except Undeliverable as error:
+            except DeadLetterNotAllowed as error:
                 return self._skip(key, letters, error)
             except ProtocolError as error:
                 if error.code not in _BATCH_REFUSAL_CODES:
@@ -189,7 +193,9 @@ class DeadLetterWriter:
                 self._warn(key, f"the copy of a record was refused as a dead letter: {error}")
                 copies = False
 
-    async def _send(self, key: ShareKey, letters: list[Letter], *, copies: bool) -> int:
+    async def _send(
+        self, key: SharePartitionKey, letters: list[DeadLetterEntry], *, copies: bool
+    ) -> int:
         """Append one batch to the dead letter topic, and return how many letters it had.
 
         `copies` is whether the letters include the key and value of their records.
@@ -214,18 +220,18 @@ class DeadLetterWriter:
             await self.serve(request)
         else:
             await call_with_idle_timeout(
-                self._transport, target.leader_id, request, COMMIT_SECONDS_MAX + 1
+                self._transport, target.leader_id, request, COMMIT_WAIT_SECONDS_MAX + 1
             )
         self.written += count
         return count
 
     async def _build_letter_batch(
-        self, key: ShareKey, letters: list[Letter], *, copies: bool
+        self, key: SharePartitionKey, letters: list[DeadLetterEntry], *, copies: bool
     ) -> tuple[bytearray, int]:
         source = self._replicas.partition_by_id(key.topic_id, key.index)
         timestamp_ms = client_timestamp_ms(self._clock)
         if not copies:
-            return build_letters(key, source.topic, letters, b"", timestamp_ms)
+            return build_dead_letter_batch(key, source.topic, letters, b"", timestamp_ms)
 
         def find() -> LogSlice | None:
             offset = min(
@@ -240,15 +246,17 @@ class DeadLetterWriter:
             log_slice = await run_lookup(find)
             data = b"" if log_slice is None else await asyncio.to_thread(log_slice.read)
             return await asyncio.to_thread(
-                build_letters, key, source.topic, letters, data, timestamp_ms
+                build_dead_letter_batch, key, source.topic, letters, data, timestamp_ms
             )
 
-    def _skip(self, key: ShareKey, letters: list[Letter], error: Exception) -> int:
+    def _skip(
+        self, key: SharePartitionKey, letters: list[DeadLetterEntry], error: Exception
+    ) -> int:
         self.skipped += len(letters)
         self._warn(key, f"records are archived without dead letters: {error}")
         return len(letters)
 
-    def _warn(self, key: ShareKey, text: str) -> None:
+    def _warn(self, key: SharePartitionKey, text: str) -> None:
         now_ms = self._clock.now_ms()
         if now_ms >= self._warned_until_ms:
             self._warned.clear()
@@ -258,20 +266,20 @@ class DeadLetterWriter:
             logger.warning("share group %.200r: %s", key.group_id, text)
 
 
-def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[Letter]:
+def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[DeadLetterEntry]:
     """Return the letters at the front of the queue, up to the first one whose offset does not
     increase.
     """
     while queue and queue[0].finished.cancelled():
         queue.popleft()
-    letters: list[Letter] = []
+    letters: list[DeadLetterEntry] = []
     for waiting in queue:
         if len(letters) == count_max or waiting.finished.cancelled():
             break
         if letters and waiting.offsets.start <= letters[-1].offset:
             break
         for offset in waiting.offsets[: count_max - len(letters)]:
-            letters.append(Letter(offset, waiting.delivery_count, waiting.cause))
+            letters.append(DeadLetterEntry(offset, waiting.delivery_count, waiting.cause))
     return letters
 
 

@@ -61,7 +61,7 @@ class AvroSerde:
             raise ValueError(f"its schema has the format {schema.schema_type}")
         named: dict[str, Any] = {}
         parsed = self._parse(schema, named)
-        checker = _SchemaChecker(named)
+        checker = _UnsafeSchemaFinder(named)
         checker.has_bytes(parsed)
         return parsed if checker.is_recursive else None
 
@@ -74,7 +74,7 @@ class AvroSerde:
         return parse_schema(json.loads(schema.schema_str), named)
 
 
-class _SchemaChecker:
+class _UnsafeSchemaFinder:
     """Finds the parts of a schema with which a small value can exhaust the stack or the memory.
 
     A recursive record allows unlimited nesting. An array whose items take no bytes can declare any

@@ -17,7 +17,7 @@ from msgspec import inspect as nodes
 
 from ottla.app.codecs.models import is_pydantic
 
-_SCALARS: Final[dict[type, Any]] = {
+_AVRO_SCALAR_BY_NODE_TYPE: Final[dict[type, Any]] = {
     nodes.NoneType: "null",
     nodes.BoolType: "boolean",
     nodes.IntType: "long",
@@ -32,7 +32,7 @@ _SCALARS: Final[dict[type, Any]] = {
     nodes.TimeType: {"type": "long", "logicalType": "time-micros"},
     nodes.DateTimeType: {"type": "long", "logicalType": "timestamp-micros"},
 }
-_DEFAULT_TYPES: Final[dict[type, tuple[str, ...]]] = {
+_AVRO_TYPES_OF_DEFAULT_VALUE: Final[dict[type, tuple[str, ...]]] = {
     type(None): ("null",),
     bool: ("boolean",),
     int: ("long", "double"),
@@ -51,31 +51,31 @@ def derive_schema(kind: Any) -> Any:
 
     Raises TypeError if a part of the type has no Avro form.
     """
-    return _node_schema(nodes.type_info(kind), {}, "the value")
+    return _schema_for_type_node(nodes.type_info(kind), {}, "the value")
 
 
-def _node_schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
+def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
     """Return the Avro schema of a node in msgspec's description of a type."""
-    if type(node) in _SCALARS:
-        return _SCALARS[type(node)]
+    if type(node) in _AVRO_SCALAR_BY_NODE_TYPE:
+        return _AVRO_SCALAR_BY_NODE_TYPE[type(node)]
     match node:
         case nodes.Metadata():
-            return _node_schema(node.type, named, place)
+            return _schema_for_type_node(node.type, named, place)
         case nodes.UnionType():
-            return [_node_schema(member, named, place) for member in node.types]
+            return [_schema_for_type_node(member, named, place) for member in node.types]
         case nodes.CollectionType():
-            return {"type": "array", "items": _node_schema(node.item_type, named, place)}
+            return {"type": "array", "items": _schema_for_type_node(node.item_type, named, place)}
         case nodes.DictType():
-            return {"type": "map", "values": _node_schema(node.value_type, named, place)}
+            return {"type": "map", "values": _schema_for_type_node(node.value_type, named, place)}
         case nodes.LiteralType():
-            return _node_schema(nodes.type_info(type(node.values[0])), named, place)
+            return _schema_for_type_node(nodes.type_info(type(node.values[0])), named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
             if not all(
                 isinstance(symbol, str) and _AVRO_NAME_PATTERN.fullmatch(symbol)
                 for symbol in symbols
             ):
-                return _node_schema(nodes.type_info(type(symbols[0])), named, place)
+                return _schema_for_type_node(nodes.type_info(type(symbols[0])), named, place)
             enum = {"type": "enum", "name": _avro_name(node.cls), "symbols": symbols}
             return enum if _register_name(node.cls, named) else enum["name"]
         case nodes.StructType(array_like=False, tag_field=str(tag)):
@@ -104,7 +104,7 @@ def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict
 
     A default makes a new field compatible with earlier versions of the schema.
     """
-    schema = _node_schema(field.type, named, f"{owner}.{field.name}")
+    schema = _schema_for_type_node(field.type, named, f"{owner}.{field.name}")
     result = {"name": field.encode_name, "type": schema}
     default = field.default.value if isinstance(field.default, Enum) else field.default
     if field.default_factory in (list, set, dict) or default == ():
@@ -116,7 +116,7 @@ def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict
             kind = "enum"
         else:
             kind = member
-        if kind in _DEFAULT_TYPES.get(type(default), ()):
+        if kind in _AVRO_TYPES_OF_DEFAULT_VALUE.get(type(default), ()):
             # Avro requires a union's default to have the type of its first member.
             if isinstance(schema, list):
                 result["type"] = [member, *(other for other in schema if other is not member)]

@@ -53,7 +53,7 @@ def encode_deferred(value: object, topic: str, format: Format) -> tuple[bytes | 
     Raises EncodeError if the value does not fit its schema.
     """
     kind: Any = type(value)
-    encode, requests = _encoder(kind, topic, format)
+    encode, requests = _encoder_and_request_log(kind, topic, format)
     return encode(value, topic), requests
 
 
@@ -80,7 +80,7 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
 
 
 @lru_cache(maxsize=1024)
-def _encoder(
+def _encoder_and_request_log(
     kind: Any, topic: str, format: Format
 ) -> tuple[Callable[[Any, str], bytes | None], Requests]:
     """Return an encoder, and the list in which its requests are recorded.

@@ -34,7 +34,7 @@ def model_of(kind: Any) -> Model:
 
     Raises TypeError or NameError if the type, or a type inside it, is not supported.
     """
-    if _has_pydantic_part(kind):
+    if _contains_pydantic_model(kind):
         from pydantic import TypeAdapter
 
         adapter = TypeAdapter(kind)
@@ -66,15 +66,15 @@ def json_writer(kind: Any) -> Callable[[Any], bytes]:
 
 def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
     """Convert a value to dicts, lists and scalars. Values of the `kept` types stay as they are."""
-    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_pydantic_fields)
+    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_pydantic_to_dict)
 
 
-def _has_pydantic_part(kind: Any) -> bool:
+def _contains_pydantic_model(kind: Any) -> bool:
     if hasattr(kind, "__value__"):  # an alias from `type`, which may be recursive
         return is_pydantic(kind.__value__)
     if type(kind).__module__.startswith("pydantic."):  # a model, or a constraint in Annotated
         return True
-    return is_pydantic(kind) or any(map(_has_pydantic_part, get_args(kind)))
+    return is_pydantic(kind) or any(map(_contains_pydantic_model, get_args(kind)))
 
 
 def _walk_type_nodes(node: object, seen: set[int]) -> Iterator[object]:
@@ -99,7 +99,7 @@ def _pydantic_schema(kind: Any) -> dict[str, Any]:
     return schema
 
 
-def _pydantic_fields(value: Any) -> Any:
+def _pydantic_to_dict(value: Any) -> Any:
     """Convert a nested pydantic model to builtin types. msgspec calls this hook."""
     if not is_pydantic(type(value)):
         raise TypeError(f"{type_name(type(value))} is not supported")

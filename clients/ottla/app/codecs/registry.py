@@ -50,12 +50,12 @@ _REFUSAL_CACHE_MS: Final = 5_000
 _WARNING_INTERVAL_SECONDS: Final = 30.0
 _CONCURRENT_REQUESTS_MAX: Final = 8
 _CACHED_RESPONSES_MAX: Final = 10_000
-_NOT_FOUND: Final = (40401, 40402, 40403)
+_NOT_FOUND_ERROR_CODES: Final = (40401, 40402, 40403)
 """The error codes for a missing subject, version and schema.
 
 A bare 404 comes from a proxy or from a wrong URL.
 """
-_INCOMPATIBLE_OR_INVALID: Final = (409, 422)
+_SCHEMA_REJECTED_STATUSES: Final = (409, 422)
 _AUTH_ERROR_STATUSES: Final = (401, 403)
 _THREAD_NAME: Final = "ottla-schema-registry"
 
@@ -173,7 +173,7 @@ class SchemaRegistry:
         self._client = None if self.is_of_cluster else client
         self._is_open = True
         for library in ("httpx", "httpx2"):
-            logging.getLogger(library).addFilter(_is_worth_logging)
+            logging.getLogger(library).addFilter(_filter_httpx_request_log)
 
     def check_offered(self) -> None:
         """Raise ConfigError if a codec needs the cluster's registry and there is none.
@@ -218,7 +218,9 @@ class SchemaRegistry:
         """Return the settings, which the serializers pass to their rules."""
         return self._settings
 
-    def _call(self, method: str, *arguments: Hashable, **options: Hashable) -> Any:
+    def _cached_or_start_request(
+        self, method: str, *arguments: Hashable, **options: Hashable
+    ) -> Any:
         """Return a cached response, or start the request and raise SchemaPending.
 
         Raises LookupError if the registry rejects the request.
@@ -245,11 +247,13 @@ class SchemaRegistry:
             done = self._requests.get(key) or next(iter(self._requests.values()))
         raise SchemaPending((response and response.denial) or self._describe_outage(), done)
 
-    get_schema = partialmethod(_call, "get_schema")
-    get_version = partialmethod(_call, "get_version")
-    lookup_schema = partialmethod(_call, "lookup_schema")
-    register_schema = partialmethod(_call, "register_schema")
-    register_schema_full_response = partialmethod(_call, "register_schema_full_response")
+    get_schema = partialmethod(_cached_or_start_request, "get_schema")
+    get_version = partialmethod(_cached_or_start_request, "get_version")
+    lookup_schema = partialmethod(_cached_or_start_request, "lookup_schema")
+    register_schema = partialmethod(_cached_or_start_request, "register_schema")
+    register_schema_full_response = partialmethod(
+        _cached_or_start_request, "register_schema_full_response"
+    )
 
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
         """Send a request on this background thread, cache the response, and wake the waiters."""
@@ -265,7 +269,7 @@ class SchemaRegistry:
                 if response.denial is not None:
                     backoff = self._responses.get(key, response).backoff
                     backoff = backoff or Backoff(_RETRY_MS, _REFUSAL_CACHE_MS)
-                    expiry = time.monotonic() + backoff.next_seconds()
+                    expiry = time.monotonic() + backoff.next_delay_seconds()
                     response = replace(response, expiry=expiry, backoff=backoff)
                 else:
                     self._unanswered_since = math.inf
@@ -329,7 +333,7 @@ class SchemaRegistry:
         return f"{self._name()} is unavailable: {self._last_error or 'no response yet'}"
 
 
-def _is_worth_logging(record: logging.LogRecord) -> bool:
+def _filter_httpx_request_log(record: logging.LogRecord) -> bool:
     """Hide the INFO entry that httpx logs for each registry request, unless DEBUG is enabled.
 
     The requests of handlers are still logged.
@@ -343,8 +347,8 @@ def _is_worth_logging(record: logging.LogRecord) -> bool:
 
 def _is_refusal(error: Exception) -> bool:
     return (
-        getattr(error, "error_code", None) in _NOT_FOUND
-        or getattr(error, "http_status_code", None) in _INCOMPATIBLE_OR_INVALID
+        getattr(error, "error_code", None) in _NOT_FOUND_ERROR_CODES
+        or getattr(error, "http_status_code", None) in _SCHEMA_REJECTED_STATUSES
     )
 
 

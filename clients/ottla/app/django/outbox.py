@@ -52,7 +52,7 @@ class Outbox:
                 f"outbox.send inside 'with transaction.atomic(using={self._using!r})'"
             )
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
-        self._execute(INSERT, event.row_sync())
+        self._execute(INSERT, event.build_row_blocking())
 
     def _create_relay(self, services: Services) -> Relay:
         return Relay(

@@ -8,8 +8,8 @@ names the others, so that the next owner of the partition does not repeat finish
 OFFSET repeats the committed offset: if a tool moves the offset, the two differ and the metadata is
 ignored. All records below END (exclusive) are finished, except the one at OFFSET and those that
 STEPS lists. Each *step* is the distance from one unfinished offset to the next. A step is a number
-in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from
-`_CONTINUATION_DIGITS`.
+in base 32, whose last digit is from `_VARINT_FINAL_DIGITS` and whose others are from
+`_VARINT_CONTINUATION_DIGITS`.
 
 The metadata begins with ``held:NAME:`` while a previous owner still runs a call (handover.py).
 """
@@ -28,14 +28,14 @@ STEP_CHARACTERS_MAX: Final = 4_000
 Together with the rest of the metadata, this stays below Kafka's default `offset.metadata.max.bytes`
 of 4096.
 """
-_FINAL_DIGITS: Final = "0123456789abcdefghijklmnopqrstuv"
-_CONTINUATION_DIGITS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
-_STEP_PATTERN: Final = re.compile(
-    f"([{re.escape(_CONTINUATION_DIGITS)}]{{0,12}})([{_FINAL_DIGITS}])"
+_VARINT_FINAL_DIGITS: Final = "0123456789abcdefghijklmnopqrstuv"
+_VARINT_CONTINUATION_DIGITS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
+_OFFSET_DELTA_PATTERN: Final = re.compile(
+    f"([{re.escape(_VARINT_CONTINUATION_DIGITS)}]{{0,12}})([{_VARINT_FINAL_DIGITS}])"
 )
 _HOLDER_PATTERN: Final = re.compile("held:([0-9a-f]{16}):(.*)")
 _METADATA_PATTERN: Final = re.compile(
-    f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_STEP_PATTERN.pattern})*)"
+    f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_OFFSET_DELTA_PATTERN.pattern})*)"
 )
 
 
@@ -61,7 +61,9 @@ class Bookmark:
         holder_prefix = f"held:{self.holder}:" if self.holder else ""
         if not self.unfinished:
             return holder_prefix
-        steps = "".join(_encode_step(after - before) for before, after in pairwise(self.unfinished))
+        steps = "".join(
+            _encode_offset_delta(after - before) for before, after in pairwise(self.unfinished)
+        )
         return f"{holder_prefix}ottla1:{self.offset}:{self.end_offset}:{steps}"
 
     @staticmethod
@@ -73,11 +75,11 @@ class Bookmark:
         if match is None or int(match[1]) != offset:
             return Bookmark(offset)
         unfinished = [offset]
-        for leading_digits, final_digit in _STEP_PATTERN.findall(match[3]):
+        for leading_digits, final_digit in _OFFSET_DELTA_PATTERN.findall(match[3]):
             step = 0
             for digit in leading_digits:
-                step = 32 * step + _CONTINUATION_DIGITS.index(digit)
-            unfinished.append(unfinished[-1] + 32 * step + _FINAL_DIGITS.index(final_digit))
+                step = 32 * step + _VARINT_CONTINUATION_DIGITS.index(digit)
+            unfinished.append(unfinished[-1] + 32 * step + _VARINT_FINAL_DIGITS.index(final_digit))
         if unfinished[-1] >= int(match[2]):
             return Bookmark(offset)
         return Bookmark(int(match[2]), tuple(unfinished))
@@ -92,8 +94,8 @@ def fits(records: int, span: int) -> bool:
     return records * (1 + math.log(max(span / records, 1), 32)) <= STEP_CHARACTERS_MAX
 
 
-def _encode_step(step: int) -> str:
-    text = _FINAL_DIGITS[step % 32]
+def _encode_offset_delta(step: int) -> str:
+    text = _VARINT_FINAL_DIGITS[step % 32]
     while step := step // 32:
-        text = _CONTINUATION_DIGITS[step % 32] + text
+        text = _VARINT_CONTINUATION_DIGITS[step % 32] + text
     return text

@@ -71,7 +71,7 @@ class CommitBuffer:
         self._writing_since = math.inf
 
     @property
-    def writing_seconds(self) -> float:
+    def seconds_since_write_began(self) -> float:
         """The seconds since the write of the latest commit batch began.
 
         Even empty batches are written regularly, so a high value means that a write is stuck.
@@ -85,7 +85,7 @@ class CommitBuffer:
             len(self._batch.answers) + len(self._batch.dead_letters) < self._records_max
             and self._batch.value_bytes < BATCH_BYTES_MAX
             and self._batch.source_bytes < BATCH_SOURCE_BYTES_MAX
-            and self.writing_seconds < AHEAD_SECONDS_MAX
+            and self.seconds_since_write_began < AHEAD_SECONDS_MAX
         )
 
     def add_answers(self, outputs: Outputs, sources: list[Message]) -> None:
@@ -113,7 +113,7 @@ class CommitBuffer:
         self.held.setdefault(queue, time.monotonic())
         self._hold_changed.add(queue)
 
-    def end_hold(self, queue: PartitionQueue[Message]) -> None:
+    def end_handover_hold(self, queue: PartitionQueue[Message]) -> None:
         """Let the next owner of the partition start, from the next commit on."""
         del self.held[queue]
         self._hold_changed.add(queue)
@@ -138,7 +138,7 @@ class CommitBuffer:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(commit_at - time.monotonic()):
                     await self._is_due.wait()
-            if self.writing_seconds > member.session_seconds / 2:
+            if self.seconds_since_write_began > member.session_seconds / 2:
                 # The process may have been frozen, and another member may own its partitions by
                 # now. Give the consumer time to notice an expired membership. Otherwise outdated
                 # answers could be written after the answers of the new owner.

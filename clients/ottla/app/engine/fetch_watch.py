@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-d
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.stalls import Stalls
 
-_REQUEST_SECONDS: Final = 5.0
+_REQUEST_TIMEOUT_SECONDS: Final = 5.0
 
 
 class FetchWatch:
@@ -62,5 +62,5 @@ class FetchWatch:
             self._ends = self._admin.list_offsets(
                 dict.fromkeys(unchanged, latest),
                 isolation_level=self._isolation,
-                request_timeout=_REQUEST_SECONDS,
+                request_timeout=_REQUEST_TIMEOUT_SECONDS,
             )

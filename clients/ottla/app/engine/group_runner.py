@@ -27,7 +27,7 @@ from ottla.core.errors import OttlaError
 
 logger = logging.getLogger("ottla.app")
 
-_JOIN_SECONDS: Final = 1.0
+_JOIN_REJECTION_WAIT_SECONDS: Final = 1.0
 """How long a start waits to see whether the group rejects the member.
 
 A rebalance can take much longer, and is no failure.
@@ -90,7 +90,9 @@ class GroupRunner:
         """
         session = await self._open()
         opened_at = prepared_at = time.monotonic()
-        while not session.has_joined and time.monotonic() < prepared_at + _JOIN_SECONDS:
+        while (
+            not session.has_joined and time.monotonic() < prepared_at + _JOIN_REJECTION_WAIT_SECONDS
+        ):
             if session.is_preparing and time.monotonic() < opened_at + _END_OFFSETS_WAIT_SECONDS:
                 prepared_at = time.monotonic()
             await asyncio.wait([session.failure], timeout=0.01)
@@ -154,7 +156,7 @@ class GroupRunner:
                 await self._close()
                 if isinstance(error, BrokersMoved):
                     await session.leave_through_bootstrap()
-                await asyncio.sleep(backoff.next_seconds())
+                await asyncio.sleep(backoff.next_delay_seconds())
                 session = await self._open()
         finally:
             if self._task is not None:  # the loop ends without `stop`

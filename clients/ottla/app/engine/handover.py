@@ -32,7 +32,7 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.partition_queue import Partition
 
 _RELEASE_CHECK_INTERVAL_SECONDS: Final = 0.25
-_REQUEST_SECONDS: Final = 1.0
+_REQUEST_TIMEOUT_SECONDS: Final = 1.0
 
 
 def holder_name(member_id: str) -> str:
@@ -83,11 +83,11 @@ class HeldPartitions:
         """Remove the partitions whose wait has ended, and return them with their bookmarks."""
         if not self.since or time.monotonic() - self._checked_at < _RELEASE_CHECK_INTERVAL_SECONDS:
             return {}
-        members = self._members()  # read first, since a holder commits before it leaves
+        members = self._group_holder_names()  # read first, since a holder commits before it leaves
         released = {}
         with contextlib.suppress(KafkaException):
             waiting_partitions = [TopicPartition(*held) for held in self.since]
-            for committed in self._consumer.committed(waiting_partitions, _REQUEST_SECONDS):
+            for committed in self._consumer.committed(waiting_partitions, _REQUEST_TIMEOUT_SECONDS):
                 partition, bookmark = (committed.topic, committed.partition), bookmark_of(committed)
                 is_held = bookmark.holder and (members is None or bookmark.holder in members)
                 is_overdue = time.monotonic() - self.since[partition] > self._wait_seconds_max
@@ -113,7 +113,7 @@ class HeldPartitions:
     def close(self) -> None:
         del self._admin
 
-    def _members(self) -> set[str] | None:
+    def _group_holder_names(self) -> set[str] | None:
         """Return the holder names of the group's members, or None if they are not known yet."""
         if self._description is None:
             responses = self._admin.describe_consumer_groups([self._group], request_timeout=5)

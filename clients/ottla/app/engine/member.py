@@ -53,11 +53,11 @@ _UNPOLLED_SECONDS_MAX: Final = 1.0
 After this time it pauses all partitions and polls again. It does not pause at once, because pausing
 discards prefetched records.
 """
-_REQUEST_SECONDS: Final = 5.0
+_REQUEST_TIMEOUT_SECONDS: Final = 5.0
 _POSITION_REPORT_SECONDS: Final = 0.5
-_PROBE_SECONDS: Final = 4.0
+_METADATA_PROBE_SECONDS: Final = 4.0
 _FAILED_PROBES_MAX: Final = 3
-_BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _PROBE_SECONDS
+_BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _METADATA_PROBE_SECONDS
 """The member's thread counts as blocked after this long without activity."""
 _JOB_WAIT_AFTER_CLOSE_SECONDS: Final = 0.5
 """How long a caller may still wait for its job after `close`."""
@@ -65,7 +65,7 @@ _IDLE_TOPIC_ID_CHECK_SECONDS: Final = 2.0
 _FETCH_TOPIC_ID_CHECK_SECONDS: Final = 0.1
 """Fetched records wait for a check of their topics' ids, unless the last check is this recent."""
 _AUTO_CREATE_TOPICS_SETTING: Final = "allow.auto.create.topics"
-_REFUSAL_ERRORS: Final = (
+_ACCESS_DENIED_ERRORS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.TOPIC_AUTHORIZATION_FAILED,
     KafkaError.INCONSISTENT_GROUP_PROTOCOL,
@@ -75,7 +75,7 @@ _REFUSAL_ERRORS: Final = (
 )
 """The errors that mean missing permissions, unsuitable settings or a full group."""
 _NON_RETRIABLE_ERRORS: Final = (
-    *_REFUSAL_ERRORS,
+    *_ACCESS_DENIED_ERRORS,
     KafkaError._FATAL,
     KafkaError._ASSIGNMENT_LOST,
     KafkaError.FENCED_INSTANCE_ID,
@@ -220,7 +220,7 @@ class Member:
             return f"no broker responds at {self._connection.bootstrap}"
         return silence_problem if silent_seconds > STALL_SECONDS else self._stalls.problem()
 
-    async def watch_addresses(self) -> None:
+    async def raise_if_brokers_moved(self) -> None:
         """Raise BrokersMoved if the consumer is blocked, and knows no broker's current address.
 
         This check runs on the event loop. A commit can block the member's thread for up to
@@ -228,11 +228,11 @@ class Member:
         meanwhile.
         """
         while True:
-            await asyncio.sleep(_PROBE_SECONDS)
+            await asyncio.sleep(_METADATA_PROBE_SECONDS)
             if self._is_closing or time.monotonic() - self._stalls.active_at < _BLOCKED_SECONDS:
                 continue
             with contextlib.suppress(KafkaException):
-                response = self._admin.describe_cluster(request_timeout=_REQUEST_SECONDS)
+                response = self._admin.describe_cluster(request_timeout=_REQUEST_TIMEOUT_SECONDS)
                 cluster = await asyncio.wrap_future(response)
                 addresses = {f"{node.host}:{node.port}" for node in cluster.nodes}
                 if addresses and addresses.isdisjoint(self._stalls.addresses):
@@ -325,7 +325,7 @@ class Member:
         value: T = result.result()
         return value
 
-    def _serve_jobs(self, wait_seconds: float = 0.0) -> None:
+    def _run_queued_jobs(self, wait_seconds: float = 0.0) -> None:
         """Run all queued jobs, after waiting up to `wait_seconds` for the first one."""
         with contextlib.suppress(Empty):
             self._jobs.get(timeout=wait_seconds)()
@@ -371,7 +371,7 @@ class Member:
                 self._stalls.active_at = time.monotonic()
                 self._stalls.note(subject, f"it has waited for {subject}: {error.str()}")
                 self._check_addresses()
-                self._serve_jobs(0.2)
+                self._run_queued_jobs(0.2)
             else:
                 self._stalls.note(subject, None)
                 return result
@@ -420,7 +420,7 @@ class Member:
                 self.has_joined |= is_standby
                 self._stalls.expects_assignment = bool(self._topics) and not is_standby
                 positions_reported_at = time.monotonic()
-            self._serve_jobs(_POLL_SECONDS if self._fetch_exclusions is None else 0.0)
+            self._run_queued_jobs(_POLL_SECONDS if self._fetch_exclusions is None else 0.0)
             if self._fetch_exclusions is not None:
                 self._pause(self._assigned & self._fetch_exclusions)
                 self._poll()
@@ -465,7 +465,7 @@ class Member:
             message = self._consumer.poll(_POLL_SECONDS)
             if message is None:
                 self._fetch_watch.on_empty_poll()
-                self._probe()
+                self._probe_cluster_reachable()
                 return
             messages = [message]
             self._revoked_in_poll.clear()
@@ -487,12 +487,12 @@ class Member:
         self._fetch_exclusions = None
         self._notify_owner(self._owner.on_records, fetched)
 
-    def _probe(self) -> None:
+    def _probe_cluster_reachable(self) -> None:
         """Request metadata, to distinguish idle topics from an unreachable cluster."""
-        if time.monotonic() - self._probed_at > _PROBE_SECONDS and not self._is_lost:
+        if time.monotonic() - self._probed_at > _METADATA_PROBE_SECONDS and not self._is_lost:
             try:
                 self._consumer.list_topics(
-                    next(iter(self._topics), None), timeout=_PROBE_SECONDS / 2
+                    next(iter(self._topics), None), timeout=_METADATA_PROBE_SECONDS / 2
                 )
                 self.failed_probes = 0
             except KafkaException:
@@ -508,7 +508,7 @@ class Member:
         """
         if self.failed_probes >= _FAILED_PROBES_MAX:
             with contextlib.suppress(KafkaException):
-                self._admin.list_topics(next(iter(self._topics), None), _PROBE_SECONDS / 2)
+                self._admin.list_topics(next(iter(self._topics), None), _METADATA_PROBE_SECONDS / 2)
                 raise BrokersMoved
 
     def _group_by_partition(self, messages: list[Message]) -> list[tuple[Any, list[Message]]]:
@@ -524,7 +524,11 @@ class Member:
         """Return whether a polled message is a record. An error event is logged or raised."""
         if (error := message.error()) is None:
             return True
-        if error.fatal() or error.code() == KafkaError._FATAL or error.code() in _REFUSAL_ERRORS:
+        if (
+            error.fatal()
+            or error.code() == KafkaError._FATAL
+            or error.code() in _ACCESS_DENIED_ERRORS
+        ):
             raise KafkaException(error)
         if error.code() in _CORRUPT_BATCH_ERRORS:
             raise DamagedBatch(
@@ -576,7 +580,7 @@ class Member:
         if not partitions:
             return []
         self._verify_topics()
-        offsets = self._consumer.committed(partitions, _REQUEST_SECONDS)
+        offsets = self._consumer.committed(partitions, _REQUEST_TIMEOUT_SECONDS)
         for entry in offsets:
             if entry.error is not None:
                 if entry.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
@@ -604,7 +608,7 @@ class Member:
         released = threading.Event()
         self._notify_owner(self._owner.on_revoked, revoked, released.set)
         while not (released.is_set() or self._is_closing):
-            self._serve_jobs(_POLL_SECONDS)
+            self._run_queued_jobs(_POLL_SECONDS)
         self._assigned.difference_update(revoked)
         for partition in revoked:
             self._held.remove(partition)

@@ -23,7 +23,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-d
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.start_offsets import StartOffsets
 
-_REQUEST_SECONDS: Final = 5.0
+_REQUEST_TIMEOUT_SECONDS: Final = 5.0
 
 
 class StartPositions:
@@ -52,7 +52,9 @@ class StartPositions:
         """
         if not (self.is_latest and topics):
             return
-        responses = admin.describe_topics(TopicCollection(topics), request_timeout=_REQUEST_SECONDS)
+        responses = admin.describe_topics(
+            TopicCollection(topics), request_timeout=_REQUEST_TIMEOUT_SECONDS
+        )
         partitions = []
         for topic, response in responses.items():
             try:
@@ -65,7 +67,7 @@ class StartPositions:
                 partitions += [
                     TopicPartition(topic, partition.id) for partition in description.partitions
                 ]
-        committed = consumer.committed(partitions, _REQUEST_SECONDS) if partitions else []
+        committed = consumer.committed(partitions, _REQUEST_TIMEOUT_SECONDS) if partitions else []
         # For each topic, the highest partition index that has a committed offset.
         highest_committed_index: dict[str, int] = {}
         for entry in committed:
@@ -92,7 +94,9 @@ class StartPositions:
         }
         if offset_specs:
             ends = admin.list_offsets(
-                offset_specs, isolation_level=self._isolation, request_timeout=_REQUEST_SECONDS
+                offset_specs,
+                isolation_level=self._isolation,
+                request_timeout=_REQUEST_TIMEOUT_SECONDS,
             )
             self._ends = {(p.topic, p.partition): end.result().offset for p, end in ends.items()}
 

@@ -73,9 +73,9 @@ class PartitionQueue(Generic[R]):
         self, partition: Partition, bookmark: Bookmark, *, is_serial: bool = False
     ) -> None:
         self.partition = partition
-        self.order_key = _same_key if is_serial else _order_key
+        self.order_key = _constant_order_key if is_serial else _order_key
         # A record is *held* from its arrival until it is finished.
-        self.held_records = 0
+        self.unfinished_record_count = 0
         self.last_offset: int | None = None
         """The offset of the last record that was added."""
         self._held_bytes: int | None = 0
@@ -110,7 +110,7 @@ class PartitionQueue(Generic[R]):
         self._due_offset = -1
 
     @property
-    def fresh_records(self) -> int:
+    def unstarted_record_count(self) -> int:
         return len(self._fresh_records)
 
     def held_bytes(self) -> int:
@@ -141,14 +141,14 @@ class PartitionQueue(Generic[R]):
         self.last_offset = records[-1].offset()
         if self._inherited_offsets or first < self._end_offset:
             records = self._apply_inherited_bookmark(records)
-        self._update_held_totals(records, 1)
+        self._update_unfinished_totals(records, 1)
         self._fresh_records += records
 
     def skip_to(self, offset: int) -> bool:
         """Advance the bookmark to `offset`, past offsets without records such as transaction
         markers. This happens only if all records are finished. Returns whether the bookmark moved.
         """
-        if self.last_offset is None or self.held_records or offset <= self._end_offset:
+        if self.last_offset is None or self.unfinished_record_count or offset <= self._end_offset:
             return False
         self._end_offset = offset
         return True
@@ -161,7 +161,7 @@ class PartitionQueue(Generic[R]):
         if not (self._fresh_records or self._ready_heap):
             return None
         if self._fast_path_run is None and not self._tracked_offsets and self._fresh_records:
-            count = self._count_fitting_bookmark(size)
+            count = self._count_startable_in_bookmark(size)
             self._fast_path_run = Run(self, self._fresh_records[:count])
             del self._fresh_records[:count]
             return self._fast_path_run
@@ -201,7 +201,7 @@ class PartitionQueue(Generic[R]):
         run.records = run.records[finished : finished + kept]
         if done:
             self._end_offset = max(self._end_offset, done[-1].offset() + 1)
-            self._update_held_totals(done, -1)
+            self._update_unfinished_totals(done, -1)
         if run is self._fast_path_run:
             self._fresh_records[:0] = returned_records
             self._fast_path_run = run if kept else None
@@ -242,7 +242,7 @@ class PartitionQueue(Generic[R]):
                 key = self.order_key(record)
                 self._parked.setdefault(key, deque()).append(record)
                 heappush(self._ready_heap, (offset, key))
-                self._update_held_totals([record], 1)
+                self._update_unfinished_totals([record], 1)
         return []
 
     def _add_parked_records(self, run: Run[R], size: int) -> int:
@@ -265,7 +265,7 @@ class PartitionQueue(Generic[R]):
     def _add_fresh_records(self, run: Run[R], size: int) -> None:
         """Fill the run up to `size` with fresh records, and park those whose key is locked."""
         while len(run.records) < size and (
-            fitting_count := self._count_fitting_bookmark(max(size, _SCAN_RECORDS_MIN))
+            fitting_count := self._count_startable_in_bookmark(max(size, _SCAN_RECORDS_MIN))
         ):
             examined = 0
             for record in self._fresh_records[:fitting_count]:
@@ -281,7 +281,7 @@ class PartitionQueue(Generic[R]):
                     break
             del self._fresh_records[:examined]
 
-    def _count_fitting_bookmark(self, wanted: int) -> int:
+    def _count_startable_in_bookmark(self, wanted: int) -> int:
         """Return how many of `wanted` fresh records may start without overflowing the bookmark."""
         count = min(wanted, len(self._fresh_records))
         if not count or len(self._tracked_offsets) + count <= _OFFSETS_ALWAYS_FITTING_BOOKMARK:
@@ -304,9 +304,9 @@ class PartitionQueue(Generic[R]):
             self._locked_keys |= run.keys
             self._tracked_offsets.update([record.offset() for record in run.records])
 
-    def _update_held_totals(self, records: list[R], sign: int) -> None:
+    def _update_unfinished_totals(self, records: list[R], sign: int) -> None:
         """Add the records to the held totals if `sign` is 1, or subtract them if it is -1."""
-        self.held_records += sign * len(records)
+        self.unfinished_record_count += sign * len(records)
         if self._tracked_offsets:
             self._held_bytes = self.held_bytes() + sign * sum(map(len, records))
         else:
@@ -322,7 +322,7 @@ def _order_key(record: FetchedRecord) -> OrderKey:
     return record.offset() if key is None else key
 
 
-def _same_key(_: FetchedRecord) -> OrderKey:
+def _constant_order_key(_: FetchedRecord) -> OrderKey:
     return b""
 
 

@@ -64,8 +64,8 @@ class Scheduler(Generic[R]):
         self._batch_wait_ms = batch_wait_ms
 
     @property
-    def held_records(self) -> int:
-        return sum(queue.held_records for queue in self._queues.values())
+    def unfinished_record_count(self) -> int:
+        return sum(queue.unfinished_record_count for queue in self._queues.values())
 
     @property
     def partitions(self) -> list[Partition]:
@@ -172,9 +172,11 @@ class Scheduler(Generic[R]):
         changed, self._changed = self._changed, set()
         return {queue.partition: queue.bookmark() for queue in changed}
 
-    def plan_fetch(self) -> frozenset[Partition] | None:
+    def next_fetch_exclusions(self) -> frozenset[Partition] | None:
         """Return the partitions to leave out of the next fetch, or None if a limit forbids it."""
-        nonempty_queues = [queue for queue in self._queues.values() if queue.held_records]
+        nonempty_queues = [
+            queue for queue in self._queues.values() if queue.unfinished_record_count
+        ]
         self._paused = {queue.partition for queue in nonempty_queues if self._must_pause(queue)}
         runnable_queues = [
             queue
@@ -182,14 +184,14 @@ class Scheduler(Generic[R]):
             if queue in self._ready_queues and queue.partition not in self._paused
         ]
         fresh_counts = [
-            queue.fresh_records
+            queue.unstarted_record_count
             for queue in runnable_queues
-            if queue.fresh_records >= self._batch_size
+            if queue.unstarted_record_count >= self._batch_size
         ]
         # The byte limits come last, since a queue may have to sum its records' sizes.
         has_capacity = (
             sum(fresh_counts) < AHEAD_RECORDS_MAX
-            and sum(queue.held_records for queue in nonempty_queues) < HELD_RECORDS_MAX
+            and sum(queue.unfinished_record_count for queue in nonempty_queues) < HELD_RECORDS_MAX
             and sum(queue.held_bytes() for queue in runnable_queues) < AHEAD_BYTES_MAX
             and sum(queue.held_bytes() for queue in nonempty_queues) < HELD_BYTES_MAX
         )
@@ -204,4 +206,4 @@ class Scheduler(Generic[R]):
         """
         if queue in self._ready_queues and queue.partition not in self._paused:
             return False
-        return queue.fresh_records > 0 or queue.held_bytes() >= BLOCKED_PARTITION_BYTES_MAX
+        return queue.unstarted_record_count > 0 or queue.held_bytes() >= BLOCKED_PARTITION_BYTES_MAX

@@ -42,7 +42,7 @@ During a rebalance, such a write ends the session.
 """
 HANDOVER_SECONDS: Final = 10.0
 """The listener is unhealthy if it waits longer than this for a partition's previous owner."""
-_REVOKE_SECONDS: Final = 0.5
+_REVOKE_CALL_WAIT_SECONDS: Final = 0.5
 """How long a rebalance waits for calls. Partitions with slower calls are held (handover.py)."""
 _TICK_SECONDS: Final = 0.025
 _CLOSE_SECONDS: Final = 3.0
@@ -98,7 +98,7 @@ class Session:
                 f"the handover of {_format_partitions(overdue_partitions)} has waited over "
                 f"{HANDOVER_SECONDS:g} s for a call in the previous owner"
             )
-        if self._buffer.writing_seconds < STUCK_SECONDS:
+        if self._buffer.seconds_since_write_began < STUCK_SECONDS:
             return None
         # `trouble` is the reason why the writer is repeating a write.
         return self._writer.trouble or "the cluster does not acknowledge records or offsets"
@@ -107,7 +107,7 @@ class Session:
         await self._buffer.open()
         self._member = Member(self._services.connection, self._listener, start_positions, self)
         self._spawn(self._buffer.run(self._member, self._workers.wake))
-        self._spawn(self._member.watch_addresses())
+        self._spawn(self._member.raise_if_brokers_moved())
         self._spawn(self._tick())
         for _ in range(self._listener.workers):
             self._spawn(self._workers.work())
@@ -123,13 +123,13 @@ class Session:
         is_finished = True
         try:
             async with asyncio.timeout_at(deadline):
-                await self._workers.finish_revoked()
+                await self._workers.wait_for_revoked_calls()
         except TimeoutError:
             is_finished = False
             logger.warning("listener %s: handlers still run; their records will be repeated", name)
         if self._member is None or self.failure.done():
             return False
-        self._end_holds()
+        self._end_handover_holds()
         commit = self._spawn(self._buffer.commit())
         seconds = max(deadline - asyncio.get_running_loop().time(), _CLOSE_SECONDS)
         awaited: list[asyncio.Future[Any]] = [commit, self.failure]
@@ -185,7 +185,7 @@ class Session:
                 "listener %s hands over %s", self._listener.name, _format_partitions(partitions)
             )
             self._scheduler.revoke(partitions)
-            self._spawn(self._hand_over(partitions, release))
+            self._spawn(self._commit_revoked_partitions(partitions, release))
 
     def on_failure(self, error: BaseException) -> None:
         if not self.failure.done():
@@ -193,12 +193,14 @@ class Session:
             self._writer.abandoned.set()
             self._stop_scheduling()
 
-    async def _hand_over(self, partitions: list[Partition], release: Callable[[], None]) -> None:
+    async def _commit_revoked_partitions(
+        self, partitions: list[Partition], release: Callable[[], None]
+    ) -> None:
         """Commit the revoked partitions, holding those with slow calls, and then call `release`."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_REVOKE_SECONDS):
-                await self._workers.finish_revoked()
-        for queue in self._workers.busy_queues():
+            async with asyncio.timeout(_REVOKE_CALL_WAIT_SECONDS):
+                await self._workers.wait_for_revoked_calls()
+        for queue in self._workers.queues_with_running_calls():
             if queue.partition in partitions:
                 self._buffer.hold(queue)
         with contextlib.suppress(TimeoutError):
@@ -207,14 +209,14 @@ class Session:
             return release()
         raise OttlaError("the commit before a rebalance timed out")
 
-    def _end_holds(self) -> None:
+    def _end_handover_holds(self) -> None:
         """End each hold whose call has finished. Fail the session if a hold has lasted too long."""
         if self._member is None or not self._buffer.held:
             return
-        busy = self._workers.busy_queues()
+        busy = self._workers.queues_with_running_calls()
         for queue, since in list(self._buffer.held.items()):
             if queue not in busy:
-                self._buffer.end_hold(queue)
+                self._buffer.end_handover_hold(queue)
             elif time.monotonic() - since > self._member.hold_seconds_max:
                 reason = (
                     f"a call has delayed the handover of {_format_partitions([queue.partition])}"
@@ -224,7 +226,7 @@ class Session:
 
     async def _tick(self) -> None:
         while True:
-            self._end_holds()
+            self._end_handover_holds()
             self._workers.tick()
             self._plan_fetch()
             await asyncio.sleep(_TICK_SECONDS)
@@ -244,7 +246,7 @@ class Session:
         self._unplanned_records = 0
         if self._member is None or self._is_ending:
             return
-        left_out = self._scheduler.plan_fetch()
+        left_out = self._scheduler.next_fetch_exclusions()
         if left_out is not None and left_out != self._pending_fetch_exclusions:
             self._pending_fetch_exclusions = left_out
             self._member.fetch(left_out)

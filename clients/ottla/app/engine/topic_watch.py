@@ -18,7 +18,7 @@ from confluent_kafka.admin import AdminClient
 from ottla.app.listener import Listener
 from ottla.core.errors import OttlaError
 
-_REQUEST_SECONDS: Final = 2.0
+_REQUEST_TIMEOUT_SECONDS: Final = 2.0
 _RESPONSE_WAIT_SECONDS: Final = 0.5
 """How long `verify` waits for responses.
 
@@ -51,7 +51,7 @@ class TopicWatch:
         """Return the topics to subscribe to. Python matches the patterns. Raises KafkaException."""
         names = set(self._listener.topics)
         if self._listener.patterns:
-            existing = self._admin.list_topics(timeout=_REQUEST_SECONDS).topics
+            existing = self._admin.list_topics(timeout=_REQUEST_TIMEOUT_SECONDS).topics
             names.update(n for n in existing if self._listener.reads(n) and not n.startswith("__"))
         return sorted(names)
 
@@ -67,7 +67,7 @@ class TopicWatch:
         if topics and not self._responses:
             self._requested_at = time.monotonic()
             self._responses = self._admin.describe_topics(
-                TopicCollection(list(topics)), request_timeout=_REQUEST_SECONDS
+                TopicCollection(list(topics)), request_timeout=_REQUEST_TIMEOUT_SECONDS
             )
             wait(self._responses.values(), _RESPONSE_WAIT_SECONDS)
             self._read_responses()

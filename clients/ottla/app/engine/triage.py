@@ -94,7 +94,7 @@ class Triage(Generic[R]):
                 run.started_at = now
                 self._admission.on_start(handler, len(run.records), now)
                 return run
-            if not self._held or self._should_keep_holding(now, is_busy=is_busy):
+            if not self._held or self._should_defer_failed_record(now, is_busy=is_busy):
                 break
             self._resolve_oldest_deferred_failure(now)
         return None
@@ -122,7 +122,7 @@ class Triage(Generic[R]):
             error,
             run.started_at,
             now,
-            blocks_others=self._blocks_probes(handler, run),
+            blocks_others=self._blocks_outage_probe_records(handler, run),
         )
         # The outcome is a retry delay, None for a dead letter, or the handler's breaker if the
         # decision has to wait for other calls.
@@ -151,7 +151,7 @@ class Triage(Generic[R]):
             (deque(filter(owns, untried)), deque(filter(owns, failed)))
             for untried, failed in self._waiting
         ]
-        if not self._scheduler.held_records:
+        if not self._scheduler.unfinished_record_count:
             self._admission.end_outages(now)
 
     def tick(self, now: float) -> None:
@@ -207,13 +207,13 @@ class Triage(Generic[R]):
         """
         for runs in reversed(self._waiting[handler]):
             for run in islice(runs, _OVERDUE_SEARCH_RECORDS_MAX):
-                blocks = self._blocks_probes(handler, run)
+                blocks = self._blocks_outage_probe_records(handler, run)
                 if self._admission.is_overdue(handler, run.history, now, blocks_others=blocks):
                     runs.remove(run)
                     return run
         return None
 
-    def _blocks_probes(self, handler: int, run: Run[R]) -> bool:
+    def _blocks_outage_probe_records(self, handler: int, run: Run[R]) -> bool:
         """Return whether later records with the run's key wait for it, and are needed as probes.
 
         If a blocking record was already given up without ending the outage, the service is probably
@@ -224,14 +224,14 @@ class Triage(Generic[R]):
             return False
         return run.queue.has_records_blocked_by(run)
 
-    def _should_keep_holding(self, now: float, *, is_busy: bool) -> bool:
+    def _should_defer_failed_record(self, now: float, *, is_busy: bool) -> bool:
         """Return whether the oldest held record should keep waiting for other calls to end."""
         seconds = now - self._held[0][1].failed_at
         if is_busy or self._admission.has_outage:
             return seconds < _DEAD_LETTER_WAIT_FOR_CALLS_SECONDS
         return (
             seconds < _DEAD_LETTER_WAIT_FOR_FETCH_SECONDS
-            and self._scheduler.held_records <= len(self._held)
+            and self._scheduler.unfinished_record_count <= len(self._held)
         )
 
     def _apply_breaker_states(self, now: float) -> None:

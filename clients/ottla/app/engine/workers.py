@@ -97,11 +97,11 @@ class Workers:
         The limit is needed because a handler may never suspend.
         """
         self._withdrawn: dict[Work, int] = {}
-        """How many records `_interrupt` has withdrawn from each `Work`."""
+        """How many records `_end_runs_after_current_call` has withdrawn from each `Work`."""
         self._withdraw_lock = threading.RLock()
         # `Admission` decides whether calls may start. They may not while the listener is paused.
         self._admission = services.admission or Admission(listener, services.observers)
-        self._admission.interrupt = self._interrupt
+        self._admission.interrupt = self._end_runs_after_current_call
         # `Triage` picks the next run, and decides between a retry and a dead letter after a
         # failure.
         self._triage = Triage(self._admission, scheduler, caller.handler_of, self._report_failure)
@@ -123,7 +123,7 @@ class Workers:
                 continue
             work = self._active[run] = Work(run.records, run.attempt)
             if self._admission.is_paused:  # another thread paused the listener just now
-                self._interrupt()
+                self._end_runs_after_current_call()
             self.wake()
             if self._threads is None:
                 await self._caller.call_async(work)
@@ -145,7 +145,7 @@ class Workers:
         now, hanging = time.monotonic(), None
         for run, work in self._active.items():
             if now - work.started_at > _RUN_OVERDUE_AFTER_SECONDS:
-                self._shorten_run(run, work)
+                self._trim_run_to_current_record(run, work)
             if run.records and not hanging:
                 hanging = self._caller.hanging(work, run.records[0], now)
         if hanging and not self.hanging:
@@ -155,17 +155,17 @@ class Workers:
         self._triage.tick(now)
         self.wake()
 
-    def busy_queues(self) -> set[PartitionQueue[Message]]:
+    def queues_with_running_calls(self) -> set[PartitionQueue[Message]]:
         """Return the queues of the partitions that have a call in progress."""
         return {run.queue for run in self._active}
 
-    async def finish_revoked(self) -> None:
+    async def wait_for_revoked_calls(self) -> None:
         """Wait for the calls in progress whose partitions the scheduler has revoked."""
         self._triage.on_revoked(time.monotonic())
         while revoked := [run for run in self._active if not self._scheduler.owns(run)]:
             for run in revoked:
                 self._active[run].is_revoked = True
-                self._shorten_run(run, self._active[run])
+                self._trim_run_to_current_record(run, self._active[run])
             self._run_ended.clear()
             await self._run_ended.wait()
 
@@ -204,7 +204,7 @@ class Workers:
             self.wake()
         self._turn_ends_at = None
 
-    def _interrupt(self) -> None:
+    def _end_runs_after_current_call(self) -> None:
         """End each run after its current call. Any thread may call this, including a handler's."""
         if self._listener.batch is None:
             with self._withdraw_lock:
@@ -212,12 +212,12 @@ class Workers:
                     if count := work.withdraw():
                         self._withdrawn[work] = count
 
-    def _withdraw(self, run: Run[Message], work: Work) -> int:
+    def _prevent_further_calls(self, run: Run[Message], work: Work) -> int:
         """Let the work start no further call, and return how many records it has started."""
         with self._withdraw_lock:
             return len(run.records) - work.withdraw() - self._withdrawn.pop(work, 0)
 
-    def _shorten_run(self, run: Run[Message], work: Work) -> None:
+    def _trim_run_to_current_record(self, run: Run[Message], work: Work) -> None:
         """Shorten the run to the one record whose call may be in progress.
 
         The earlier records are reported as finished, and the unstarted records return to the
@@ -226,7 +226,7 @@ class Workers:
         if self._listener.batch is not None or len(run.records) < 2:
             return
         self._run_size, self._is_cpu_bound = 1, False
-        started = self._withdraw(run, work)
+        started = self._prevent_further_calls(run, work)
         if started:
             outputs = work.outputs.take_before(run.records[started - 1])
             self._buffer.add_answers(outputs, run.records[:started])
@@ -237,12 +237,13 @@ class Workers:
         """Pass the outputs of an ended run to the commit buffer, and report its successes and its
         failure.
         """
-        started, now = self._withdraw(run, work), time.monotonic()
+        started, now = self._prevent_further_calls(run, work), time.monotonic()
         # An error fails all records of a batch, but otherwise only the last started record.
         failed = 0 if work.error is None else started if self._listener.batch else 1
         self._buffer.add_answers(work.outputs, run.records)
         self._scheduler.settle(run, started - failed, failed)
-        # `work.settled` counts the records that `_shorten_run` has already reported as finished.
+        # `work.settled` counts the records that `_trim_run_to_current_record` has already reported
+        # as finished.
         if handled := work.settled + started - failed:
             self._adapt_run_size(handled + failed, work.seconds)
             for observer in self._services.observers:

@@ -42,15 +42,15 @@ from ottla.core.errors import ConfigError
 logger = logging.getLogger("ottla.app")
 
 _BACKOFF_SECONDS_MAX: Final = 2.0
-_COORDINATOR_SECONDS_MAX: Final = 30.0
-_TOO_LARGE: Final = {KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE}
+_COORDINATOR_WAIT_SECONDS_MAX: Final = 30.0
+_TOO_LARGE_ERRORS: Final = {KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE}
 _INVALID_RECORD_ERRORS: Final = {
-    *_TOO_LARGE,
+    *_TOO_LARGE_ERRORS,
     KafkaError.INVALID_RECORD,
     KafkaError._UNKNOWN_PARTITION,
 }
 _MEMBERSHIP_LOST_ERRORS: Final = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError._ASSIGNMENT_LOST)
-_REBALANCING: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS)
+_REBALANCE_ERRORS: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS)
 
 
 @dataclass(slots=True)
@@ -97,7 +97,7 @@ class Writer:
                 self._producer(transactional=False)
             return
         try:
-            self._producer(transactional=True).init_transactions(_COORDINATOR_SECONDS_MAX)
+            self._producer(transactional=True).init_transactions(_COORDINATOR_WAIT_SECONDS_MAX)
         except KafkaException as error:
             raise ConfigError(
                 f"exactly_once needs transactions: {self._describe_transaction_error(error)}"
@@ -114,12 +114,12 @@ class Writer:
             if self._uncommitted:
                 self._write_in_transaction([batch.answers], batch, member)
         else:
-            self._deliver(batch.answers, batch)
-            if batch.dead_letters and self._can_transact():
+            self._write_without_transaction(batch.answers, batch)
+            if batch.dead_letters and self._can_use_transactions():
                 self._write_in_transaction([], batch, member)
             elif batch.dead_letters or commit:
                 self._create_topics(batch)
-                self._deliver(batch.dead_letters, batch)
+                self._write_without_transaction(batch.dead_letters, batch)
                 self._commit(member)
         self.trouble, self._failures = None, 0
         # Count the answers of each topic, for the metrics.
@@ -137,7 +137,7 @@ class Writer:
         while self._producers:
             self._producers.popitem()[1].close()
 
-    def _deliver(self, outputs: Sequence[Output], batch: CommitBatch) -> None:
+    def _write_without_transaction(self, outputs: Sequence[Output], batch: CommitBatch) -> None:
         """Write outputs outside a transaction, and repeat the writes that fail."""
         parts = [outputs] if outputs else []
         while parts:
@@ -176,7 +176,7 @@ class Writer:
             except Stalled as error:
                 self._producers.pop(True).close()
                 self._back_off(str(error))
-                self._await_coordinator(_COORDINATOR_SECONDS_MAX)
+                self._init_transactions_with_retry(_COORDINATOR_WAIT_SECONDS_MAX)
             except MembershipLost:
                 producer.abort()
                 raise
@@ -224,7 +224,7 @@ class Writer:
         letter_indexes = [at for at, letter in enumerate(batch.dead_letters) if letter is part[0]]
         if (
             letter_indexes
-            and error.codes & _TOO_LARGE
+            and error.codes & _TOO_LARGE_ERRORS
             and (shortened := smaller(part[0])) is not None
         ):
             logger.warning("shortening the dead letter of %s: %s", describe(sources[0]), error)
@@ -263,7 +263,9 @@ class Writer:
         if error.code() == KafkaError.OFFSET_METADATA_TOO_LARGE:
             reason += "; set offset.metadata.max.bytes of the brokers to 4096 or more"
             self._commits_full_bookmarks = self._listener.exactly_once
-        self._back_off(reason, logging.INFO if error.code() in _REBALANCING else logging.WARNING)
+        self._back_off(
+            reason, logging.INFO if error.code() in _REBALANCE_ERRORS else logging.WARNING
+        )
 
     def _back_off(self, reason: str, level: int = logging.WARNING) -> None:
         if reason != self.trouble:
@@ -273,7 +275,7 @@ class Writer:
         if self.abandoned.wait(min(0.05 * self._failures, _BACKOFF_SECONDS_MAX)):
             raise Abandoned(reason)
 
-    def _can_transact(self) -> bool:
+    def _can_use_transactions(self) -> bool:
         """Return whether dead letters can be written in a transaction.
 
         After a refusal, the cluster is checked again each minute.
@@ -282,7 +284,7 @@ class Writer:
         if self._has_transactions or time.monotonic() < (self._next_transaction_check_at or 0.0):
             return self._has_transactions
         try:
-            self._await_coordinator(_COORDINATOR_SECONDS_MAX if is_first else 0.0)
+            self._init_transactions_with_retry(_COORDINATOR_WAIT_SECONDS_MAX if is_first else 0.0)
             self._has_transactions = True
         except KafkaException as error:
             if (refused := self._producers.pop(True, None)) is not None:
@@ -296,7 +298,7 @@ class Writer:
                 )
         return self._has_transactions
 
-    def _await_coordinator(self, seconds: float) -> None:
+    def _init_transactions_with_retry(self, seconds: float) -> None:
         """Initialize transactions, and keep trying during an outage.
 
         Raises KafkaException if the error is not retriable, or if the cluster has no transaction

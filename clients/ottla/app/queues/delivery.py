@@ -37,7 +37,7 @@ from ottla.core.errors import OttlaError
 
 _WRITES_PER_LOOP_STEP_MAX: Final = 100
 """How many writes start in one step of the loop."""
-_UNCONFIRMED_MAX: Final = 50_000
+_UNCONFIRMED_ACCEPTS_MAX: Final = 50_000
 _FAILURE_HISTORIES_MAX: Final = 50_000
 ADMISSION_SECONDS: Final = 0.02
 """How often a waiting task checks whether calls may start, which other threads can change."""
@@ -76,7 +76,7 @@ class QueueContext:
         admission = self.admission
         return admission.admits(now) and any(breaker.admits(now) for breaker in admission.breakers)
 
-    def history_of(self, job: Job) -> FailureHistory:
+    def failure_history_of(self, job: Job) -> FailureHistory:
         """Return the failure history of a record.
 
         Other processes may have made some of the record's attempts.
@@ -153,7 +153,7 @@ class Delivery:
                 del self._context.unconfirmed[job.identity]
                 skipped.append(job)
             # In a test, the records of earlier tests are skipped.
-            elif start_offsets is not None and job.is_before(start_offsets):
+            elif start_offsets is not None and job.is_from_earlier_test(start_offsets):
                 skipped.append(job)
             elif (
                 # `fault` is the error of a record whose headers cannot be read.
@@ -177,14 +177,14 @@ class Delivery:
         postponed, since a copy starts with a new delivery count.
         """
         if self._context.crash_suspect_lock.locked():
-            await self._postpone(jobs)
+            await self._postpone_to_retry_topic(jobs)
             return
         async with self._context.crash_suspect_lock:
             is_last_delivery = any(
                 job.delivery_count + 1 >= self._limits.dead_letter_delivery_count for job in jobs
             )
             run_count = 1 if is_last_delivery else _WRITES_PER_LOOP_STEP_MAX
-            await self._postpone(jobs[run_count:])
+            await self._postpone_to_retry_topic(jobs[run_count:])
             for job in jobs[:run_count]:
                 await self._dispatch([job])
 
@@ -198,12 +198,12 @@ class Delivery:
         async with asyncio.TaskGroup() as tasks:
             while waiting and await self._wait_until_ready(waiting[0]):
                 if not _is_due(waiting[0]):
-                    tasks.create_task(self._postpone([waiting.popleft()]))
+                    tasks.create_task(self._postpone_to_retry_topic([waiting.popleft()]))
                 elif await self._reserve_worker(waiting[0]):
                     self._start_call(self._pop_batch(waiting), tasks)
                 else:
                     break
-            await self._postpone(list(waiting))
+            await self._postpone_to_retry_topic(list(waiting))
 
     def _start_call(self, jobs: list[Job], tasks: asyncio.TaskGroup) -> None:
         """Start a call on the reserved worker, or postpone the record during an outage."""
@@ -216,7 +216,7 @@ class Delivery:
             # With equal delays, the same record would be chosen for every probe.
             delay = min(1 + now - breaker.opened_at, PROBE_SECONDS_MAX) * random.uniform(0.5, 1)
             jobs[0].progress.due_timestamp_ms = int(1000 * (time.time() + delay))
-            tasks.create_task(self._postpone(jobs))
+            tasks.create_task(self._postpone_to_retry_topic(jobs))
             return
         context.admission.on_start(handler, len(jobs), now)
         context.calls += 1
@@ -245,7 +245,9 @@ class Delivery:
     async def _reserve_worker(self, job: Job) -> bool:
         """Acquire a worker for the job. Returns False if no call may start in time."""
         context = self._context
-        async with self._interruptible_wait(self._ready_at(job) + self._limits.start_seconds):
+        async with self._interruptible_wait(
+            self._ready_at(job) + self._limits.worker_wait_seconds_max
+        ):
             while not (self._is_closing or context.admission.is_halted):
                 await context.workers.acquire()
                 if context.admits(time.monotonic()):
@@ -311,7 +313,7 @@ class Delivery:
         if work.error is None:
             await self._handle_success(jobs, work)
         elif isinstance(work.error, SchemaPending | SystemExit):
-            await self._postpone(jobs)
+            await self._postpone_to_retry_topic(jobs)
         elif len(jobs) > 1:
             # A batch has failed. Run its records one by one, to find the bad one.
             for job in jobs:
@@ -341,7 +343,7 @@ class Delivery:
     async def _handle_failure(self, job: Job, error: BaseException, started_at: float) -> None:
         """Write a dead letter or a copy for the next attempt, and accept the job."""
         context = self._context
-        history = context.history_of(job)
+        history = context.failure_history_of(job)
         handler = context.caller.handler_of(job.original) or 0
         delay = context.admission.on_failure(
             handler, history, history, error, started_at, time.monotonic()
@@ -349,7 +351,7 @@ class Delivery:
         # The result is a retry delay, None for a dead letter, or the breaker if other calls must
         # first show who is to blame. An infinite delay means that an outage caused the failure.
         if isinstance(delay, Breaker):
-            delay = None if await self._is_at_fault(history, delay) else math.inf
+            delay = None if await self._is_record_at_fault(history, delay) else math.inf
         if delay is None:
             await context.writer.dead_letter(job, error)
         else:
@@ -362,12 +364,14 @@ class Delivery:
             await context.writer.copy(job)
         await self._accept([job])
 
-    async def _is_at_fault(self, history: FailureHistory, breaker: Breaker) -> bool:
+    async def _is_record_at_fault(self, history: FailureHistory, breaker: Breaker) -> bool:
         """Return whether the record is to blame for the failure of its last attempt.
 
         This waits for other calls to show whether the downstream service works.
         """
-        async with self._interruptible_wait(self._loop.time() + self._limits.start_seconds):
+        async with self._interruptible_wait(
+            self._loop.time() + self._limits.worker_wait_seconds_max
+        ):
             while breaker.is_at_fault(history) is None:
                 await asyncio.sleep(ADMISSION_SECONDS)
                 if not self._context.calls:
@@ -381,7 +385,7 @@ class Delivery:
         )
         await self._context.writer.dead_letter(job, error)
 
-    async def _postpone(self, jobs: list[Job]) -> None:
+    async def _postpone_to_retry_topic(self, jobs: list[Job]) -> None:
         await self._write_and_accept(jobs, self._context.writer.copy)
 
     async def _write_and_accept(
@@ -403,7 +407,7 @@ class Delivery:
             finished, self._finished = self._finished, []
             for job in await self._member.accept(finished) if finished else ():
                 unconfirmed[job.identity] = None
-                if len(unconfirmed) > _UNCONFIRMED_MAX:
+                if len(unconfirmed) > _UNCONFIRMED_ACCEPTS_MAX:
                     unconfirmed.popitem(last=False)
 
 

@@ -45,7 +45,7 @@ class Limits:
         return min(10.0, self.lock_seconds / 6)
 
     @property
-    def start_seconds(self) -> float:
+    def worker_wait_seconds_max(self) -> float:
         """How long a record that is ready may wait for a worker."""
         return min(2.0, self.lock_seconds / 12)
 
@@ -106,7 +106,7 @@ class Job:
         held_until = self.progress.copied_timestamp_ms + 1000 * limits.hold_seconds
         return min(self.progress.due_timestamp_ms, held_until)
 
-    def is_before(self, starts: StartOffsets) -> bool:
+    def is_from_earlier_test(self, starts: StartOffsets) -> bool:
         """Return whether an earlier test has written the record, so that the listener must skip it.
 
         A copy may have been written during the current test, so the original's offset is checked
@@ -128,7 +128,7 @@ class Job:
             and self.original.topic() == other.original.topic()
         )
 
-    def copy_headers(self, timestamp_ms: int) -> HeaderList:
+    def headers_for_retry_copy(self, timestamp_ms: int) -> HeaderList:
         progress = msgspec.structs.replace(self.progress, copied_timestamp_ms=timestamp_ms)
         return [*headers_of(self.original), (_RETRY_HEADER, msgspec.json.encode(progress))]
 

@@ -48,7 +48,7 @@ The app's ordinary consumers may need these settings, but a share consumer rejec
 """
 
 
-class _FetchLog:
+class _FetchErrorLogAdapter:
     """Forwards the log of a share consumer, which reports failed fetches nowhere else."""
 
     def __init__(self, target: logging.Logger, stalls: Stalls) -> None:
@@ -82,7 +82,7 @@ class Member:
         # `Stalls` collects the reasons why the consumer makes no progress, for the health check.
         self.stalls = Stalls(self._settings)
         self.stalls.expects_assignment = True
-        self._settings["logger"] = _FetchLog(self._settings["logger"], self.stalls)
+        self._settings["logger"] = _FetchErrorLogAdapter(self._settings["logger"], self.stalls)
         self._thread = ThreadPoolExecutor(1, "ottla-queue")
         self._consumer: Any = None
 

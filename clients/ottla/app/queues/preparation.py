@@ -30,7 +30,7 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 
-_REQUEST_SECONDS: Final = 10.0
+_REQUEST_TIMEOUT_SECONDS: Final = 10.0
 _BROKER_REQUEST_SECONDS: Final = 2.0
 _GROUP_CONFIG_SOURCE: Final = 8
 """The source that DescribeConfigs reports for a setting that is set on the group."""
@@ -132,16 +132,18 @@ def _configure_group(
             group,
             _DEAD_LETTER_TOPIC_SETTING,
         )
-    _await_brokers(admin, group, missing.get(_OFFSET_RESET_SETTING, values[_OFFSET_RESET_SETTING]))
+    _await_offset_reset_setting(
+        admin, group, missing.get(_OFFSET_RESET_SETTING, values[_OFFSET_RESET_SETTING])
+    )
     return Limits(int(values[_LOCK_DURATION_SETTING]) / 1000, int(values[_DELIVERY_LIMIT_SETTING]))
 
 
-def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
+def _await_offset_reset_setting(admin: AdminClient, group: str, start: str) -> None:
     """Wait until every broker that responds reports `start` as the group's
     `share.auto.offset.reset`. A broker that still has the old value would skip records.
     """
-    deadline = time.monotonic() + _REQUEST_SECONDS
-    for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:
+    deadline = time.monotonic() + _REQUEST_TIMEOUT_SECONDS
+    for broker in admin.describe_cluster(request_timeout=_REQUEST_TIMEOUT_SECONDS).result().nodes:
         options = {"broker": broker.id, "request_timeout": _BROKER_REQUEST_SECONDS}
         with contextlib.suppress(KafkaException):
             while (
@@ -176,7 +178,7 @@ def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
     try:
         _create_topic(admin, topic, settings)
     except KafkaException as error:
-        if admin.list_topics(topic, _REQUEST_SECONDS).topics[topic].error is not None:
+        if admin.list_topics(topic, _REQUEST_TIMEOUT_SECONDS).topics[topic].error is not None:
             raise ConfigError(
                 f"cannot create the topic {topic} for records that wait: {error.args[0].str()}; "
                 "create it, and allow the app to read and write it"
@@ -187,7 +189,7 @@ def _create_topic(admin: AdminClient, topic: str, settings: dict[str, str]) -> N
     """Create a topic with one partition, which all members of a group share, unless it exists."""
     wanted = NewTopic(topic, 1, -1, config=settings)
     try:
-        admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
+        admin.create_topics([wanted], request_timeout=_REQUEST_TIMEOUT_SECONDS)[topic].result()
     except KafkaException as error:
         if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
             raise
@@ -197,7 +199,7 @@ def _describe_settings(
     admin: AdminClient, kind: str, name: str, **options: float
 ) -> dict[str, Any]:
     resource = ConfigResource(kind, name)
-    options.setdefault("request_timeout", _REQUEST_SECONDS)
+    options.setdefault("request_timeout", _REQUEST_TIMEOUT_SECONDS)
     response = admin.describe_configs([resource], **options)[resource]
     try:
         return dict(response.result())
@@ -215,4 +217,6 @@ def _alter_group_settings(admin: AdminClient, group: str, values: dict[str, str]
         for name, value in values.items()
     ]
     resource = ConfigResource("group", group, incremental_configs=entries)
-    admin.incremental_alter_configs([resource], request_timeout=_REQUEST_SECONDS)[resource].result()
+    admin.incremental_alter_configs([resource], request_timeout=_REQUEST_TIMEOUT_SECONDS)[
+        resource
+    ].result()

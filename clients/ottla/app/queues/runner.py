@@ -32,7 +32,7 @@ logger = logging.getLogger("ottla.app")
 
 _MEMBERS_MAX: Final = 8
 _POLL_RECORDS_MIN: Final = 16
-_JOIN_SECONDS: Final = 0.3
+_JOIN_REJECTION_WAIT_SECONDS: Final = 0.3
 """How long a start waits to see whether the share group rejects the members."""
 _PAUSE_SECONDS: Final = 0.1
 _BACKOFF_SECONDS: Final = 1.0
@@ -41,14 +41,14 @@ _REPORT_FAILURE_FOR_SECONDS: Final = 5.0
 
 The report must expire, since the consumer gives no sign when it has joined successfully.
 """
-_PROBE_SECONDS: Final = 10.0
+_CLUSTER_PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _UNPOLLED_SECONDS_MAX: Final = 30.0
 """A member leaves its group if it has to stop polling for longer than this.
 
 Other members then receive its partitions.
 """
-_OUTAGE_IDLE_SECONDS: Final = 30.0
+_IDLE_BREAKER_RESET_SECONDS: Final = 30.0
 """A handler's circuit breaker closes if no record has arrived for this long to test it with."""
 _LOCK_EXPIRED_MESSAGE: Final = (
     "a record is unfinished at the end of its lock, so other processes may repeat it; if the "
@@ -90,10 +90,10 @@ class QueueRunner:
                 member = Member(self._connection, group, records_max)
                 self._members.append(member)
                 self._tasks.append(asyncio.create_task(self._run_member(member)))
-        await asyncio.sleep(_JOIN_SECONDS)
+        await asyncio.sleep(_JOIN_REJECTION_WAIT_SECONDS)
         if self._failure is not None:
             raise self._start_error(self._failure)
-        self._probe_task = asyncio.create_task(self._probe())
+        self._probe_task = asyncio.create_task(self._probe_cluster_reachable())
 
     async def stop(self, timeout: float) -> bool:
         self._is_stopping = True
@@ -120,13 +120,13 @@ class QueueRunner:
             *(delivery.hanging() for delivery in tuple(self._deliveries)),
             self._outage,
             self._context.writer.trouble,
-            _LOCK_EXPIRED_MESSAGE if self._is_overdue() else None,
+            _LOCK_EXPIRED_MESSAGE if self._has_expiring_locks() else None,
             self._recent_failure(),
             *(member.stalls.problem() for member in self._members),
         )
         return next(filter(None, problems), None)
 
-    async def _probe(self) -> None:
+    async def _probe_cluster_reachable(self) -> None:
         """Check periodically that the cluster responds.
 
         A poll is empty both when there are no records and when there are no brokers.
@@ -134,9 +134,11 @@ class QueueRunner:
         ended = threading.Event()
         try:
             while True:
-                await asyncio.sleep(_BACKOFF_SECONDS if self._outage else _PROBE_SECONDS)
+                await asyncio.sleep(_BACKOFF_SECONDS if self._outage else _CLUSTER_PROBE_SECONDS)
                 try:
-                    await asyncio.to_thread(check_cluster, self._connection, _PROBE_SECONDS, ended)
+                    await asyncio.to_thread(
+                        check_cluster, self._connection, _CLUSTER_PROBE_SECONDS, ended
+                    )
                     self._outage = None
                 except OttlaError as error:
                     self._outage = str(error)
@@ -157,10 +159,10 @@ class QueueRunner:
 
     async def _poll_and_handle(self, member: Member) -> None:
         # Close the circuit breakers that have had no record to test for a long time.
-        self._context.admission.end_outages(time.monotonic(), _OUTAGE_IDLE_SECONDS)
+        self._context.admission.end_outages(time.monotonic(), _IDLE_BREAKER_RESET_SECONDS)
         # The lock of an overdue record expires while its call still runs. Every member that polled
         # would receive that record again and raise its delivery count, so the members leave.
-        if self._is_overdue():
+        if self._has_expiring_locks():
             await member.leave()
             await asyncio.sleep(_PAUSE_SECONDS)
         elif jobs := await member.poll():
@@ -176,9 +178,9 @@ class QueueRunner:
                 logger.warning("listener %s: %s", self._listener.name, _LOCK_EXPIRED_MESSAGE)
             async with self._context.workers:
                 pass  # wait for a free worker before polling more records
-            await self._wait_for_admission(member)
+            await self._wait_until_calls_allowed(member)
 
-    async def _wait_for_admission(self, member: Member) -> None:
+    async def _wait_until_calls_allowed(self, member: Member) -> None:
         """Wait until calls may start again.
 
         Call this only after a delivery has finished, when the member has no locked records. After
@@ -194,7 +196,7 @@ class QueueRunner:
                 await member.leave()
             await asyncio.sleep(ADMISSION_SECONDS)
 
-    def _is_overdue(self) -> bool:
+    def _has_expiring_locks(self) -> bool:
         return any(delivery.is_overdue for delivery in tuple(self._deliveries))
 
     def _recent_failure(self) -> str | None:

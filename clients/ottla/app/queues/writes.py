@@ -67,7 +67,7 @@ class QueueWriter:
 
     async def copy(self, job: Job) -> None:
         """Write a job's record to its retry topic, or as a dead letter if that topic rejects it."""
-        record, headers = job.original, job.copy_headers(time.time_ns() // 1_000_000)
+        record, headers = job.original, job.headers_for_retry_copy(time.time_ns() // 1_000_000)
         topic = retry_topic(str(record.topic()), self._listener.group)
         output = (record, topic, record.value(), record.key(), headers, ANY_PARTITION)
         if (refusal := await self._write(output)) is not None:

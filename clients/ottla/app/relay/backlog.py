@@ -63,7 +63,7 @@ class Backlog:
         while not stopping.is_set():
             began_at = time.monotonic()
             try:
-                values = self._measure()
+                values = self._measure_count_and_age()
             except Exception:  # the relay reports the errors of the database
                 values = math.nan, math.nan
             for gauge, value in zip((_EVENTS_GAUGE, _AGE_GAUGE), values, strict=True):
@@ -76,7 +76,7 @@ class Backlog:
             with contextlib.suppress(KeyError):
                 gauge.remove(*self._labels)
 
-    def _measure(self) -> tuple[float, float]:
+    def _measure_count_and_age(self) -> tuple[float, float]:
         """Update `problem`, and return the number of waiting events and the oldest one's age in
         seconds.
         """
@@ -84,7 +84,8 @@ class Backlog:
         # Events without an outbox name belong to the outbox that has the table's first lease.
         first_lease = next((lease for lease in leases if lease.is_first), None)
         scope = Scope(
-            self._name, has_unnamed=first_lease is None or first_lease.belongs_to(self._name)
+            self._name,
+            includes_unnamed_events=first_lease is None or first_lease.belongs_to(self._name),
         )
         problem = self._find_orphaned_events(scope, leases)
         if problem not in (None, self.problem):
@@ -100,7 +101,7 @@ class Backlog:
         now = time.monotonic()
         self._seen_at = {lease: self._seen_at.get(lease, now) for lease in leases}
         relayed = [
-            Scope(lease.outbox, has_unnamed=lease.is_first)
+            Scope(lease.outbox, includes_unnamed_events=lease.is_first)
             for lease, seen_at in self._seen_at.items()
             if lease.owner and now - seen_at < _ORPHANED_SECONDS
         ]

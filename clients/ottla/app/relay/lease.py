@@ -30,7 +30,7 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 
 _RENEWAL_SECONDS: Final = 1.0
-_OWNER_PREFIX: Final = "-"
+_LEASE_OWNER_PREFIX: Final = "-"
 """The prefix of an owner's name, unless the owner is a guest or a relay of 0.3.0."""
 
 
@@ -60,7 +60,7 @@ class Candidate:
         self._abandoned = abandoned
         self._binds_to_cluster = binds
         self._guest_name = uuid.uuid4().hex
-        self._owner_name = _OWNER_PREFIX + self._guest_name[1:]
+        self._owner_name = _LEASE_OWNER_PREFIX + self._guest_name[1:]
         self._cluster_id: str | None = None
         self._may_be_guest: bool | None = None
         self._last_seen_lease = Lease("", "", -1)
@@ -76,7 +76,8 @@ class Candidate:
     def scope(self) -> Scope:
         """The events that the owner of the lease sends."""
         return Scope(
-            None if self.is_guest else self._name, has_unnamed=self._last_seen_lease.is_first
+            None if self.is_guest else self._name,
+            includes_unnamed_events=self._last_seen_lease.is_first,
         )
 
     def claim(self, lease_seconds: float) -> str | None:
@@ -123,7 +124,7 @@ class Candidate:
         # A lease's `beat` is a renewal counter whose high bits, the *binding*, hash the cluster's
         # id.
         binding = first_beat(self._cluster_id)
-        if lease.binding not in (0, binding):
+        if lease.cluster_id_hash not in (0, binding):
             self.release()
             raise OtherCluster(
                 f"the outbox {self._name!r} belongs to another cluster than {self._cluster_id} at "
@@ -132,7 +133,9 @@ class Candidate:
                 f"UPDATE {LEASE} SET beat = {binding} WHERE id = {lease.id}"
             )
         if is_free or lease.owner == owner:
-            binds = self._binds_to_cluster and owner == self._owner_name and not lease.binding
+            binds = (
+                self._binds_to_cluster and owner == self._owner_name and not lease.cluster_id_hash
+            )
             self._last_seen_lease = self._tables.claim(
                 lease, owner, binding if binds else lease.beat + 1
             )
@@ -152,12 +155,12 @@ class Candidate:
             self._tables.add_lease(self._name, leases)
 
     def _must_join_as_guest(self, lease: Lease) -> bool:
-        if not lease.is_first or lease.binding or lease.belongs_to(self._name):
+        if not lease.is_first or lease.cluster_id_hash or lease.belongs_to(self._name):
             return False
         if self._may_be_guest is None:
             self._may_be_guest = has_receipts(self._connection, lease.name, self._abandoned)
         return self._may_be_guest and (
             # The owner is a guest or a relay of 0.3.0, or unnamed events remain.
-            lease.owner[:1] not in ("", _OWNER_PREFIX)
-            or self._tables.first(Scope(None, has_unnamed=True)) is not None
+            lease.owner[:1] not in ("", _LEASE_OWNER_PREFIX)
+            or self._tables.first(Scope(None, includes_unnamed_events=True)) is not None
         )

@@ -43,8 +43,8 @@ EVENTS_MAX: Final = 200
 
 A receipt with this many ids of 19 digits fits into the 4,096 bytes of metadata.
 """
-_REQUEST_SECONDS: Final = 5.0
-_COORDINATOR_SECONDS_MAX: Final = 30.0
+_REQUEST_TIMEOUT_SECONDS: Final = 5.0
+_COORDINATOR_WAIT_SECONDS_MAX: Final = 30.0
 _RETRIES: Final = 2
 """The retries of a write.
 
@@ -101,7 +101,7 @@ class Publisher:
         self._connection = connection
         self._name = name
         self._tables = tables
-        # The topics that have passed the check of `topic_fault`.
+        # The topics that have passed the check of `why_topic_unusable`.
         self._topics: set[str] = set()
         self._admin = AdminClient({**connection.common(), "allow.auto.create.topics": True})
         settings = {"retries": _RETRIES, **connection.producer()}
@@ -111,10 +111,10 @@ class Publisher:
 
     def open(self) -> None:
         """Fence all earlier publishers, and finish their work."""
-        consumer = Consumer(self._connection.consumer(_group_id(self._name)))
+        consumer = Consumer(self._connection.consumer(_ascii_group_id(self._name)))
         self._group = consumer.consumer_group_metadata()
         consumer.close()
-        self._producer.init_transactions(_COORDINATOR_SECONDS_MAX)
+        self._producer.init_transactions(_COORDINATOR_WAIT_SECONDS_MAX)
         receipts = _fetch_receipts(self._admin, self._name, self._abandoned, is_stable=True)
         for stored_receipt in receipts:
             if receipt_match := _RECEIPT_PATTERN.fullmatch(stored_receipt.metadata or ""):
@@ -133,7 +133,7 @@ class Publisher:
             except KafkaException:  # the app may have lost the right to one of the topics
                 self._producer.abort()
 
-    def topic_fault(self, topic: str, *, needs_leaders: bool = False) -> str | None:
+    def why_topic_unusable(self, topic: str, *, needs_leaders: bool = False) -> str | None:
         """Return why the topic is unusable, or None.
 
         This check comes before a write, because the write would fail only after its time-out.
@@ -141,7 +141,7 @@ class Publisher:
         if not is_topic_name(topic):
             return "its name is invalid"
         if needs_leaders or topic not in self._topics:
-            metadata = self._admin.list_topics(topic, _REQUEST_SECONDS).topics[topic]
+            metadata = self._admin.list_topics(topic, _REQUEST_TIMEOUT_SECONDS).topics[topic]
             if metadata.error is not None:
                 return str(metadata.error.str())
             for index, partition in metadata.partitions.items():
@@ -189,7 +189,7 @@ class Publisher:
 def cluster_id(connection: Connection, abandoned: threading.Event) -> str:
     admin = AdminClient(connection.common())
     try:
-        response = admin.describe_cluster(request_timeout=_REQUEST_SECONDS)
+        response = admin.describe_cluster(request_timeout=_REQUEST_TIMEOUT_SECONDS)
         return str(_wait_for_result(admin, response, abandoned).cluster_id)
     except KafkaException as error:
         text = f"no broker responds at {connection.bootstrap}: {error.args[0].str()}"
@@ -213,18 +213,18 @@ def _fetch_receipts(
 ) -> list[Any]:
     """Return the committed offsets that have metadata. `is_stable` waits for open transactions."""
     responses = admin.list_consumer_group_offsets(
-        [ConsumerGroupTopicPartitions(_group_id(name))],
+        [ConsumerGroupTopicPartitions(_ascii_group_id(name))],
         require_stable=is_stable,
-        request_timeout=_REQUEST_SECONDS,
+        request_timeout=_REQUEST_TIMEOUT_SECONDS,
     )
-    offsets = _wait_for_result(admin, responses[_group_id(name)], abandoned).topic_partitions
+    offsets = _wait_for_result(admin, responses[_ascii_group_id(name)], abandoned).topic_partitions
     for offset in offsets:
         if offset.error is not None:
             raise KafkaException(offset.error)
     return [offset for offset in offsets if offset.metadata]
 
 
-def _group_id(name: str) -> str:
+def _ascii_group_id(name: str) -> str:
     """Return the name with its non-ASCII characters escaped.
 
     librdkafka adds offsets to a transaction only for a group whose id is ASCII.

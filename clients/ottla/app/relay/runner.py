@@ -120,11 +120,11 @@ class Relay:
         while not self._abandoned.is_set():
             is_last_round = self._stopping.is_set()
             try:
-                has_more = self._step()
+                has_more = self._claim_lease_and_publish()
             except Exception as error:
                 self._recover(error)
                 has_more = False
-                self._stopping.wait(backoff.next_seconds())
+                self._stopping.wait(backoff.next_delay_seconds())
             else:
                 if self._error is not None:
                     logger.info("the relay of the outbox works again")
@@ -155,7 +155,7 @@ class Relay:
         with contextlib.suppress(Exception):
             self._disconnect()
 
-    def _step(self) -> bool:
+    def _claim_lease_and_publish(self) -> bool:
         """Claim the lease, and publish one transaction.
 
         Returns whether more events may be waiting.
@@ -184,7 +184,7 @@ class Relay:
         """Publish the events before the first refused one, and update the selection."""
         prepared_events: list[Event] = []
         first = events[0]
-        needs_leaders = first.key is not None and not self._selection.is_working(first.topic)
+        needs_leaders = first.key is not None and not self._selection.is_topic_healthy(first.topic)
         try:
             prepared_events.append(
                 self._prepare_event(publisher, first, needs_leaders=needs_leaders)
@@ -213,7 +213,7 @@ class Relay:
         """Return the event with its schema id. Raises Refused if a write could not succeed."""
         if event.damage is not None:
             raise Refused(f"the row is damaged: {event.damage}")
-        if fault := publisher.topic_fault(event.topic, needs_leaders=needs_leaders):
+        if fault := publisher.why_topic_unusable(event.topic, needs_leaders=needs_leaders):
             raise Refused(f"the topic is unusable: {fault}", is_of_topic=True)
         # `requests` is set if the event was stored without its schema id.
         if event.requests is None or event.value is None:

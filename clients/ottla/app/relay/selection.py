@@ -29,11 +29,11 @@ from ottla.core.backoff import Backoff
 
 logger = logging.getLogger("ottla.app")
 
-_ISOLATION_SECONDS: Final = 60.0
+_TOPIC_ISOLATION_SECONDS: Final = 60.0
 _DELAY_SECONDS_MAX: Final = 30
 _PAUSE_TO_RETRY_TIME_RATIO: Final = 3
 """After a failed retry, all retries pause for this multiple of the failed retry's duration."""
-_REFUSALS_MAX: Final = 100
+_REFUSED_EVENTS_PER_TOPIC_MAX: Final = 100
 """If a topic has this many refused events, the whole topic waits."""
 _ISOLATED_TOPICS_MAX: Final = 10_000
 """If this many topics are isolated, all other topics wait.
@@ -45,7 +45,7 @@ _OWN_TRANSACTION_ABOVE_BYTES: Final = 512 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class _Refusal:
+class _RefusedEvent:
     """Holds back an event, and the later events of its key or of its whole topic."""
 
     event: Event
@@ -61,14 +61,16 @@ class _IsolatedTopic:
     """The earliest time at which the isolation ends."""
     count: int = 1
     """The most events in the topic's next transaction."""
-    refusals: dict[int, _Refusal] = field(default_factory=dict)
+    refusals: dict[int, _RefusedEvent] = field(default_factory=dict)
     """The refused events, by row id."""
 
     @property
     def is_blocked(self) -> bool:
         """Whether all events of the topic wait, and not only those of the refused keys."""
         refusals = self.refusals.values()
-        return len(refusals) >= _REFUSALS_MAX or any(refusal.is_of_topic for refusal in refusals)
+        return len(refusals) >= _REFUSED_EVENTS_PER_TOPIC_MAX or any(
+            refusal.is_of_topic for refusal in refusals
+        )
 
 
 class Selection:
@@ -92,7 +94,7 @@ class Selection:
                 return refusal.text
         return None
 
-    def is_working(self, topic: str) -> bool:
+    def is_topic_healthy(self, topic: str) -> bool:
         return topic in self._working_topics
 
     def next_events(self, scope: Scope, now: float) -> list[Event]:
@@ -122,7 +124,7 @@ class Selection:
         if len(topics) > 1:
             return
         isolation = self._move_isolated_topic_to_back(event.topic, now)
-        isolation.until, isolation.count = now + _ISOLATION_SECONDS, 1
+        isolation.until, isolation.count = now + _TOPIC_ISOLATION_SECONDS, 1
         # It is unknown which event is at fault. The next transaction has only one event.
         if len(events) > 1 and not error.is_of_topic:
             return
@@ -140,8 +142,12 @@ class Selection:
                 _PAUSE_TO_RETRY_TIME_RATIO * (now - self._chosen_at), _DELAY_SECONDS_MAX
             )
         event_without_value = Event(event.id, event.event_id, event.topic, event.key, None, [])
-        refusal = _Refusal(
-            event_without_value, error.is_of_topic, text, backoff, now + backoff.next_seconds()
+        refusal = _RefusedEvent(
+            event_without_value,
+            error.is_of_topic,
+            text,
+            backoff,
+            now + backoff.next_delay_seconds(),
         )
         isolation.refusals[event.id] = refusal
 

@@ -56,7 +56,7 @@ INSERT: Final = (
 _OUTBOX_HEADER: Final = "ottla-outbox"
 _SCHEMA_REQUESTS_HEADER: Final = "ottla-schema"
 _OUTBOX_HEADER_PREFIX: Final = f'[["{_OUTBOX_HEADER}", "'
-_STAMP_PATTERN: Final = re.compile(re.escape(_OUTBOX_HEADER_PREFIX) + r'(\S+) (\d+)"')
+_OUTBOX_HEADER_PATTERN: Final = re.compile(re.escape(_OUTBOX_HEADER_PREFIX) + r'(\S+) (\d+)"')
 _NAME_CHARACTERS_MAX: Final = 200
 _RENEWAL_COUNTER_BITS: Final = 33
 
@@ -95,7 +95,7 @@ class NewEvent:
     outbox: str | None = None
     """The name of the outbox. The default is the name of the app."""
 
-    def row_sync(self) -> dict[str, Any]:
+    def build_row_blocking(self) -> dict[str, Any]:
         """Return the parameters of `INSERT`. This may block to wait for the schema registry."""
         began_at = time.monotonic()
         while isinstance(row := self._try_build_row(began_at), SchemaPending):
@@ -103,7 +103,9 @@ class NewEvent:
         return row
 
     async def row(self) -> dict[str, Any]:
-        """Return the parameters of `INSERT`, like `row_sync` but without blocking the loop."""
+        """Return the parameters of `INSERT`, like `build_row_blocking` but without blocking the
+        loop.
+        """
         began_at = time.monotonic()
         while isinstance(row := self._try_build_row(began_at), SchemaPending):
             await row.wait()
@@ -176,7 +178,7 @@ class Lease:
         return self.name.rpartition("-outbox-")[0]
 
     @property
-    def binding(self) -> int:
+    def cluster_id_hash(self) -> int:
         """The hash of the id of the outbox's cluster, as `first_beat` returns it.
 
         The value is 0 if the lease is not bound to a cluster.
@@ -198,7 +200,7 @@ class Scope:
     """A filter for events: those of one outbox, those that name no outbox, or both."""
 
     outbox: str | None
-    has_unnamed: bool
+    includes_unnamed_events: bool
 
     def condition(self, parameter: str = "own") -> tuple[str, dict[str, Any]]:
         """Return an SQL condition and its parameters.
@@ -211,7 +213,7 @@ class Scope:
                 f"{_OUTBOX_HEADER_PREFIX}{_quote_outbox_name(self.outbox)} "
             )
             conditions.append(f"substr(headers, 1, {len(prefix)}) = :{parameter}")
-        if self.has_unnamed:
+        if self.includes_unnamed_events:
             parameters["named"] = _OUTBOX_HEADER_PREFIX
             conditions.append(f"substr(headers, 1, {len(_OUTBOX_HEADER_PREFIX)}) <> :named")
         return f"({' OR '.join(conditions)})", parameters
@@ -302,7 +304,7 @@ class Tables:
         }
         where = f"{'NOT ' if is_outside else ''}({condition}) ORDER BY id LIMIT 1"
         for (headers,) in self._execute(f"SELECT headers FROM {EVENTS} WHERE {where}", parameters):
-            match = _STAMP_PATTERN.match(headers)
+            match = _OUTBOX_HEADER_PATTERN.match(headers)
             return Stamp(unquote(match[1]), int(match[2])) if match else Stamp()
         return None
 

@@ -34,7 +34,7 @@ With the default time-out, a stop fits into the 30 s that Kubernetes allows.
 STOP_SECONDS_MAX: Final = 86_400
 _EXIT_SECONDS_MAX: Final = 1.0
 _WATCHDOG_GRACE_SECONDS: Final = 1.5
-_STDERR: Final = 2
+_STDERR_FD: Final = 2
 _HEALTH_CHECK_SECONDS: Final = 0.5
 
 
@@ -197,7 +197,7 @@ class _ProcessHost(Host):
         # Native code that blocks with the GIL stops every Python thread, including the timer above.
         # The timer of `faulthandler` does not need the GIL.
         watchdog_seconds = seconds_max + _WATCHDOG_GRACE_SECONDS
-        faulthandler.dump_traceback_later(watchdog_seconds, exit=True, file=_STDERR)
+        faulthandler.dump_traceback_later(watchdog_seconds, exit=True, file=_STDERR_FD)
         if (task := self._task) is not None:
             task.get_loop().call_soon_threadsafe(self._cancel)
 

@@ -105,7 +105,7 @@ def hosted(
         app._check_stopped("change its cluster")
         redirect = stack.enter_context(redirect_apps(cluster))
         app._destination.hosted_redirect = redirect
-        stack.callback(_restore, app, bootstrap, config)
+        stack.callback(_restore_app_connection, app, bootstrap, config)
         app.connect(cluster.bootstrap, redirect.applied_to(test_config))
         if not real_delays:
             app.listeners = [_without_retry_delays(listener) for listener in listeners]
@@ -127,7 +127,7 @@ def hosted(
                 yield run
             finally:
                 run._end()
-        run._raise_exit()
+        run._reraise_handler_exit()
     journal.warn_of_pauses()
 
 
@@ -172,7 +172,7 @@ def _without_retry_delays(listener: Listener) -> Listener:
     )
 
 
-def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:
+def _restore_app_connection(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:
     app._destination.hosted_redirect = None
     with contextlib.suppress(OttlaError):  # the app did not stop, and `_run_app` reports that
         app.connect(bootstrap, config)

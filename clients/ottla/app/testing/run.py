@@ -172,7 +172,7 @@ class Run:
         self._check_running()
         deadline = time.monotonic() + timeout
         while (reason := self._why_busy()) is not None:
-            self._raise_exit()
+            self._reraise_handler_exit()
             if time.monotonic() >= deadline:
                 raise self._timeout_error(reason, timeout)
             time.sleep(POLL_SECONDS)
@@ -207,11 +207,11 @@ class Run:
             if (record := self._topics.next(topic, _READ_TIMEOUT_SECONDS)) is not None:
                 return record
             if has_stopped:
-                self._raise_exit()
+                self._reraise_handler_exit()
             if time.monotonic() >= deadline:
                 raise self._timeout_error(f"no record arrived in {topic}", timeout)
 
-    def _raise_exit(self) -> None:
+    def _reraise_handler_exit(self) -> None:
         """Raise the SystemExit of a handler, once, after the app has stopped."""
         __tracebackhide__ = True
         if self._host.exit is not None and not self._has_raised_exit and not self._app._loop():

@@ -65,7 +65,10 @@ def confirm(
         if time.jump_ms > 0:
             expiry = expiry_at(admin, time.timestamp_ms + time.jump_ms)
         if time.jump_ms:
-            lines = [f"The clock shows {_cluster_time_text(time)}.", *_expiry_lines(time, expiry)]
+            lines = [
+                f"The clock shows {_cluster_time_text(time)}.",
+                *_lines_on_what_would_expire(time, expiry),
+            ]
             if executed and must_ask(yes):
                 safeguards.confirm(lines, "Delete by this time")
             elif not json_output:
@@ -73,7 +76,7 @@ def confirm(
                 with contextlib.suppress(ReaderGone):
                     say("\n".join(lines))
             if executed:
-                time = _confirm_jump(admin, time)
+                time = _confirm_clock_jump(admin, time)
     if json_output:
         print_json({**time._asdict(), "executed": executed, "expires": asdict(expiry)})
     elif time.jump_ms:
@@ -82,7 +85,7 @@ def confirm(
         say(f"Nothing needs a confirmation. The cluster's time is {_cluster_time_text(time)}.")
 
 
-def _expiry_lines(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
+def _lines_on_what_would_expire(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
     if time.jump_ms < 0:
         yield "An earlier time expires nothing."
         return
@@ -101,7 +104,7 @@ def _expiry_lines(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
     )
 
 
-def _confirm_jump(admin: Admin, shown: ClusterTime) -> ClusterTime:
+def _confirm_clock_jump(admin: Admin, shown: ClusterTime) -> ClusterTime:
     """Confirm the clock's jump, and wait until the cluster has accepted it.
 
     `shown` is the time that was shown to the user. If the clock has jumped again since then, this

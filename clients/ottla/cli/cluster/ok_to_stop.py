@@ -62,7 +62,7 @@ def ok_to_stop(
     is_ok, shown_reason = False, ""
     with common.admin(bootstrap, _REQUEST_SECONDS_MAX) as admin:
         while True:
-            obstacles = _check_node(admin, node_id)
+            obstacles = _reasons_not_to_stop(admin, node_id)
             blocking = [
                 obstacle
                 for obstacle in obstacles
@@ -94,7 +94,7 @@ def ok_to_stop(
         raise typer.Exit(1)
 
 
-def _check_node(admin: Admin, node_id: int) -> list[Obstacle]:
+def _reasons_not_to_stop(admin: Admin, node_id: int) -> list[Obstacle]:
     """Return the reasons why a node may not stop.
 
     If the cluster does not respond, as during an election, that error is returned as a reason.

@@ -126,7 +126,7 @@ def add_voter(
     internal_address = None if internal is None else _parse_address(internal, "--internal")
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
-        voters_text = "" if execute else _check_addition(admin.describe_quorum(), node_id)
+        voters_text = "" if execute else _check_voter_addition(admin.describe_quorum(), node_id)
         if execute:
             with _warn_if_unfinished(f"the addition of voter {node_id}"):
                 admin.add_voter(node_id, directory, raft_address, internal_address)
@@ -169,7 +169,9 @@ def remove_voter(
     directory = None if directory_id is None else _parse_directory_id(directory_id)
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
-        voters_text = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
+        voters_text = (
+            "" if execute else _check_voter_removal(admin.describe_quorum(), node_id, directory)
+        )
         if execute:
             description = None if yes else admin.describe_quorum()
             warning = (
@@ -177,7 +179,7 @@ def remove_voter(
             )
             if must_ask(yes):
                 if description is not None and warning:
-                    _check_majority(description, node_id)
+                    _check_majority_remains(description, node_id)
                 confirm(warning, f"Remove voter {node_id}")
             with _warn_if_unfinished(f"the removal of voter {node_id}"):
                 admin.remove_voter(node_id, directory)
@@ -245,7 +247,7 @@ def _removal_warning(
     return lines
 
 
-def _check_addition(description: QuorumDescription, node_id: int) -> str:
+def _check_voter_addition(description: QuorumDescription, node_id: int) -> str:
     """Check that a voter can be added, and return the present voters as text.
 
     Kafka's AddRaftVoter request has no dry run, so `--dry-run` uses this check instead.
@@ -255,7 +257,9 @@ def _check_addition(description: QuorumDescription, node_id: int) -> str:
     return _voter_ids_text(description)
 
 
-def _check_removal(description: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
+def _check_voter_removal(
+    description: QuorumDescription, node_id: int, directory_id: bytes | None
+) -> str:
     """Check that a voter can be removed, and return the present voters as text.
 
     Kafka's RemoveRaftVoter request has no dry run, so `--dry-run` uses this check instead.
@@ -267,18 +271,18 @@ def _check_removal(description: QuorumDescription, node_id: int, directory_id: b
         raise OttlaError(f"voter {node_id} has another directory id; see 'ottla quorum describe'")
     if len(description.voters) == 1:
         raise OttlaError(f"node {node_id} is the last voter: add another one first")
-    _check_majority(description, node_id)
+    _check_majority_remains(description, node_id)
     return _voter_ids_text(description)
 
 
-def _check_majority(description: QuorumDescription, node_id: int) -> None:
+def _check_majority_remains(description: QuorumDescription, node_id: int) -> None:
     """Raise ProtocolError unless a majority of the voters that remain after the removal responds.
 
     The quorum's leader would refuse the removal with the same error.
     """
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
-    from ottla.core.health.voter_removal import removal_refusal
+    from ottla.core.health.voter_removal import voter_removal_refusal
 
     silent_ids = {
         state.node_id
@@ -286,7 +290,7 @@ def _check_majority(description: QuorumDescription, node_id: int) -> None:
         if state.node_id != description.leader_id
         and (state.silent_ms is None or state.silent_ms > VOTER_SILENT_MS_MAX)
     }
-    if refusal := removal_refusal(
+    if refusal := voter_removal_refusal(
         node_id, [voter.node_id for voter in description.voters], silent_ids
     ):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)

@@ -70,7 +70,7 @@ def _read_levels(admin: Admin) -> Levels:
     # A voter counts as stopped if it does not respond, and any other broker if it is fenced.
     stopped_ids = {
         broker.broker_id for broker in registered_brokers if broker.fenced
-    } - voter_ids | _silent_voter_ids(voters)
+    } - voter_ids | _unresponsive_voter_ids(voters)
     controller_only_ids = voter_ids - brokers.keys() - stopped_ids
     controllers = (
         admin.describe_controller_levels(sorted(controller_only_ids)) if controller_only_ids else {}
@@ -86,11 +86,11 @@ def _read_levels(admin: Admin) -> Levels:
         },
         finalized,
         latest,
-        _finalize_obstacle(admin, nodes, latest) if latest > finalized else None,
+        _why_cannot_finalize(admin, nodes, latest) if latest > finalized else None,
     )
 
 
-def _silent_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
+def _unresponsive_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
     """Return the ids of the voters that do not respond to the quorum's leader.
 
     Each voter's last fetch time is compared with the newest fetch time of all voters, which is the
@@ -105,7 +105,7 @@ def _silent_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
     }
 
 
-def _finalize_obstacle(
+def _why_cannot_finalize(
     admin: Admin, nodes: Mapping[int, BrokerLevels | NodeLevels], level: int
 ) -> str | None:
     """Return why `level` cannot be finalized, or None.

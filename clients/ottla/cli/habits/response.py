@@ -31,7 +31,7 @@ def resolve_arguments(arguments: Sequence[str], load_root: RootGroupLoader) -> l
     if line.error and not line.is_translated:
         fail(line.error)
         return None
-    for ambiguity in line.ambiguities:
+    for ambiguity in line.ambiguous_options:
         note(f"warning: {ambiguity.warning}.")
         if ambiguity.question and not line.is_translated:
             confirm_on_terminal(ambiguity.question)

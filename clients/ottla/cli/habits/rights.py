@@ -42,7 +42,7 @@ def add(line: CommandLine) -> None:
         for principal in _principals(line, permission)
         for grant in grants
     ]
-    _replace_commands(line, commands)
+    _set_translated_commands(line, commands)
 
 
 def remove(line: CommandLine) -> None:
@@ -75,7 +75,7 @@ def remove(line: CommandLine) -> None:
         line.caveats.append("Ottla removes the entries without asking; --dry-run shows them first.")
     if not is_kafka_acls and not line.values("literal") and not line.has("--prefix"):
         line.caveats.append("For a named resource, rpk also removes prefixes; these need --prefix.")
-    _replace_commands(line, commands)
+    _set_translated_commands(line, commands)
 
 
 def show(line: CommandLine) -> None:
@@ -195,7 +195,7 @@ def _acl_command(
     )
 
 
-def _replace_commands(line: CommandLine, commands: list[CommandLine]) -> None:
+def _set_translated_commands(line: CommandLine, commands: list[CommandLine]) -> None:
     """Make `line` the first of `commands`, and store the rest as its `further_commands`."""
     if not commands:
         line.arguments = []

@@ -87,7 +87,7 @@ class CommandLine:
     """The tool that the user has named, if any: kcat or one of Kafka's scripts."""
     typed: list[tuple[str, str]] = field(default_factory=list)
     """The options as the user typed them, each with the word after it."""
-    ambiguities: list[AmbiguousOption] = field(default_factory=list)
+    ambiguous_options: list[AmbiguousOption] = field(default_factory=list)
     """Warnings about options that the user may have meant differently."""
     is_translated: bool = False
     """Whether anything had to be translated. It is False for an ordinary Ottla command line."""

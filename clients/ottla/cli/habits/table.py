@@ -35,7 +35,7 @@ OPTIONS_BEFORE_COMMAND: Final = "-b|-X|-F|--bootstrap-server|--brokers|--command
 OPTIONS_BEFORE_SUBCOMMAND: Final = "--bootstrap-server|--command-config"
 """Options with a value that may stand between a command and its subcommand."""
 
-SYNONYMS: Final = {
+COMMAND_SYNONYMS: Final = {
     r"(?:\S*[/\\])?kafka-([a-z-]+)(?:\.sh|\.bat)?": r"\1",
     r"(?:security|acl) (acl|user)": r"\1",
     r"(topic|group|acl|config|user|broker|schema)s": r"\1",
@@ -310,7 +310,7 @@ has the option itself, the rule must match only values that the command rejects,
 be an `AmbiguousOption`.
 """
 
-FOREIGN_ARGUMENTS: Final = {"consume": r"\^"}
+FOREIGN_ARGUMENT_PATTERNS: Final = {"consume": r"\^"}
 """For each command, a pattern for the start of arguments that only another tool accepts."""
 OPTION_COMBINERS_BY_COMMAND: Final[dict[str, Callable[[CommandLine], None]]] = {
     "consume": combine.consume,
@@ -321,23 +321,23 @@ OPTION_COMBINERS_BY_COMMAND: Final[dict[str, Callable[[CommandLine], None]]] = {
 }
 """For each Ottla command, the function that translates options that depend on each other."""
 
-_FROM_BEGINNING = {"--from-beginning": "--from --to-end --until --last"}
+_FROM_BEGINNING_DEFAULT = {"--from-beginning": "--from --to-end --until --last"}
 """A default: --from-beginning is added unless the line has one of the options in the value."""
 _READ_COMMITTED_DEFAULT = {"--isolation read_committed": ""}
-_KCAT_DEFAULTS = {**_FROM_BEGINNING, **_READ_COMMITTED_DEFAULT}
+_KCAT_DEFAULTS = {**_FROM_BEGINNING_DEFAULT, **_READ_COMMITTED_DEFAULT}
 _KCAT_RULES: Rules = {
     "-v|-E|-L|-Q": "",
     "-m .*": "",
     "-d .*": Unsupported("set OTTLA_DEBUG=1"),
 }
-_KCAT_CONSUME: Rules = {**_KCAT_RULES, "-f .*": "--format {0}", "-o [0-9]+": "--from {0}"}
-_KCAT_PRODUCE: Rules = {
+_KCAT_CONSUME_RULES: Rules = {**_KCAT_RULES, "-f .*": "--format {0}", "-o [0-9]+": "--from {0}"}
+_KCAT_PRODUCE_RULES: Rules = {
     **_KCAT_RULES,
     "-k .*": "--key {0}",
     "-l": Field("lines"),
     "-H [^=]*": Unsupported("for a null header, use --records"),
 }
-_RPK_CONSUME: Rules = {
+_RPK_CONSUME_RULES: Rules = {
     "-n|--num 0": "",
     "-f|--format json": "--json",
     "-f|--format .*%T.*": Unsupported("in Ottla's --format, %T is the timestamp, as in kcat"),
@@ -403,8 +403,8 @@ FOREIGN_COMMANDS: Final = (
     ForeignCommand(
         "topic consume",
         "consume",
-        rules=_RPK_CONSUME,
-        defaults={**_FROM_BEGINNING, "--json": "--format --key"},
+        rules=_RPK_CONSUME_RULES,
+        defaults={**_FROM_BEGINNING_DEFAULT, "--json": "--format --key"},
     ),
     ForeignCommand(
         "topic produce",
@@ -472,11 +472,11 @@ FOREIGN_COMMANDS: Final = (
         "",
         "consume",
         "-G",
-        {"-o stored": "", "-o .*": _RESET_OFFSETS_ADVICE, **_KCAT_CONSUME},
+        {"-o stored": "", "-o .*": _RESET_OFFSETS_ADVICE, **_KCAT_CONSUME_RULES},
         _READ_COMMITTED_DEFAULT,
     ),
-    ForeignCommand("", "consume", "-C", _KCAT_CONSUME, _KCAT_DEFAULTS),
-    ForeignCommand("", "produce", "-P", _KCAT_PRODUCE, combine=combine.complete_kcat_produce),
+    ForeignCommand("", "consume", "-C", _KCAT_CONSUME_RULES, _KCAT_DEFAULTS),
+    ForeignCommand("", "produce", "-P", _KCAT_PRODUCE_RULES, combine=combine.complete_kcat_produce),
     ForeignCommand("", "topic describe", "-L", _KCAT_RULES, combine=combine.status_if_no_topic),
     ForeignCommand(
         "", "topic describe", "-Q -t=.*:-[12]", {**_KCAT_RULES, "-t (.*):[0-9]+:-[12]": "{1}"}
@@ -492,12 +492,17 @@ FOREIGN_COMMANDS: Final = (
         },
         {"--to-end": "", "--max-messages 1": "", "--format %o\\n": ""},
     ),
-    ForeignCommand("", "consume", "-t -o|-e|-f|-J|-O|-s", _KCAT_CONSUME, _KCAT_DEFAULTS),
+    ForeignCommand("", "consume", "-t -o|-e|-f|-J|-O|-s", _KCAT_CONSUME_RULES, _KCAT_DEFAULTS),
     ForeignCommand(
-        "", "produce", "-t -z|-k|-H|-l", _KCAT_PRODUCE, combine=combine.complete_kcat_produce
+        "", "produce", "-t -z|-k|-H|-l", _KCAT_PRODUCE_RULES, combine=combine.complete_kcat_produce
     ),
     ForeignCommand(
-        "", "consume", "-t", _KCAT_CONSUME, _KCAT_DEFAULTS, difference=_CONSUME_OR_PRODUCE_NOTE
+        "",
+        "consume",
+        "-t",
+        _KCAT_CONSUME_RULES,
+        _KCAT_DEFAULTS,
+        difference=_CONSUME_OR_PRODUCE_NOTE,
     ),
     # Kafka's scripts, and rpk's ACL commands. A pattern that ends in "|" also matches if the
     # script's name is left out.

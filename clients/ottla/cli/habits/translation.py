@@ -31,7 +31,7 @@ RootGroupLoader = Callable[[str], Any]
 loaded.
 """
 
-_HELP: Final = ("-h", "--help")
+_HELP_OPTIONS: Final = ("-h", "--help")
 _DRY_RUN_AND_EXECUTE_OPTIONS: Final = ("--dry-run", "--execute")
 _FREE_TEXT_METAVARS: Final = ("TEXT", "KEY", "FORMAT")
 """Metavars of the options whose values are the user's data, and may therefore look like an option.
@@ -51,7 +51,7 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
     global_options, connection_options, words = _split_leading_options(words, root)
     tool = "".join(map(equivalence.parse_tool_name, arguments[:1] if names_tool else words[:1]))
     if _ottla_command(words, load_root) is None:
-        for pattern, replacement in table.SYNONYMS.items():
+        for pattern, replacement in table.COMMAND_SYNONYMS.items():
             words = _replace_first_words(words, pattern, replacement)
             if len(words) > 3 and re.fullmatch(table.OPTIONS_BEFORE_SUBCOMMAND, words[1]):
                 connection_options, words = connection_options + words[1:3], [words[0], *words[3:]]
@@ -67,8 +67,10 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
             if line.is_translated:
                 parser.complete()
             else:
-                line.ambiguities += _repeated_option_warnings(line.options, parser.ottla_options)
-            line.ambiguities += _repeated_option_warnings(
+                line.ambiguous_options += _repeated_option_warnings(
+                    line.options, parser.ottla_options
+                )
+            line.ambiguous_options += _repeated_option_warnings(
                 _global_option_values(global_options, root), _options_of(root)
             )
             return line
@@ -78,7 +80,7 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
             words[:1] if words and load_root(words[0]).get_command(None, words[0]) else []
         )
         line = CommandLine(known_command, options=[("--help",)], is_translated=True)
-        if connection_options or set(words[len(known_command) :]).difference(_HELP):
+        if connection_options or set(words[len(known_command) :]).difference(_HELP_OPTIONS):
             line.differences.append("Ottla has no command that corresponds to this one.")
         return line
     return None
@@ -141,7 +143,7 @@ def _matching_commands(
     Ottla's own command has precedence, unless the line began with the name of another tool.
     """
     ottla_command = _ottla_command(words, load_root)
-    if (ottla_command is None or names_tool) and set(words).difference(_HELP):
+    if (ottla_command is None or names_tool) and set(words).difference(_HELP_OPTIONS):
         for foreign_command in table.FOREIGN_COMMANDS:
             if (count := _count_matching_first_words(words, foreign_command.typed)) is not None:
                 yield foreign_command, words[count:]
@@ -225,7 +227,7 @@ class _LineParser:
             else:
                 self._line.arguments.append(word)
                 self._line.typed.append((equivalence.ARGUMENT, word))
-        if foreign_pattern := table.FOREIGN_ARGUMENTS.get(self._foreign_command.command):
+        if foreign_pattern := table.FOREIGN_ARGUMENT_PATTERNS.get(self._foreign_command.command):
             self._line.is_translated |= any(
                 re.match(foreign_pattern, argument) for argument in self._line.arguments
             )
@@ -238,12 +240,12 @@ class _LineParser:
         Anything that Ottla's command would reject is added to the line's `differences`.
         """
         line, foreign_command = self._line, self._foreign_command
-        if line.has(*_HELP):
+        if line.has(*_HELP_OPTIONS):
             line.arguments, line.options, line.differences = [], [("--help",)], []
             return
         for option, overriding_options in foreign_command.defaults.items():
             if not line.has(option.split()[0], *overriding_options.split()):
-                self._add_template(option, [])
+                self._add_options_from_template(option, [])
         for combine in (
             foreign_command.combine,
             table.OPTION_COMBINERS_BY_COMMAND.get(foreign_command.command),
@@ -259,7 +261,7 @@ class _LineParser:
                 and not self.ottla_options[name].multiple
             ):
                 line.differences.append(f"Only one {name} applies.")
-        if line.command == foreign_command.command.split() and not line.has(*_HELP):
+        if line.command == foreign_command.command.split() and not line.has(*_HELP_OPTIONS):
             self._check_arguments()
         if line.differences and "--dry-run" in self.ottla_options:
             self._force_dry_run()
@@ -319,7 +321,7 @@ class _LineParser:
             self._foreign_command.rules,
             table.RULES_BY_COMMAND.get(self._foreign_command.command, {}),
         )
-        if rule is None and name not in self.ottla_options and name not in _HELP:
+        if rule is None and name not in self.ottla_options and name not in _HELP_OPTIONS:
             rule = _find_rule(name, following, table.COMMON_RULES)
             result = rule[0] if rule else None
             if isinstance(result, str) and result and result.split()[0] not in self.ottla_options:
@@ -329,7 +331,9 @@ class _LineParser:
         result, values = rule
         if isinstance(result, AmbiguousOption):
             warning = result.warning.format(*values, name=name)
-            self._line.ambiguities.append(AmbiguousOption(warning, result.question.format(*values)))
+            self._line.ambiguous_options.append(
+                AmbiguousOption(warning, result.question.format(*values))
+            )
             return self._copy_option(name, attached, following)
         if values:
             self.seen_options.append(f"{name}={values[0]}")
@@ -346,7 +350,7 @@ class _LineParser:
         whether `attached` was consumed.
         """
         line, parameter = self._line, self.ottla_options.get(name)
-        if parameter is None and name not in _HELP:
+        if parameter is None and name not in _HELP_OPTIONS:
             line.differences.append(f"Ottla has no equivalent of {name}.")
             if attached is None and following and not following.startswith("-"):
                 # The next word is probably the option's value, which may be a secret.
@@ -364,7 +368,7 @@ class _LineParser:
             return True
         if attached is None:
             del self._words[0]
-            is_option = following.partition("=")[0] in (*self.ottla_options, *_HELP)
+            is_option = following.partition("=")[0] in (*self.ottla_options, *_HELP_OPTIONS)
             if is_option and parameter.metavar not in _FREE_TEXT_METAVARS:
                 line.error = (
                     f"{name} needs a value, but the option {following.partition('=')[0]} follows "
@@ -385,11 +389,13 @@ class _LineParser:
             self._line.fields.append((result.name, values[-1] if values else "true"))
         elif isinstance(result, Each):
             for item in re.split(r",(?![^\[]*\])", values[0]):  # Kafka's a=[x,y] is one item
-                self._add_template(result.template, [re.sub(r"=\[(.*)\]$", r"=\1", item.strip())])
+                self._add_options_from_template(
+                    result.template, [re.sub(r"=\[(.*)\]$", r"=\1", item.strip())]
+                )
         elif isinstance(result, str):
-            self._add_template(result, values)
+            self._add_options_from_template(result, values)
 
-    def _add_template(self, template: str, values: list[str]) -> None:
+    def _add_options_from_template(self, template: str, values: list[str]) -> None:
         """Add the options and arguments of a template. `values` fill in {0}, {1} and so on."""
         options: list[tuple[str, ...]] = []
         for word in template.split():

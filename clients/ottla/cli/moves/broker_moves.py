@@ -93,12 +93,12 @@ def remove(
 
       ottla broker remove 4 --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import require_goals
+    from ottla.cli.moves.goals import require_goal_support
 
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        require_goals(admin, "use 'ottla broker drain' and 'ottla broker unregister'")
+        require_goal_support(admin, "use 'ottla broker drain' and 'ottla broker unregister'")
         if any(voter.node_id == broker_id for voter in admin.describe_quorum().voters):
             note(
                 f"Node {broker_id} is also a controller. If it is to stop for good, also run "
@@ -132,12 +132,12 @@ def unregister(
 
       ottla broker unregister 3
     """
-    from ottla.cli.moves.cluster_layout import read_holdings
+    from ottla.cli.moves.cluster_layout import read_broker_replicas
     from ottla.core.health.problems import named
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        holdings = read_holdings(admin, broker_id)
+        holdings = read_broker_replicas(admin, broker_id)
         if execute:
             admin.unregister_broker(broker_id)
         elif holdings.is_registered and holdings.refusal is not None:
@@ -175,14 +175,14 @@ def _move_replicas(
 
     `rate` is the throttle in bytes per second, or None for no throttle.
     """
-    from ottla.cli.moves.goals import require_goals, run_goal
+    from ottla.cli.moves.goals import require_goal_support, run_goal
     from ottla.protocol.calls.moves import Goal
 
     if detach:
-        require_goals(admin, "leave --detach out")
+        require_goal_support(admin, "leave --detach out")
     if not admin.has_goals():
         is_drain = kind == "drain"
-        _move_without_goal(
+        _move_with_client_side_plan(
             admin, broker_id, rate, is_drain=is_drain, dry_run=dry_run, json_output=json_output
         )
         return
@@ -195,7 +195,7 @@ def _move_replicas(
     )
 
 
-def _move_without_goal(
+def _move_with_client_side_plan(
     admin: Admin,
     broker_id: int,
     rate: int | None,
@@ -205,20 +205,20 @@ def _move_without_goal(
     json_output: bool,
 ) -> None:
     """Plan a drain or a fill in this process and run it, for a cluster that has no goals."""
-    from ottla.cli.moves.cluster_layout import read_holdings
+    from ottla.cli.moves.cluster_layout import read_broker_replicas
     from ottla.cli.moves.move_progress import MoveError
     from ottla.cli.moves.moving import carry_out
-    from ottla.cli.moves.own_mover import targets_for_broker
+    from ottla.cli.moves.own_mover import plan_drain_or_fill
     from ottla.cli.moves.plan_output import show_done
     from ottla.core.health.problems import named
 
-    targets = targets_for_broker(
+    targets = plan_drain_or_fill(
         admin, broker_id, is_drain=is_drain, dry_run=dry_run, json_output=json_output
     )
     if dry_run:
         return
     moved_bytes = carry_out(admin, targets, rate) if targets else 0
-    if is_drain and (remaining := read_holdings(admin, broker_id).partitions):
+    if is_drain and (remaining := read_broker_replicas(admin, broker_id).partitions):
         raise MoveError(
             f"broker {broker_id} still has replicas of {named('partition', remaining)}: drain it "
             "again"

@@ -110,7 +110,7 @@ class ClusterLayout:
         return int(FREE_SHARE_MAX * self.free_bytes[broker_id]) - incoming_bytes
 
     @property
-    def hidden_topics(self) -> set[str]:
+    def undescribable_topics(self) -> set[str]:
         """The topics that have logs on live brokers, and that the user may not describe."""
         with_logs = {topic for sizes in self.sizes.values() for topic, _ in sizes}
         return with_logs.difference(topic.name for topic in self.topics)
@@ -158,7 +158,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
     )
 
 
-def read_holdings(admin: Admin, broker_id: int) -> Holdings:
+def read_broker_replicas(admin: Admin, broker_id: int) -> Holdings:
     """Return whether a broker is registered, and which replicas it has.
 
     For a cluster older than release 0.5.0, the result covers only the topics that the user may
@@ -197,8 +197,8 @@ def check_all_topics_visible(
         if broker_id in layout.sizes:
             topics = {topic for topic, _ in layout.sizes[broker_id]}
         else:
-            partitions = read_holdings(admin, broker_id).partitions
-            topics = layout.hidden_topics | {name.rpartition("-")[0] for name in partitions}
+            partitions = read_broker_replicas(admin, broker_id).partitions
+            topics = layout.undescribable_topics | {name.rpartition("-")[0] for name in partitions}
         if not topics <= visible_topics:
             raise ConfigError(
                 f"broker {broker_id} may have replicas of topics that you may not describe, or "

@@ -14,14 +14,14 @@ from ottla.cli.moves.cluster_layout import ANSWER_MS_MAX
 from ottla.cli.terminal.output import note, print_table, say, suggest
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.health.remedies import brokers_text
+from ottla.core.health.remedies import broker_list_text
 from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.reassignments import LogDirectoryDescription
 
-SILENT_BROKERS_MAX: Final = 2
+UNRESPONSIVE_BROKERS_MAX: Final = 2
 """After this many brokers have not responded, the remaining ones are not asked."""
 _HOW_TO_CANCEL: Final = (
     "To cancel a move between disks, run Kafka's 'kafka-reassign-partitions --cancel' with the "
@@ -72,7 +72,7 @@ def read_broker_logs(admin: Admin) -> BrokerLogs:
     """Ask each live broker for its logs, and warn of the brokers whose logs stay unknown."""
     logs, silent_count = BrokerLogs(), 0
     for broker_id in [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]:
-        if silent_count >= SILENT_BROKERS_MAX:
+        if silent_count >= UNRESPONSIVE_BROKERS_MAX:
             logs.unknown_ids.append(broker_id)
             continue
         try:
@@ -85,7 +85,7 @@ def read_broker_logs(admin: Admin) -> BrokerLogs:
             logs.add(broker_id, directories[broker_id])
     if logs.unknown_ids:
         note(
-            f"warning: the log directories of {brokers_text(logs.unknown_ids)} could not be "
+            f"warning: the log directories of {broker_list_text(logs.unknown_ids)} could not be "
             "described, so their sizes and their moves between disks are left out."
         )
     return logs
@@ -115,7 +115,7 @@ def note_disk_moves(moves: Sequence[DiskMove]) -> None:
     """Print a note about the moves on standard error, for a command whose output omits them."""
     if moves:
         names = [*dict.fromkeys(f"{move.topic}-{move.index}" for move in sorted(moves))]
-        brokers = brokers_text({move.broker_id for move in moves})
+        brokers = broker_list_text({move.broker_id for move in moves})
         note(
             f"Still moving between the disks of {brokers}: {named('partition', names)}. "
             f"{_HOW_TO_CANCEL}"

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 0.5
 
 
-def require_goals(admin: Admin, instead: str) -> None:
+def require_goal_support(admin: Admin, instead: str) -> None:
     """Raise MoveError if the cluster does not support goals. `instead` is the error's advice."""
     if not admin.has_goals():
         raise MoveError(
@@ -63,7 +63,7 @@ def wait_for(
     """
     total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
     with move_progress() as display:
-        while active_statuses := _active_statuses(admin, goals):
+        while active_statuses := _unreached_goal_statuses(admin, goals):
             progresses = [
                 status.progress for status in active_statuses if status.progress is not None
             ]
@@ -87,7 +87,7 @@ def wait_for(
     return total_count, total_bytes
 
 
-def _active_statuses(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
+def _unreached_goal_statuses(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
     """Return the statuses of the goals that are not reached yet.
 
     Raises MoveError if one of the goals was withdrawn or replaced.

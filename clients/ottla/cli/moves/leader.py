@@ -89,7 +89,7 @@ def elect(
         results = admin.elect_leaders(requested_partitions, unclean=unclean)
         elected_topics = {topic for (topic, _), error in results.items() if error is None}
         archive_note = (
-            _archived_topics(admin, elected_topics)[1]
+            _topics_restored_from_archive(admin, elected_topics)[1]
             if unclean and elected_topics and not json_output
             else ""
         )
@@ -203,7 +203,9 @@ def _show_unclean_election_loss(
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
         ]
         sizes_by_broker = sizes_of(admin, live_ids)
-        archived, archive_note = _archived_topics(admin, {topic for topic, _, _ in elections})
+        archived, archive_note = _topics_restored_from_archive(
+            admin, {topic for topic, _, _ in elections}
+        )
     rows = []
     for topic, partition, _ in elections:
         sizes = {
@@ -227,7 +229,7 @@ def _show_unclean_election_loss(
     say(f"{lost} that these logs lack are lost, unless their disk returns. Nothing was changed.")
 
 
-def _archived_topics(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
+def _topics_restored_from_archive(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
     """Return the topics whose missing records an unclean election restores from the archive.
 
     The second result is a note about the archive for the user, or "".

@@ -50,7 +50,9 @@ class MoveThrottle:
         """The rates to remove at the end, as pairs of broker id and setting name."""
         if self._entries:
             self._rates = {
-                (b, name) for b in self._live_broker_ids() for name in self._broker_rates(b)
+                (b, name)
+                for b in self._live_broker_ids()
+                for name in self._dynamic_throttle_rates(b)
             }
 
     def begin(self, copying: Iterable[Copying], rate: int) -> None:
@@ -71,7 +73,9 @@ class MoveThrottle:
         live_ids = self._live_broker_ids()
         for broker_id in sorted({b for move in copying for b in (*move.adding, *move.others)}):
             existing_rates = (
-                self._broker_rates(broker_id) if broker_id in live_ids and not is_shared else {}
+                self._dynamic_throttle_rates(broker_id)
+                if broker_id in live_ids and not is_shared
+                else {}
             )
             for name, value in existing_rates.items():
                 if value != str(rate):
@@ -148,7 +152,7 @@ class MoveThrottle:
             for topic in sorted(topics)
         }
 
-    def _broker_rates(self, broker_id: int) -> dict[str, str]:
+    def _dynamic_throttle_rates(self, broker_id: int) -> dict[str, str]:
         """Return the throttle rates that are set dynamically on this broker, ignoring defaults."""
         return {
             entry.name: entry.value or ""

@@ -42,7 +42,7 @@ def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
     else:
         with own_mover.moves(admin, targets, copying, rate):
             moved_bytes = _wait_for_moves(admin, copying, explains=False)
-    _check_replicas(admin, targets)
+    _check_targets_reached(admin, targets)
     return moved_bytes
 
 
@@ -70,7 +70,7 @@ def _current_replicas(admin: Admin, targets: Targets) -> Targets:
     return {key: replicas.get(key, ()) for key in targets}
 
 
-def _check_replicas(admin: Admin, targets: Targets) -> None:
+def _check_targets_reached(admin: Admin, targets: Targets) -> None:
     """Raise MoveError unless the replicas equal the targets.
 
     A move also disappears from the list of reassignments if somebody cancels or replaces it. Its

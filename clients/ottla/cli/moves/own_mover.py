@@ -98,7 +98,7 @@ def moves(
     throttle.end()
 
 
-def targets_for_broker(
+def plan_drain_or_fill(
     admin: Admin, broker_id: int, *, is_drain: bool, dry_run: bool, json_output: bool
 ) -> Targets:
     """Plan the drain or fill of a broker, print the plan, and return each partition's target

@@ -84,13 +84,13 @@ def rebalance(
 
       ottla reassign rebalance --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import require_goals, run_goal
+    from ottla.cli.moves.goals import require_goal_support, run_goal
     from ottla.protocol.calls.moves import Goal
 
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        require_goals(admin, "use 'ottla reassign plan' and 'ottla reassign apply'")
+        require_goal_support(admin, "use 'ottla reassign plan' and 'ottla reassign apply'")
         run_goal(
             admin, Goal("rebalance"), rate, dry_run=dry_run, detach=detach, json_output=json_output
         )
@@ -162,7 +162,7 @@ def plan(
         if not topics:
             excluded_ids = () if named_ids is None else {*layout.live_ids} - named_ids
             check_all_topics_visible(admin, layout, [*(drain or ()), *excluded_ids])
-    if layout.hidden_topics and not topics:
+    if layout.undescribable_topics and not topics:
         note("warning: the plan leaves out the topics that you may not describe.")
     if named_ids is not None:
         layout = replace(layout, drained=frozenset())
@@ -423,7 +423,7 @@ def cancel(
             goals = [goal for goal in goals if goal not in remaining_goals]
         cancelled = [key for key in ongoing if key not in refused]
         if cancelled and execute:
-            _check_cancelled(admin, cancelled)
+            _check_moves_stay_cancelled(admin, cancelled)
             if not has_goals:
                 MoveThrottle(admin, cancelled).end()
         disk_moves = read_broker_logs(admin).moves_of(topics or (), indexes or ())
@@ -478,7 +478,7 @@ def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
         raise next(iter(refused.values()))
 
 
-def _check_cancelled(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
+def _check_moves_stay_cancelled(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
     """Raise ConfigError if one of the cancelled moves has started again."""
     from ottla.core.health.problems import named
 
@@ -517,11 +517,11 @@ def give_up(
 
       ottla reassign give-up 3 --topic orders
     """
-    from ottla.cli.moves.goals import require_goals
+    from ottla.cli.moves.goals import require_goal_support
 
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
-        require_goals(admin, "no move waits for a proof")
+        require_goal_support(admin, "no move waits for a proof")
         losses = [
             loss for loss in admin.move_losses(broker_id) if not topics or loss.topic in topics
         ]

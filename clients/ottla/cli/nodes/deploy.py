@@ -160,12 +160,12 @@ def init(
                         f"{out} has a cluster with other machines or settings; change it with "
                         "'ottla deploy add', 'resize' or 'update', or choose another --out"
                     )
-                folder.check_retention(plan)
+                folder.check_retention_not_reduced(plan)
                 folder.write(plan)
             summary = f"{out} has this cluster already."
         else:
             folder.create(plan, node_settings, env_file)
-            summary = f"Wrote cluster {cluster_id} to {out}. {_expiry_text(plan)}"
+            summary = f"Wrote cluster {cluster_id} to {out}. {_certificate_expiry_text(plan)}"
     summary += _brokers_and_ports(plan, plan.machines)
     summary += "\nThis folder has all keys of the cluster: keep a copy in a safe place."
     _show_result(folder, plan, summary, plan.machines, json_output)
@@ -234,7 +234,7 @@ def add(
         plan = old_plan.with_added(
             names, racks or (), brokers=_broker_counts(names, brokers, cores)
         )
-        folder.check_retention(plan)
+        folder.check_retention_not_reduced(plan)
         folder.write(plan)
     added = [*map(plan.machine, names)]
     summary = " ".join(
@@ -267,7 +267,7 @@ def resize(
         raise typer.BadParameter("add --brokers or --cores")
     with _open_cluster_folder(out) as folder, folder.locked() as old_plan:
         plan = old_plan.with_resized(names, counts)
-        folder.check_retention(plan)
+        folder.check_retention_not_reduced(plan)
         folder.write(plan)
     resized = [*map(plan.machine, names)]
     summary = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
@@ -318,7 +318,7 @@ def replace(
             if not force:
                 _check_machine_is_stopped(plan, dead, "stop it there with 'ottla deploy uninstall'")
         successor = plan.machine(new)
-        folder.check_retention(plan)
+        folder.check_retention_not_reduced(plan)
         if not execute:
             _show_dry_run(old, f"give node {successor.node_id} to {new}", json_output)
             return
@@ -359,7 +359,7 @@ def remove(
             drains = ", ".join(f"'ottla broker drain {broker_id}'" for broker_id in old.broker_ids)
             remedy = f"run {drains}, and 'ottla deploy uninstall' there"
             _check_machine_is_stopped(plan, old, remedy)
-        folder.check_retention(plan)
+        folder.check_retention_not_reduced(plan)
         if not execute:
             _show_dry_run(old.host, "delete its folder", json_output)
             return
@@ -381,11 +381,13 @@ def update(
     """Write all folders again, with the present settings.toml and renewed certificates."""
     with _open_cluster_folder(out) as folder, folder.locked() as plan:
         if not allow_data_loss:
-            folder.check_retention(plan)
+            folder.check_retention_not_reduced(plan)
         if folder.renew(plan):
             note(f"The authority was renewed too: copy {out / 'clients/ca.pem'} to all clients.")
         folder.write(plan)
-    _show_result(folder, plan, f"Updated {out}. {_expiry_text(plan)}", plan.machines, json_output)
+    _show_result(
+        folder, plan, f"Updated {out}. {_certificate_expiry_text(plan)}", plan.machines, json_output
+    )
 
 
 @app.command()
@@ -477,7 +479,7 @@ def _broker_names(broker_ids: Sequence[int]) -> str:
     return f"broker{'s' * (len(broker_ids) > 1)} {', '.join(map(str, broker_ids))}"
 
 
-def _expiry_text(plan: Plan) -> str:
+def _certificate_expiry_text(plan: Plan) -> str:
     end = datetime.now(UTC) + timedelta(days=plan.certificate_days)
     return f"The certificates expire on {end:%Y-%m-%d}; 'ottla deploy update' renews them."
 

@@ -49,7 +49,7 @@ def kill(
     if cluster is None:
         raise ConfigError(
             f"there is no cluster of 'ottla up' in {data}; start one, or name its folder with "
-            f"--data. {failover.compose_advice(node)}"
+            f"--data. {failover.advice_for_non_local_cluster(node)}"
         )
     with spinner(f"Killing node {node}", quiet=json_output) as show:
         with locked(data):

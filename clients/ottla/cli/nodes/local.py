@@ -43,7 +43,7 @@ from ottla.cli.terminal.status_view import (
 )
 from ottla.core.errors import OttlaError
 
-_PANEL = "Local cluster"
+_HELP_PANEL = "Local cluster"
 _EXIT_FAILED = 1
 
 
@@ -52,15 +52,15 @@ TIMEOUT_SECONDS = 120.0
 
 def register(app: typer.Typer) -> None:
     """Add the commands to the command line."""
-    app.command(rich_help_panel=_PANEL)(up)
-    app.command(rich_help_panel=_PANEL)(down)
-    app.command(rich_help_panel=_PANEL)(kill)
-    app.command(rich_help_panel=_PANEL)(restart)
-    app.command(rich_help_panel=_PANEL)(status)
-    app.command(rich_help_panel=_PANEL)(logs)
-    app.command(rich_help_panel=_PANEL)(doctor)
-    app.command("console", rich_help_panel=_PANEL)(open_console)
-    app.command("test-cluster", rich_help_panel=_PANEL)(run_test_cluster)
+    app.command(rich_help_panel=_HELP_PANEL)(up)
+    app.command(rich_help_panel=_HELP_PANEL)(down)
+    app.command(rich_help_panel=_HELP_PANEL)(kill)
+    app.command(rich_help_panel=_HELP_PANEL)(restart)
+    app.command(rich_help_panel=_HELP_PANEL)(status)
+    app.command(rich_help_panel=_HELP_PANEL)(logs)
+    app.command(rich_help_panel=_HELP_PANEL)(doctor)
+    app.command("console", rich_help_panel=_HELP_PANEL)(open_console)
+    app.command("test-cluster", rich_help_panel=_HELP_PANEL)(run_test_cluster)
 
 
 def down(

@@ -84,7 +84,7 @@ def run_test_cluster(
                 commands = JsonCommands(cluster)
                 ready = f"The cluster is ready at {cluster.bootstrap}. Ctrl-D deletes it."
                 _print_unbuffered(json.dumps(commands.description()) if json_output else ready)
-                if not _has_input():
+                if not _stdin_is_not_dev_null():
                     threading.Event().wait()
                 for response in commands.responses(sys.stdin.buffer):
                     _print_unbuffered(json.dumps(response))
@@ -94,7 +94,7 @@ def run_test_cluster(
         cluster.close()  # A signal may have interrupted the closing at the end of `with cluster`.
 
 
-def _has_input() -> bool:
+def _stdin_is_not_dev_null() -> bool:
     """Return whether standard input is something other than /dev/null.
 
     The cluster is deleted when standard input ends. Go programs and shells may give a child process

@@ -31,7 +31,7 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
             while _is_running_or_restarting(cluster):
                 time.sleep(REFRESH_SECONDS)
         else:
-            _show_live(cluster)
+            _show_live_status(cluster)
     except KeyboardInterrupt:
         interrupted = True
     finally:
@@ -89,7 +89,7 @@ def _stop_nodes(cluster: LocalCluster) -> bool:
         return cluster.stop_all()
 
 
-def _show_live(cluster: LocalCluster) -> None:
+def _show_live_status(cluster: LocalCluster) -> None:
     from rich.live import Live
 
     from ottla.client.admin import Admin

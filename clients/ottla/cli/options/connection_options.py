@@ -93,7 +93,7 @@ def add_to_commands(group: Any) -> None:
         if any(parameter.name == "bootstrap" for parameter in command.params):
             taken_names = {option for parameter in command.params for option in parameter.opts}
             command.params += [
-                _copy_for_command(option)
+                _copy_option_for_command(option)
                 for option in shared_options
                 if taken_names.isdisjoint(option.opts)
             ]
@@ -107,7 +107,7 @@ def _leaf_commands(group: Any) -> Iterator[Any]:
             yield command
 
 
-def _copy_for_command(option: Any) -> Any:
+def _copy_option_for_command(option: Any) -> Any:
     """Return a copy of a connection option, to add to a command.
 
     The copy stores its value in `target.typed`, and does not pass it to the command's function.

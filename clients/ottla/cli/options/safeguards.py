@@ -62,7 +62,7 @@ def confirm(lines: Iterable[str], action: str) -> None:
     text = "\n".join(map(visible, lines))
     if not text:
         return
-    _ask(f"{text}\n{visible(action)}", sys.stdin)
+    _confirm_or_exit(f"{text}\n{visible(action)}", sys.stdin)
 
 
 def confirm_on_terminal(action: str) -> None:
@@ -71,15 +71,15 @@ def confirm_on_terminal(action: str) -> None:
     Returns at once if there is no terminal.
     """
     if must_ask(yes=False):
-        _ask(visible(action), sys.stdin)
+        _confirm_or_exit(visible(action), sys.stdin)
     elif sys.stderr.isatty():
         with contextlib.suppress(OSError):
             if name := readable_terminal_path(sys.stderr.fileno()):
                 with open(name, encoding="utf-8", errors="replace") as terminal:
-                    _ask(visible(action), terminal)
+                    _confirm_or_exit(visible(action), terminal)
 
 
-def _ask(question: str, terminal: TextIO) -> None:
+def _confirm_or_exit(question: str, terminal: TextIO) -> None:
     sys.stderr.write(f"{question}? [y/N] ")
     sys.stderr.flush()
     if terminal.readline().strip().lower() not in ("y", "yes"):

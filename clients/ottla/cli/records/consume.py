@@ -27,7 +27,7 @@ from ottla.cli.records.consume_partitions import (
     start_offsets,
 )
 from ottla.cli.records.consume_session import Session, until_interrupted
-from ottla.cli.records.record_format import PLACEHOLDERS, RecordFormat
+from ottla.cli.records.record_format import PLACEHOLDERS_HELP, RecordFormat
 from ottla.cli.records.record_output import RecordPrinter
 from ottla.cli.records.topic_selection import TopicSelection, compile_pattern
 from ottla.cli.terminal import help as plain_help
@@ -52,7 +52,7 @@ class IsolationChoice(StrEnum):
     READ_COMMITTED = "read_committed"
 
 
-_ISOLATION: dict[IsolationChoice, Isolation] = {
+_ISOLATION_BY_CHOICE: dict[IsolationChoice, Isolation] = {
     IsolationChoice.READ_UNCOMMITTED: "read_uncommitted",
     IsolationChoice.READ_COMMITTED: "read_committed",
 }
@@ -271,7 +271,7 @@ def consume(
         typer.Option(
             "--format",
             metavar="FORMAT",
-            help=f"Print each record as in kcat, for example '%k %s\\n': {PLACEHOLDERS}.",
+            help=f"Print each record as in kcat, for example '%k %s\\n': {PLACEHOLDERS_HELP}.",
         ),
     ] = None,
 ) -> None:
@@ -379,7 +379,7 @@ def consume(
             target,
             cluster,
             selection,
-            _ISOLATION[isolation],
+            _ISOLATION_BY_CHOICE[isolation],
             max_messages,
             timeout,
             filter_for,

@@ -83,7 +83,7 @@ def list_(
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
         for topic in topics:
             try:
-                letters = _pending_letters(
+                letters = _pending_dead_letters(
                     reader, topic, None, _retry_progress(reader, topic) or {}
                 )
                 summaries.append(dlt_view.summarize(topic, letters))
@@ -147,7 +147,7 @@ def show(
                 raise OttlaError(f"{topic}-{partition} has no committed letter at offset {offset}")
             dlt_view.print_letter(letter, retried, as_json=json_output)
             return
-        letters = _pending_letters(reader, topic, partition, {} if show_all else retried or {})
+        letters = _pending_dead_letters(reader, topic, partition, {} if show_all else retried or {})
         dlt_view.print_letters(islice(letters, max_messages), retried, as_json=json_output)
         if next(letters, None):
             note("There are more letters: raise --max-messages, or choose a --partition.")
@@ -239,7 +239,7 @@ def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress
         return None
 
 
-def _pending_letters(
+def _pending_dead_letters(
     reader: Reader, topic: str, partition: int | None, retried: dict[TopicPartition, Progress]
 ) -> Iterator[ConsumerRecord]:
     from ottla.dead_letters.progress import Progress

@@ -72,7 +72,7 @@ def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
             [
                 summary.topic,
                 f"{summary.waiting}{'+' if summary.has_more else ''}",
-                _time(summary.oldest_timestamp_ms),
+                _timestamp_text(summary.oldest_timestamp_ms),
                 printable(summary.latest_error, _BRIEF_CHARACTERS_MAX),
             ]
             for summary in summaries
@@ -86,9 +86,9 @@ def print_letters(letters: Iterable[ConsumerRecord], retried: Retried, *, as_jso
     for letter in letters:
         is_empty = False
         if as_json:
-            say(json.dumps(_letter_json(letter, retried)))
+            say(json.dumps(_dead_letter_json(letter, retried)))
         else:
-            say("\n".join(_letter_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
+            say("\n".join(_dead_letter_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
     if is_empty and not as_json:
         say("No letters wait.")
 
@@ -98,7 +98,7 @@ def print_letter(letter: ConsumerRecord, retried: Retried, *, as_json: bool) -> 
     if as_json:
         print_letters([letter], retried, as_json=True)
         return
-    lines = _letter_lines(letter, retried, None)
+    lines = _dead_letter_lines(letter, retried, None)
     lines += [
         f"  header  {printable(name)}: {printable(value)}"
         for name, value in letter.headers
@@ -161,7 +161,7 @@ def printable(text: str | bytes | None, characters_max: int | None = None) -> st
     )
 
 
-def _letter_lines(
+def _dead_letter_lines(
     letter: ConsumerRecord, retried: Retried, characters_max: int | None
 ) -> list[str]:
     failure = read_failure(letter.headers)
@@ -169,9 +169,9 @@ def _letter_lines(
         "?" if value is None else printable(str(value), characters_max)
         for value in (failure.topic, failure.partition, failure.offset, failure.group)
     )
-    done = ", done" if _is_done(letter, retried) else ""
+    done = ", done" if _is_already_retried(letter, retried) else ""
     return [
-        f"Partition {letter.partition}, offset {letter.offset}, {_time(letter.timestamp)}{done}",
+        f"Partition {letter.partition}, offset {letter.offset}, {_timestamp_text(letter.timestamp)}{done}",
         f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
         f"  error   {printable(_error_text(failure), characters_max)}",
         f"  key     {printable(letter.key, characters_max)}",
@@ -179,10 +179,10 @@ def _letter_lines(
     ]
 
 
-def _letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
+def _dead_letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
     failure = read_failure(letter.headers)
     return record_json(letter) | {
-        "done": _is_done(letter, retried),
+        "done": _is_already_retried(letter, retried),
         "original": {
             "topic": failure.topic,
             "partition": failure.partition,
@@ -196,7 +196,7 @@ def _letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
     }
 
 
-def _is_done(letter: ConsumerRecord, retried: Retried) -> bool | None:
+def _is_already_retried(letter: ConsumerRecord, retried: Retried) -> bool | None:
     if retried is None:
         return None
     return retried.get((letter.topic, letter.partition), Progress()).is_done(letter.offset)
@@ -207,7 +207,7 @@ def _error_text(failure: Failure) -> str | None:
     return ": ".join(filter(None, (kind, failure.message))) or None
 
 
-def _time(timestamp_ms: int | None) -> str:
+def _timestamp_text(timestamp_ms: int | None) -> str:
     if timestamp_ms is None or timestamp_ms < 0:
         return "-"
     try:

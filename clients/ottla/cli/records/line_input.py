@@ -145,13 +145,13 @@ class Utf8Stream:
         if marked_encoding is not None and encoding in (None, marked_encoding):
             encoding, chunk = marked_encoding, chunk[mark_bytes:]
         elif encoding is None:
-            encoding = _unmarked_utf16(chunk[:SAMPLE_BYTES])
+            encoding = _detect_utf16_without_bom(chunk[:SAMPLE_BYTES])
         if encoding not in (None, "utf-8"):
             self._decoder = codecs.getincrementaldecoder(encoding)()
         return chunk
 
 
-def _unmarked_utf16(sample: bytes) -> str | None:
+def _detect_utf16_without_bom(sample: bytes) -> str | None:
     """Return the encoding if the first bytes of a pipe look like UTF-16 text, or else None.
 
     UTF-16 without a byte-order mark is recognized by its zero bytes. Binary data with small numbers
@@ -225,7 +225,7 @@ def examine(
         stream.seek(start)
         if detected != "utf-8" and not mark_bytes:
             encoding = detected  # UTF-16 without a mark
-    cr_ends = encoding != BINARY and _has_cr_alone(Utf8Stream(stream, Form(encoding)))
+    cr_ends = encoding != BINARY and _has_cr_only_line_ends(Utf8Stream(stream, Form(encoding)))
     stream.seek(start)
     form = Form(encoding, cr_ends)
     last_filled_line = number = 0
@@ -260,7 +260,7 @@ def examine(
     return Form(encoding, cr_ends, last_filled_line, number - last_filled_line)
 
 
-def _has_cr_alone(stream: ByteStream) -> bool:
+def _has_cr_only_line_ends(stream: ByteStream) -> bool:
     """Return whether lines end with CR alone, as on old Macs."""
     has_cr = False
     try:

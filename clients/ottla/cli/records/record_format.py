@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     _Field = Callable[[ConsumerRecord], bytes]
 
-PLACEHOLDERS: Final = (
+PLACEHOLDERS_HELP: Final = (
     "%t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %h headers, %K and %S "
     "lengths, %% a percent sign"
 )
@@ -37,7 +37,7 @@ def _format_headers(record: ConsumerRecord) -> bytes:
     )
 
 
-_FIELDS: Final[dict[str, _Field]] = {
+_GETTER_BY_PLACEHOLDER: Final[dict[str, _Field]] = {
     "t": lambda record: record.topic.encode(),
     "p": lambda record: b"%d" % record.partition,
     "o": lambda record: b"%d" % record.offset,
@@ -50,7 +50,7 @@ _FIELDS: Final[dict[str, _Field]] = {
     "h": _format_headers,
     "H": lambda record: b"%d" % len(record.headers),
 }
-_RPK_ALIASES: Final = {"v": "s", "V": "S", "d": "T"}
+_RPK_PLACEHOLDER_ALIASES: Final = {"v": "s", "V": "S", "d": "T"}
 _ENCODINGS: Final[dict[str, Callable[[bytes], bytes]]] = {
     "hex": lambda data: data.hex().encode(),
     "base64": base64.b64encode,
@@ -64,7 +64,7 @@ _ESCAPES: Final = {
     "%{": "{",
     "%}": "}",
 }
-_TOKEN: Final = re.compile(
+_TOKEN_PATTERN: Final = re.compile(
     r"\\x(?P<byte>[0-9a-fA-F]{2})|\\[nrt\\]|%[%{}]|%(?P<letter>.?)(?:\{(?P<modifier>[^\"}]*)\})?|.",
     re.DOTALL,
 )
@@ -75,7 +75,7 @@ class RecordFormat:
 
     def __init__(self, text: str) -> None:
         self._parts: list[bytes | _Field] = []
-        for token in _TOKEN.finditer(text):
+        for token in _TOKEN_PATTERN.finditer(text):
             if token["letter"] is not None:
                 self._parts.append(_parse_placeholder(token))
                 continue
@@ -86,7 +86,7 @@ class RecordFormat:
             else:
                 self._parts.append(literal)
         if all(isinstance(part, bytes) for part in self._parts):
-            raise ConfigError(f"it has no placeholder; use {PLACEHOLDERS}")
+            raise ConfigError(f"it has no placeholder; use {PLACEHOLDERS_HELP}")
 
     def apply(self, record: ConsumerRecord, escape: Callable[[bytes], bytes] = bytes) -> bytes:
         """Format a record. `escape` is applied to the parts that come from the record."""
@@ -96,10 +96,13 @@ class RecordFormat:
 
 
 def _parse_placeholder(token: re.Match[str]) -> _Field:
-    letter, modifier = _RPK_ALIASES.get(token["letter"], token["letter"]), token["modifier"]
-    if letter not in _FIELDS:
-        raise ConfigError(f"'%{letter}' is no placeholder; use {PLACEHOLDERS}")
-    field = _FIELDS[letter]
+    letter, modifier = (
+        _RPK_PLACEHOLDER_ALIASES.get(token["letter"], token["letter"]),
+        token["modifier"],
+    )
+    if letter not in _GETTER_BY_PLACEHOLDER:
+        raise ConfigError(f"'%{letter}' is no placeholder; use {PLACEHOLDERS_HELP}")
+    field = _GETTER_BY_PLACEHOLDER[letter]
     if modifier is None:
         return field
     if letter not in "tks" or modifier not in _ENCODINGS:

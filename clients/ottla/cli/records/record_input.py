@@ -24,9 +24,11 @@ from ottla.record.json_format import FIELDS, PLACE_FIELDS, VALUE_FIELDS, NewReco
 if TYPE_CHECKING:
     from ottla.schemas.encoder import Encoder
 
-_SPACES: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x80)+")
+_WHITESPACE_PATTERN: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x80)+")
 """White space, including the no-break and typographic spaces of pasted text."""
-_JSON_START: Final = re.compile(rb'\s*(?:[{\[][\s{\[]*|[{\[][\s{\[]*".*[{\[,]\s*)')
+_MULTILINE_JSON_START_PATTERN: Final = re.compile(
+    rb'\s*(?:[{\[][\s{\[]*|[{\[][\s{\[]*".*[{\[,]\s*)'
+)
 """Matches the first line of a JSON document that has several lines."""
 _RECORD_JSON_WARNING: Final = (
     "looks like a record in JSON, but the whole line is sent as a value; add --records to use its "
@@ -57,7 +59,7 @@ class RecordReader:
     value_encoder: Encoder | None = None
     partitions_needed: int = 0
     """One more than the highest partition number in the records that were read so far."""
-    _expects_records: bool = False
+    _warns_of_later_json_record: bool = False
     """Whether --json was given, but the first line is not a record in JSON.
 
     A later line that looks like such a record then causes a warning.
@@ -107,7 +109,7 @@ class RecordReader:
                 header for header in record.headers if header[0] != "__key_schema_id"
             )
         if self.value_encoder is not None and record.value is not None:
-            if b"\n" not in record.value and _JSON_START.fullmatch(record.value):
+            if b"\n" not in record.value and _MULTILINE_JSON_START_PATTERN.fullmatch(record.value):
                 raise ConfigError("begins JSON that has several lines; send it with --whole")
             record.value = _encode(self.value_encoder, record.value, "value")
             record.headers = tuple(
@@ -135,18 +137,22 @@ class RecordReader:
             self._warn_once(number, "has only spaces; such lines are sent as records too")
         elif self.value_encoder is not None:
             pass  # Skip the warnings below: encoding with the schema rejects such lines.
-        elif line.rstrip()[-1:] in b"{[," and _JSON_START.fullmatch(line):
+        elif line.rstrip()[-1:] in b"{[," and _MULTILINE_JSON_START_PATTERN.fullmatch(line):
             self._warn_once(
                 number,
                 "begins JSON that has several lines, and each line becomes a record of its own; "
                 "send one document with --whole, or put each on one line with 'jq -c .'",
             )
-        elif self._expects_records and b'"headers"' in line and _is_record(_json_field_names(line)):
+        elif (
+            self._warns_of_later_json_record
+            and b'"headers"' in line
+            and _looks_like_json_record(_json_field_names(line))
+        ):
             self._warn_once(number, _RECORD_JSON_WARNING)
         return self.record(line)
 
     def _from_json(self, line: bytes) -> NewRecord:
-        if _JSON_START.fullmatch(line):
+        if _MULTILINE_JSON_START_PATTERN.fullmatch(line):
             raise ConfigError("begins JSON that has several lines ('jq -c .' joins them)")
         record = parse_record(line)
         record.headers += self.headers
@@ -163,10 +169,10 @@ class RecordReader:
         if self.separator is not None or self.tombstone:
             return False
         names = _json_field_names(line)
-        if _is_record(names) and self.has_json_option:
+        if _looks_like_json_record(names) and self.has_json_option:
             return True
-        self._expects_records = self.has_json_option
-        if _is_record(names) or (self.has_json_option and names and names <= FIELDS):
+        self._warns_of_later_json_record = self.has_json_option
+        if _looks_like_json_record(names) or (self.has_json_option and names and names <= FIELDS):
             self._warn_once(number, _RECORD_JSON_WARNING)
         return False
 
@@ -196,10 +202,10 @@ def _json_field_names(line: bytes) -> set[str]:
     return set(document) if has_value else set()
 
 
-def _is_record(names: set[str]) -> bool:
+def _looks_like_json_record(names: set[str]) -> bool:
     """Return whether a JSON object with these fields is clearly a record, not a plain value."""
     return not names.isdisjoint(_RECORD_ONLY_FIELDS) and (names <= FIELDS or names >= PLACE_FIELDS)
 
 
 def _is_blank(line: bytes) -> bool:
-    return not line or _SPACES.fullmatch(line) is not None
+    return not line or _WHITESPACE_PATTERN.fullmatch(line) is not None

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ottla.client.consuming.fetcher import ConsumerRecord
     from ottla.tools.search import Decoder, Shown
 
-_NOTES_MAX = 5
+_DECODE_WARNINGS_MAX = 5
 """The most warnings about individual values that could not be decoded.
 
 One more is allowed for the decoder's general warning.
@@ -71,11 +71,12 @@ class RecordPrinter:
     def warn(self, reason: str | None, start: str = "") -> None:
         """Print a warning about a decoding problem, unless the same reason was already printed.
 
-        `start` is text to put before the reason. The number of warnings is limited by `_NOTES_MAX`.
+        `start` is text to put before the reason. The number of warnings is limited by
+        `_DECODE_WARNINGS_MAX`.
         """
         if not reason or reason.endswith(tuple(self._reported_reasons)):
             return
-        if len(self._reported_reasons) < _NOTES_MAX + (not start):
+        if len(self._reported_reasons) < _DECODE_WARNINGS_MAX + (not start):
             self._reported_reasons.add(reason)
             reason = reason.replace("paste a schema", "use --schema FILE or --registry URL")
             note(f"warning: {start}{visible(reason)}")

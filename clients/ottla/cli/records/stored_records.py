@@ -13,8 +13,8 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import Position, cursor_text
 from ottla.tools.search import Filter, Scan, TopicLog
 
-_STEP_RECORDS: Final = 2_000
-_STEP_SECONDS: Final = 0.5
+_RECORDS_PER_SCAN_STEP: Final = 2_000
+_SECONDS_PER_SCAN_STEP: Final = 0.5
 _PROGRESS_SECONDS: Final = 3.0
 
 
@@ -57,7 +57,7 @@ class StoredRecords:
         while count and not scan.is_done:
             # The step has no time limit. A step that ran out of time could return an older match
             # before it has found a newer one.
-            for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
+            for record in scan.step(min(count, _RECORDS_PER_SCAN_STEP), seconds=math.inf):
                 range_so_far = newest_ranges.get(record.partition)
                 stop = record.offset + 1 if range_so_far is None else range_so_far.stop
                 newest_ranges[record.partition] = range(record.offset, stop)
@@ -82,7 +82,8 @@ class StoredRecords:
         shown_at = time.monotonic()
         while not scan.is_done and remaining_count != 0 and not self._is_interrupted():
             records = scan.step(
-                min(remaining_count or _STEP_RECORDS, _STEP_RECORDS), seconds=_STEP_SECONDS
+                min(remaining_count or _RECORDS_PER_SCAN_STEP, _RECORDS_PER_SCAN_STEP),
+                seconds=_SECONDS_PER_SCAN_STEP,
             )
             yield records
             if remaining_count is not None:

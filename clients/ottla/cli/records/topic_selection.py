@@ -11,7 +11,7 @@ from ottla.core.errors import ConfigError
 if TYPE_CHECKING:
     from ottla.client.connections.cluster import Cluster
 
-REFRESH_MS: Final = 5_000
+PATTERN_REFRESH_MS: Final = 5_000
 
 
 def compile_pattern(text: str) -> re.Pattern[str]:
@@ -46,11 +46,12 @@ class TopicSelection:
                 )
 
     def refresh(self) -> bool:
-        """Match the patterns against the cluster's topics again, at most once in `REFRESH_MS`.
+        """Match the patterns against the cluster's topics again, at most once in
+        `PATTERN_REFRESH_MS`.
 
         Returns whether `names` changed.
         """
-        if not self._patterns or self._cluster.now_ms() - self._listed_ms < REFRESH_MS:
+        if not self._patterns or self._cluster.now_ms() - self._listed_ms < PATTERN_REFRESH_MS:
             return False
         previous_names, self.names = self.names, self._list_topics() or self.names
         self._listed_ms = self._cluster.now_ms()

@@ -16,7 +16,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ottla.cli.handover import use_server_code
+from ottla.cli.handover import reexec_for_server_code
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
@@ -425,13 +425,13 @@ def repair(
 def readable_archive(archive: str | None, bootstrap: str | None) -> str:
     """Return the URL of `--archive`, or else of the cluster's archive.
 
-    Reading an archive needs the server's code, so this calls `use_server_code`.
+    Reading an archive needs the server's code, so this calls `reexec_for_server_code`.
     """
     from ottla.tools.local.archive import archive_url
 
     if archive is not None and bootstrap is not None:
         raise typer.BadParameter("--archive and --bootstrap exclude each other")
-    use_server_code()
+    reexec_for_server_code()
     if archive is not None:
         return archive_url(archive)
     with common.admin(bootstrap) as admin:

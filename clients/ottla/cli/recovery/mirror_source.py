@@ -23,12 +23,12 @@ from ottla.protocol.calls.mirror import SourceSecurity
 if TYPE_CHECKING:
     from ottla.client.settings.cluster_settings import ClusterSettings
 
-_PANEL: Final = "Source"
-_SCHEME: Final = re.compile(r"\b\w+://")
+_HELP_PANEL: Final = "Source"
+_URL_SCHEME_PATTERN: Final = re.compile(r"\b\w+://")
 
 
 def _option(name: str, metavar: str, meaning: str) -> Any:
-    return typer.Option(name, metavar=metavar, help=meaning, rich_help_panel=_PANEL)
+    return typer.Option(name, metavar=metavar, help=meaning, rich_help_panel=_HELP_PANEL)
 
 
 Address = Annotated[
@@ -56,7 +56,7 @@ Tls = Annotated[
     typer.Option(
         "--from-tls",
         help="Encrypt, and trust the authorities of the brokers' machines.",
-        rich_help_panel=_PANEL,
+        rich_help_panel=_HELP_PANEL,
     ),
 ]
 TlsCa = Annotated[
@@ -112,11 +112,11 @@ def plain_address(text: str) -> str:
             "the source's address cannot contain a user or a password; use --from-config, or "
             "--from-user and --from-password-file"
         )
-    return ",".join(map(str, parse_bootstrap(_SCHEME.sub("", text))))
+    return ",".join(map(str, parse_bootstrap(_URL_SCHEME_PATTERN.sub("", text))))
 
 
 def _normalized_addresses(text: str) -> set[str]:
-    plain = _SCHEME.sub("", text).lower().replace("localhost", "127.0.0.1")
+    plain = _URL_SCHEME_PATTERN.sub("", text).lower().replace("localhost", "127.0.0.1")
     return set(plain.replace(",", " ").split())
 
 

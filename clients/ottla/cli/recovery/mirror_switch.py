@@ -92,7 +92,7 @@ def promote(
         confirm([f"The link '{name}' will stop copying {subject} for good."], "Promote")
     with common.admin(bootstrap) as admin:
         call = partial(admin.promote_mirror, name, topics or (), allow_members=allow_members)
-        report = _call_for_report(
+        report = _run_switch_for_report(
             partial(call, keep_offsets=keep_offsets, validate_only=not executed)
         )
     # `report.earlier` names the topics that an earlier switch has opened already.
@@ -130,10 +130,10 @@ def failover(
     with common.admin(bootstrap) as admin:
         call = partial(admin.fail_over_mirror, name, topics or ())
         if executed and must_ask(yes):
-            plan = _call_for_report(partial(call, validate_only=True))
+            plan = _run_switch_for_report(partial(call, validate_only=True))
             lines = [*_switch_lines(plan, False), *plan.notes, *plan.obstacles]
             confirm(map(with_cluster, lines), "Fail over")
-        report = _call_for_report(partial(call, validate_only=not executed))
+        report = _run_switch_for_report(partial(call, validate_only=not executed))
     _print_report_or_fail(report, _switch_lines(report, executed), executed, json_output)
 
 
@@ -195,14 +195,16 @@ def reverse(
     with common.admin(target) as admin:
         if executed and must_ask(yes):
             plan = admin.reverse_mirror(request, validate_only=True)
-            confirm(map(with_cluster, [*_reverse_lines(plan, False), *plan.notes]), "Reverse")
-        report = _call_for_report(
+            confirm(
+                map(with_cluster, [*_reverse_mirror_lines(plan, False), *plan.notes]), "Reverse"
+            )
+        report = _run_switch_for_report(
             partial(admin.reverse_mirror, request, validate_only=not executed)
         )
-    _print_report_or_fail(report, _reverse_lines(report, executed), executed, json_output)
+    _print_report_or_fail(report, _reverse_mirror_lines(report, executed), executed, json_output)
 
 
-def _call_for_report(call: Callable[[], Report]) -> Report:
+def _run_switch_for_report(call: Callable[[], Report]) -> Report:
     """Run a switch and return its report, even if the switch was refused."""
     try:
         return call()
@@ -241,7 +243,7 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
     verb = "Opened" if executed else "Would open"
     yield f"{'An earlier switch opened' if is_repeated else verb} {topics} for writes."
     if failed_over := [topic for topic in report.topics if topic.is_failover]:
-        yield from _loss_lines(failed_over)
+        yield from _data_loss_lines(failed_over)
         yield from _retention_lines(failed_over, executed)
     elif not report.obstacles and not is_repeated:
         yield "The source stood still, and every record has arrived."
@@ -250,7 +252,7 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
         yield f"Start the clients with this cluster's address{condition}."
 
 
-def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
+def _data_loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
     """Yield the sentences about the records and transactions that a failover may lose."""
     yield "What may be missing (--json has the offsets of each partition):"
     for topic in topics:
@@ -293,7 +295,7 @@ def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterato
         yield f"  {sentence_command('config', 'set', setting, '--topic', topic.name)}"
 
 
-def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:
+def _reverse_mirror_lines(report: ReverseReport, executed: bool) -> Iterator[str]:
     if report.obstacles:
         return
     yield f"This cluster {'follows' if executed else 'would follow'} the promoted one, read-only."

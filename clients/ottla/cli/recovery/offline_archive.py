@@ -36,7 +36,8 @@ class OfflineArchive(Protocol):
 def offline_archive() -> OfflineArchive:
     """Load the server's functions for archives.
 
-    Call `use_server_code` first, which handles a server that is missing or installed separately.
+    Call `reexec_for_server_code` first, which handles a server that is missing or installed
+    separately.
     """
     from importlib.metadata import entry_points
 

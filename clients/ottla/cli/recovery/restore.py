@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from ottla.cli.handover import use_server_code
+from ottla.cli.handover import reexec_for_server_code
 from ottla.cli.nodes.up import DEFAULT_BROKERS, parse_setting, started_cluster
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, JsonOption
@@ -189,7 +189,7 @@ def restore(
                 "--brokers, --port, --set and --secure describe a new cluster: add --archive"
             )
         if directories:
-            use_server_code()
+            reexec_for_server_code()
         _, cluster = chosen_cluster(context, data, bootstrap)
         url = _archive_of_empty_cluster(cluster) if directories else ""
     # `target.typed` has the connection options that the user typed.
@@ -238,7 +238,7 @@ def restore(
         if not json_output:
             print_plan(plan)
         topic_ids = _topic_ids(admin)
-        _check_released(admin, _wait_for_restore(admin, plan), topic_ids)
+        _check_topics_not_deleted(admin, _wait_for_restore(admin, plan), topic_ids)
     if json_output:
         print_json({**asdict(plan), "bootstrap": cluster.bootstrap, "executed": True})
     else:
@@ -412,7 +412,7 @@ def _wait_for_restore(admin: Admin, plan: RestorePlan) -> set[str]:
                 line(f"{bar}{len(topics) - pending} of {counted(len(names), 'topic')} restored")
             if not pending:
                 return names - {topic.name for topic in topics}
-            time.sleep(backoff.next_seconds())
+            time.sleep(backoff.next_delay_seconds())
     except (KeyboardInterrupt, OttlaError):
         line.end()
         note("The cluster continues by itself; 'ottla backup status' shows the progress.")
@@ -425,7 +425,7 @@ def _topic_ids(admin: Admin) -> dict[str, bytes]:
     return {topic.name: topic.topic_id for topic in admin.list_topics(internal=True)}
 
 
-def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes]) -> None:
+def _check_topics_not_deleted(admin: Admin, names: set[str], ids_before: dict[str, bytes]) -> None:
     """Raise OttlaError if one of the topics in `names` was deleted during the restore.
 
     The brokers stop reporting a restore when its topic is released or deleted. A released topic

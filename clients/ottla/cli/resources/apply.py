@@ -161,7 +161,7 @@ def apply(
                         wait_for(admin, plan.goals)
             break
         except OttlaError as error:
-            if time.monotonic() >= deadline or not _is_starting(error):
+            if time.monotonic() >= deadline or not _is_cluster_starting_error(error):
                 raise
             report_retry(f"Waiting for the cluster: {error}")
             time.sleep(RETRY_SECONDS)
@@ -237,7 +237,7 @@ def _validate(applier: Applier, plan: Plan) -> None:
         plan.warnings.append(f"you may not execute this plan: {error}")
 
 
-def _is_starting(error: BaseException | None) -> bool:
+def _is_cluster_starting_error(error: BaseException | None) -> bool:
     """Return whether the error may only mean that the cluster has not finished starting."""
     from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError
     from ottla.schemas.client import RegistryError

@@ -129,7 +129,7 @@ def reset_offsets(
         else:
             committed = admin.committed_offsets(group_id)
         if all_topics and not is_new:
-            _refuse_hidden_topics(admin, group_id, is_share=is_share)
+            _refuse_undescribable_topics(admin, group_id, is_share=is_share)
         partitions = (
             existing(admin, sorted({*committed, *share_offsets}))
             if all_topics
@@ -240,7 +240,7 @@ def delete_offsets(
                 "a share group deletes the offsets of whole topics; leave out the partitions"
             )
         committed = offsets_of(admin, group_id, is_share=is_share)
-        partitions = _select_committed(committed, group_id, topics)
+        partitions = _select_committed_partitions(committed, group_id, topics)
         if execute and is_share:
             admin.delete_share_offsets(group_id, sorted(set(topics)))
         elif execute:
@@ -306,7 +306,7 @@ def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | 
     return None
 
 
-def _refuse_hidden_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
+def _refuse_undescribable_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
     """Raise ProtocolError if the group has offsets in topics that the user may not describe.
 
     Otherwise --all-topics would silently reset only some of the group's topics.
@@ -374,7 +374,7 @@ def _parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
     raise typer.BadParameter(f"'{text}': expected TOPIC:0,1 or TOPIC:0-9 with partition numbers")
 
 
-def _select_committed(
+def _select_committed_partitions(
     committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
 ) -> list[TopicPartition]:
     """Return the partitions with a committed offset that the arguments in `topics` select.

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 Row = dict[str, Any]
 """One partition, as --json prints it."""
 
-_TITLES: Final = {"share": "Share group", "streams": "Streams group"}
+_TITLE_BY_GROUP_TYPE: Final = {"share": "Share group", "streams": "Streams group"}
 
 
 def describe(
@@ -92,7 +92,7 @@ def describe(
     no_offsets = "it has no start offsets" if is_share else "it has committed no offsets"
     summary = f"total lag {lag}" if progress else f"{no_offsets}, so its lag is unknown"
     say(
-        f"{_TITLES.get(group.type, 'Group')} {visible(group.group_id)} is {group.state}"
+        f"{_TITLE_BY_GROUP_TYPE.get(group.type, 'Group')} {visible(group.group_id)} is {group.state}"
         + (f", protocol {visible(group.protocol)}" if group.protocol else "")
         + f"; broker {group.coordinator_id} is the coordinator; {summary}."
     )

@@ -49,7 +49,7 @@ REFUSED = 3
 """The exit code of `check` for a schema that the registry would refuse."""
 _SOFT_DELETED_CODES = (40404, 40406)
 """The registry's error codes for a subject and for a version that is soft-deleted already."""
-_MISSING_REFERENCE = re.compile(
+_MISSING_REFERENCE_PATTERN = re.compile(
     r"add (?:it as )?a reference|Undefined (?:name|schema)|Unknown type"
 )
 """Matches error messages about a missing schema reference.
@@ -355,7 +355,7 @@ def _check_compatibility(
 
 def _add_reference_hint(refusal: str) -> str:
     """Append a hint about --reference to an error message, if it is about a missing reference."""
-    is_missing = _MISSING_REFERENCE.search(refusal)
+    is_missing = _MISSING_REFERENCE_PATTERN.search(refusal)
     return f"{refusal} (use --reference NAME=SUBJECT[:VERSION])" if is_missing else refusal
 
 

@@ -95,7 +95,7 @@ def delete(
     failure: ProtocolError | None = None
     with common.admin(bootstrap) as admin:
         if execute and not has_execute_option:
-            _refuse_internal(bootstrap, names)
+            _refuse_internal_topics(bootstrap, names)
         # Check that the metadata is current. The controller validates an ordinary deletion itself.
         # A purge chooses between a live and a deleted topic by the broker's topic list, so a
         # majority of the brokers must confirm that list.
@@ -112,7 +112,7 @@ def delete(
                 if not execute:
                     if name not in deleted:
                         admin.describe_topic(name)
-                        _check_policy(bootstrap, name, only_records=False)
+                        _check_deletion_allowed(bootstrap, name, only_records=False)
                 elif name in deleted:
                     admin.purge_topic(deleted[name])
                 else:
@@ -135,7 +135,7 @@ def delete(
                     else f"Topic {name} would be {action}."
                 )
         if execute and not (purge or json_output):
-            _note_undeletable(
+            _note_how_to_undelete(
                 bootstrap, {result["name"] for result in results if result["deleted"]}
             )
     if json_output:
@@ -185,7 +185,7 @@ def _deletion_lines(
         elif name in existing:
             count, size = len(existing[name].partitions), "an unknown number of records"
             with _best_effort_admin(bootstrap) as optional_admin:
-                records = _record_count(optional_admin, name, count)
+                records = _record_count_upper_bound(optional_admin, name, count)
                 size = f"up to {_count_with_noun(records, 'record')}"
             yield (
                 f"Topic {name}: {_count_with_noun(count, 'partition')}, {size}, "
@@ -203,7 +203,7 @@ def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) 
                 note(f"Topic {name} is a stopped copy. Its source may no longer have its records.")
 
 
-def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
+def _note_how_to_undelete(bootstrap: str | None, names: set[str]) -> None:
     """Print until when each of these deleted topics can be undeleted."""
     with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
@@ -283,7 +283,7 @@ def delete_records(
             }
         # Brokers refuse to delete records of Kafka's internal topics in any case.
         if execute and not has_execute_option and name not in _INTERNAL_TOPICS:
-            _refuse_internal(bootstrap, [name])
+            _refuse_internal_topics(bootstrap, [name])
         if execute and must_ask(yes):
             ranges = _deletable_ranges(admin, before_offsets)
             lines = (
@@ -303,7 +303,7 @@ def delete_records(
                 key: offsets.stop
                 for key, offsets in _deletable_ranges(admin, before_offsets).items()
             }
-            _check_policy(bootstrap, name, only_records=True)
+            _check_deletion_allowed(bootstrap, name, only_records=True)
             if beyond := [
                 key[1] for key, end in start_offsets.items() if before_offsets[key] > end
             ]:
@@ -322,7 +322,7 @@ def delete_records(
         say(f"Partition {index} of {name} {begins} at offset {start_offsets[name, index]}.")
 
 
-def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
+def _check_deletion_allowed(bootstrap: str | None, name: str, *, only_records: bool) -> None:
     """Raise ProtocolError if the topic's settings forbid the deletion.
 
     Kafka's DeleteTopics and DeleteRecords requests have no dry run, so `--dry-run` uses this check
@@ -367,7 +367,7 @@ def _deletable_ranges(
     return ranges
 
 
-def _record_count(admin: Admin, name: str, partition_count: int) -> int:
+def _record_count_upper_bound(admin: Admin, name: str, partition_count: int) -> int:
     """Return an upper bound of a topic's number of records.
 
     This counts offsets, so it includes transaction markers and records that compaction has removed.
@@ -414,7 +414,11 @@ def undelete(
         if is_assumed and admin.describe_topic(name).topic_id != topic.topic_id:
             fail(f"another topic has the name '{name}'; choose a new name with --as")
             raise typer.Exit(1)
-        fault = _check_undeleted(admin, bootstrap, name, topic.partition_count) if execute else None
+        fault = (
+            _await_undeleted_readable(admin, bootstrap, name, topic.partition_count)
+            if execute
+            else None
+        )
     if json_output:
         print_json({"name": name, "topic_id": uuid_text(topic.topic_id), "undeleted": execute})
     else:
@@ -425,7 +429,9 @@ def undelete(
         raise typer.Exit(1)
 
 
-def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int) -> str | None:
+def _await_undeleted_readable(
+    admin: Admin, bootstrap: str | None, name: str, count: int
+) -> str | None:
     """Wait until an undeleted topic's partitions can be read.
 
     Returns None on success, or an error message if some cannot be read within `LEADERS_SECONDS`.
@@ -433,7 +439,7 @@ def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int)
     If the offsets cannot be read, the `with` block ends silently and the rest runs.
     """
     with _best_effort_admin(bootstrap, LEADERS_SECONDS) as waiting_admin:
-        _record_count(waiting_admin, name, count)
+        _record_count_upper_bound(waiting_admin, name, count)
         _note_open_transactions(bootstrap, name, count)
         return None
     leaderless = [
@@ -510,7 +516,7 @@ def _select_deleted_topic(
     raise ProtocolError(ErrorCode.INVALID_REQUEST, f"choose a deleted topic '{name}': {choices}")
 
 
-def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
+def _refuse_internal_topics(bootstrap: str | None, names: Sequence[str]) -> None:
     """End the command if one of the topics stores the cluster's own state, schemas or audit log."""
     from ottla.client.configs import ConfigResource, ResourceKind
 

@@ -336,7 +336,9 @@ def decide(
     if any(account.is_cut_off for account in accounts):
         decisions = [(request, Decision(False, Rule.CUT_OFF)) for request in requests]
     else:
-        decisions = [(request, _decide(rules, request, groups)) for request in requests]
+        decisions = [
+            (request, _decide_authorization(rules, request, groups)) for request in requests
+        ]
     if json_output:
         print_json(
             [
@@ -356,7 +358,7 @@ def decide(
             reason = decision.reason if decision.acl is None else command(decision.acl)
             say(visible(f"{result}: {question(request)} ({reason})"))
         if rules is not None and kind == "User":
-            _note_other_groups(rules, decisions, groups)
+            _note_groups_changing_result(rules, decisions, groups)
     if not all(decision.is_allowed for _, decision in decisions):
         raise typer.Exit(DENIED)
 
@@ -370,7 +372,7 @@ def _selected_permission(allowing: bool, denying: bool) -> AclPermission:
     return AclPermission.ALLOW if allowing else AclPermission.DENY
 
 
-def _note_other_groups(
+def _note_groups_changing_result(
     rules: AccessRules, decisions: Sequence[tuple[Acl, Decision]], groups: set[str]
 ) -> None:
     """Print the user groups whose membership would change one of the decisions.
@@ -388,9 +390,9 @@ def _note_other_groups(
         ]
         deciding_groups = [
             f"'{group}'"
-            for group in sorted(rules.named_groups() - groups)
+            for group in sorted(rules.referenced_user_groups() - groups)
             if any(
-                _decide(rules, request, groups | {group}).is_allowed != is_allowed
+                _decide_authorization(rules, request, groups | {group}).is_allowed != is_allowed
                 for request in requests
             )
         ]
@@ -430,7 +432,9 @@ def _read_access_rules(admin: Admin) -> AccessRules | None:
     )
 
 
-def _decide(rules: AccessRules | None, request: Acl, groups: Collection[str]) -> Decision:
+def _decide_authorization(
+    rules: AccessRules | None, request: Acl, groups: Collection[str]
+) -> Decision:
     """Decide one access for a member of `groups`. `rules` is None without an authorizer."""
     from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
     from ottla.core.security.authorization import Decision, Rule

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from ottla.cli.handover import use_server_libraries
+from ottla.cli.handover import reexec_for_server_libraries
 from ottla.cli.options.common import JsonOption
 from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
@@ -320,7 +320,7 @@ def require_cryptography(command: str) -> None:
     try:
         import cryptography  # noqa: F401
     except ImportError:
-        use_server_libraries()
+        reexec_for_server_libraries()
         raise ConfigError(
             f"{command} needs the library cryptography; install it with: {install_command('certs')}"
         ) from None

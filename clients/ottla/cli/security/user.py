@@ -369,7 +369,7 @@ def _alter_groups(
     with common.admin(bootstrap) as admin:
         account = _describe_account(admin, name)
         name = account.name
-        _warn_if_unknown(admin, account)
+        _warn_if_unknown_user(admin, account)
         if not joins:
             risks = _lockout_warnings(admin, leaver=name, left=group_names)
             _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
@@ -379,7 +379,7 @@ def _alter_groups(
             note(f"warning: '{with_comma[0]}' is one group; separate several groups with spaces.")
         if execute:
             added, removed = (group_names, ()) if joins else ((), group_names)
-            _check_confirmed(admin, alter_groups(admin.cluster, name, added, removed))
+            _report_unconfirmed_brokers(admin, alter_groups(admin.cluster, name, added, removed))
     groups_after = sorted(
         group_names.union(account.groups) if joins else set(account.groups) - group_names
     )
@@ -413,7 +413,7 @@ def cut_off(
         unconfirmed = admin.cut_off_user(name) if execute else []
         effect = admin.describe_cut_off(name) if execute and not unconfirmed else None
         if not (effect and (effect.connections or effect.sessions)):
-            _warn_if_unknown(admin, account)
+            _warn_if_unknown_user(admin, account)
             if effect and effect.similar_users:
                 note(f"Still logged in: {', '.join(effect.similar_users)}. Did you mean that?")
     if json_output:
@@ -462,7 +462,7 @@ def readmit(
         name = _resolve_user_name(admin, name)
         was_cut_off = any(account.is_cut_off for account in admin.describe_accounts([name]))
         if execute:
-            _check_confirmed(admin, set_cut_off(admin.cluster, name, is_cut_off=False))
+            _report_unconfirmed_brokers(admin, set_cut_off(admin.cluster, name, is_cut_off=False))
     if json_output:
         print_json({"user": name, "readmitted": execute and was_cut_off})
     elif was_cut_off:
@@ -471,7 +471,7 @@ def readmit(
         say(f"{name} is not cut off.")
 
 
-def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
+def _report_unconfirmed_brokers(admin: Admin, unconfirmed: list[int]) -> None:
     """Report the brokers in `unconfirmed`, which have not confirmed that they applied a change.
 
     Raises OttlaError if one of them is live, since it may still serve clients with the old state. A
@@ -509,7 +509,7 @@ def _describe_account(admin: Admin, text: str) -> Account:
     return accounts[0]
 
 
-def _warn_if_unknown(admin: Admin, account: Account) -> None:
+def _warn_if_unknown_user(admin: Admin, account: Account) -> None:
     """Warn of a user without a password or groups.
 
     Any name is accepted, because users with a certificate or a token need no password. Without the

@@ -49,7 +49,7 @@ def with_plain_help(app: typer.Typer) -> typer.Typer:
     return app
 
 
-def value_name(command: Any, parameter: Any) -> str:
+def metavar_of(command: Any, parameter: Any) -> str:
     """Return the placeholder for the value of an argument or an option."""
     kinds = [get_type_hints(inspect.unwrap(command.callback)).get(parameter.name)]
     # The list grows during the loop, to include the types inside unions and lists.
@@ -76,7 +76,7 @@ def help_text(parameter: Any) -> str:
 
 
 def _argument_usage(command: Any, parameter: Any) -> str:
-    name = value_name(command, parameter)
+    name = metavar_of(command, parameter)
     if parameter.nargs != 1 and "…" not in name and "..." not in name:
         name += "…"
     return name if parameter.required or name.startswith("[") else f"[{name}]"
@@ -138,7 +138,7 @@ def _help_sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]
     ):
         if parameter.param_type_name == "option":
             names = ", ".join([*parameter.opts, *parameter.secondary_opts])
-            value = "" if parameter.is_flag else f" {value_name(command, parameter)}"
+            value = "" if parameter.is_flag else f" {metavar_of(command, parameter)}"
             sections[_panel_title(parameter, "Options")].append(
                 (names + value, help_text(parameter).replace("`", ""))
             )

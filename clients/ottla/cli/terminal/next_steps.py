@@ -29,7 +29,7 @@ _CONNECTING_COMMANDS: Final = frozenset(
     | {"acl", "broker", "reassign", "leader", "quorum", "upgrade", "scrub", "clock", "healing"}
     | {"mirror"}
 )
-_QUOTED_COMMAND: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
+_QUOTED_COMMAND_PATTERN: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
 
 own_options: dict[str, str] = {}
 """The values of --bootstrap and --data, if the user typed them after the command's name.
@@ -55,7 +55,7 @@ def command(*words: str) -> str:
 
 def with_cluster(text: str) -> str:
     """Add the options that chose the cluster to each 'ottla …' in a sentence."""
-    return _QUOTED_COMMAND.sub(lambda match: _add_cluster_options(match[0]), text)
+    return _QUOTED_COMMAND_PATTERN.sub(lambda match: _add_cluster_options(match[0]), text)
 
 
 def shell_setup(data: Path) -> list[str]:
@@ -71,7 +71,7 @@ def _overriding_variables() -> list[str]:
     return [name for name in ("OTTLA_BOOTSTRAP", "OTTLA_CLUSTER") if os.environ.get(name)]
 
 
-def step_with_cluster(step: Step) -> Step:
+def step_with_cluster_options(step: Step) -> Step:
     """Return the step with the options that chose the cluster, in its command and in its text.
 
     The command may also need the variables of `step_environment`.

@@ -27,8 +27,8 @@ from ottla.core.text.redaction import without_secrets
 _WIDTH_MAX = 10_000
 _COLUMN_PADDING = 3
 """The most characters of padding and borders that one table column adds."""
-_REPORT_AFTER_SECONDS = 1.0
-_REPORT_EVERY_SECONDS = 5.0
+_FIRST_RETRY_REPORT_SECONDS = 1.0
+_RETRY_REPORT_INTERVAL_SECONDS = 5.0
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, line separators, overrides of the writing direction, and surrogates."""
 
@@ -164,9 +164,9 @@ class RetryReporter:
     def __call__(self, message: str) -> None:
         now = time.monotonic()
         # After a long pause, the message starts a new series of retries.
-        if self._first is None or now - self._last > 10 * _REPORT_EVERY_SECONDS:
+        if self._first is None or now - self._last > 10 * _RETRY_REPORT_INTERVAL_SECONDS:
             self._first = now
-            self._last = now - _REPORT_EVERY_SECONDS + _REPORT_AFTER_SECONDS
-        if now - self._last >= _REPORT_EVERY_SECONDS:
+            self._last = now - _RETRY_REPORT_INTERVAL_SECONDS + _FIRST_RETRY_REPORT_SECONDS
+        if now - self._last >= _RETRY_REPORT_INTERVAL_SECONDS:
             self._last = now
             note(message)

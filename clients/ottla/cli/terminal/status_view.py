@@ -15,7 +15,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ottla.cli.terminal.next_steps import step_environment, step_with_cluster, with_cluster
+from ottla.cli.terminal.next_steps import step_environment, step_with_cluster_options, with_cluster
 from ottla.cli.terminal.output import say, visible
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.problems import named
@@ -279,25 +279,25 @@ def status_json(seen: ClusterStatus) -> dict[str, Any]:
 def finding_json(finding: Finding) -> dict[str, Any]:
     check = {"check": finding.check} if finding.check else {}
     procedure = {"procedure": finding.procedure} if finding.procedure else {}
-    steps = steps_as_json(map(step_with_cluster, finding.steps))
+    steps = steps_as_json(map(step_with_cluster_options, finding.steps))
     for fields, step in zip(steps, finding.steps, strict=True):
         if environment := step_environment(step):
             fields["environment"] = environment
     return {
         "kind": finding.kind,
         "problem": finding.problem,
-        "remedy": _remedy_with_cluster(finding),
+        "remedy": _remedy_with_cluster_options(finding),
         "steps": steps,
         **check,
         **procedure,
     }
 
 
-def _remedy_with_cluster(finding: Finding) -> str:
+def _remedy_with_cluster_options(finding: Finding) -> str:
     """Return a finding's remedy, with the user's cluster options added to its commands."""
     if not finding.steps:
         return with_cluster(finding.remedy)
-    return remedy_text(map(step_with_cluster, finding.steps))
+    return remedy_text(map(step_with_cluster_options, finding.steps))
 
 
 def finding_markup(finding: Finding) -> str:
@@ -305,7 +305,7 @@ def finding_markup(finding: Finding) -> str:
     from rich import markup
 
     return markup.escape(
-        visible(f"{with_cluster(finding.problem)}; {_remedy_with_cluster(finding)}.")
+        visible(f"{with_cluster(finding.problem)}; {_remedy_with_cluster_options(finding)}.")
     )
 
 

@@ -38,69 +38,75 @@ The limit is long because creating a restore point waits until all records are u
 
 
 def status(cluster: Cluster) -> BackupStatus:
-    return _call(cluster, table.ARCHIVE_STATUS, Selection())
+    return _send_backup_call(cluster, table.ARCHIVE_STATUS, Selection())
 
 
 def list_points(cluster: Cluster, cluster_id: str | None) -> list[RestorePoint]:
     selection = Selection(cluster_id=cluster_id)
-    return [*_call(cluster, table.ARCHIVE_LIST, selection)]
+    return [*_send_backup_call(cluster, table.ARCHIVE_LIST, selection)]
 
 
 def create_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoint | None:
     selection = Selection(point_name=name)
-    points = _call(cluster, table.ARCHIVE_CREATE, selection, validate_only)
+    points = _send_backup_call(cluster, table.ARCHIVE_CREATE, selection, validate_only)
     return points[0] if points else None
 
 
 def forget_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoint:
     """Let a named restore point expire like any other."""
-    return _call(cluster, table.ARCHIVE_FORGET, Selection(point_name=name), validate_only)
+    return _send_backup_call(
+        cluster, table.ARCHIVE_FORGET, Selection(point_name=name), validate_only
+    )
 
 
 def prune(cluster: Cluster, now: bool, validate_only: bool) -> int:
     """Delete the unreferenced objects of the archive, and return their number."""
-    return _call(cluster, table.ARCHIVE_PRUNE, Selection(is_hurried=now), validate_only)
+    return _send_backup_call(cluster, table.ARCHIVE_PRUNE, Selection(is_hurried=now), validate_only)
 
 
 def undelete(cluster: Cluster, subject: str, validate_only: bool) -> str:
     """Cancel the pending deletion of a restore point or of a retired cluster's backups."""
-    return _call(cluster, table.ARCHIVE_UNDELETE, Selection(point_name=subject), validate_only)
+    return _send_backup_call(
+        cluster, table.ARCHIVE_UNDELETE, Selection(point_name=subject), validate_only
+    )
 
 
 def take_over(cluster: Cluster, validate_only: bool) -> list[str]:
     """Let a cluster that may only read its archive write to it, and describe the changes."""
-    return [*_call(cluster, table.ARCHIVE_TAKE_OVER, Selection(), validate_only)]
+    return [*_send_backup_call(cluster, table.ARCHIVE_TAKE_OVER, Selection(), validate_only)]
 
 
 def retire(cluster: Cluster, cluster_id: str, validate_only: bool) -> int:
     """Delete the restore points of a cluster that does not exist any more."""
-    result = _call(cluster, table.ARCHIVE_RETIRE, Selection(cluster_id=cluster_id), validate_only)
+    result = _send_backup_call(
+        cluster, table.ARCHIVE_RETIRE, Selection(cluster_id=cluster_id), validate_only
+    )
     return result if isinstance(result, int) else 0
 
 
 def preview_retirement(cluster: Cluster, cluster_id: str) -> list[str]:
     selection = Selection(cluster_id=cluster_id, lists_losses=True)
-    losses = _call(cluster, table.ARCHIVE_RETIRE, selection)
+    losses = _send_backup_call(cluster, table.ARCHIVE_RETIRE, selection)
     if isinstance(losses, int):  # a broker of 0.3.0 ignores `lists_losses` and returns a count
         return ["The broker does not report what only that cluster has; see 'ottla backup list'."]
     return [*losses]
 
 
 def repair(cluster: Cluster, validate_only: bool) -> list[str]:
-    return [*_call(cluster, table.ARCHIVE_REPAIR, Selection(), validate_only)]
+    return [*_send_backup_call(cluster, table.ARCHIVE_REPAIR, Selection(), validate_only)]
 
 
 def restore(cluster: Cluster, request: RestoreRequest) -> RestorePlan:
-    return _call(cluster, table.ARCHIVE_RESTORE, request, request.is_dry_run)
+    return _send_backup_call(cluster, table.ARCHIVE_RESTORE, request, request.is_dry_run)
 
 
 def release(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[str]:
     """Let retention apply to restored topics again, and return their names."""
     selection = Selection(topics=tuple(topics))
-    return [*_call(cluster, table.ARCHIVE_RELEASE, selection, validate_only)]
+    return [*_send_backup_call(cluster, table.ARCHIVE_RELEASE, selection, validate_only)]
 
 
-def _call(
+def _send_backup_call(
     cluster: Cluster,
     call: Call[ArgumentsT, T],
     arguments: ArgumentsT,
@@ -151,7 +157,9 @@ def restore_progress(cluster: Cluster) -> list[TopicProgress]:
         return _sum_progress(
             topic
             for broker_id in sorted(cluster.brokers)
-            for topic in _call(cluster, table.ARCHIVE_PROGRESS, Selection(), broker_id=broker_id)
+            for topic in _send_backup_call(
+                cluster, table.ARCHIVE_PROGRESS, Selection(), broker_id=broker_id
+            )
         )
 
     return cluster.retry("reading the progress of restores", attempt)
@@ -171,13 +179,13 @@ def _sum_progress(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
                 downloaded_bytes=subtotal.downloaded_bytes + report.downloaded_bytes,
                 total_bytes=subtotal.total_bytes + report.total_bytes,
                 error=subtotal.error or report.error,
-                expired=_merge_expired(subtotal.expired, report.expired),
+                expired=_sum_expiring_record_reports(subtotal.expired, report.expired),
             )
         )
     return [sums[name] for name in sorted(sums)]
 
 
-def _merge_expired(first: Expired | None, second: Expired | None) -> Expired | None:
+def _sum_expiring_record_reports(first: Expired | None, second: Expired | None) -> Expired | None:
     """Add up two brokers' reports of the records that retention will delete in a restored topic."""
     if first is None or second is None:
         return first or second

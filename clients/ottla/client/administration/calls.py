@@ -32,7 +32,7 @@ from ottla.protocol.calls.call import (
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 
-_VERSION: Final = 0
+_OTTLA_CALL_VERSION: Final = 0
 _rejecting_addresses: Final[deque[Address]] = deque(maxlen=256)
 """The addresses at which the connection broke during a probe, probably because of a proxy.
 
@@ -95,7 +95,9 @@ def send_call(
 def _exchange(
     connection: Connection, request: OttlaCallRequest, timeout_ms: int | None
 ) -> OttlaCallResponse:
-    pending = connection.send(ApiKey.OTTLA_CALL, request, version=_VERSION, timeout_ms=timeout_ms)
+    pending = connection.send(
+        ApiKey.OTTLA_CALL, request, version=_OTTLA_CALL_VERSION, timeout_ms=timeout_ms
+    )
     return connection.receive(pending, OttlaCallResponse, timeout_ms)
 
 
@@ -103,7 +105,10 @@ def _serves_ottla_call(connection: Connection) -> bool:
     """Return whether this connection can use OttlaCall. The first use sends the probe."""
     if connection.serves_ottla_call is None:
         try:
-            is_served = connection.address not in _rejecting_addresses and _probe(connection)
+            is_served = (
+                connection.address not in _rejecting_addresses
+                and _probe_ottla_call_support(connection)
+            )
         except ConnectionLostError as error:
             _rejecting_addresses.append(connection.address)
             raise ProbeLostError(str(error)) from error
@@ -111,13 +116,13 @@ def _serves_ottla_call(connection: Connection) -> bool:
     return connection.serves_ottla_call
 
 
-def _probe(connection: Connection) -> bool:
+def _probe_ottla_call_support(connection: Connection) -> bool:
     """Return whether the broker offers OttlaCall and a probe reaches it.
 
     A proxy may close the connection at either request. Neither request changes anything.
     """
     lowest, highest = connection.offered_to(SOFTWARE_NAME).get(ApiKey.OTTLA_CALL, (0, -1))
-    if not lowest <= _VERSION <= highest:
+    if not lowest <= _OTTLA_CALL_VERSION <= highest:
         return False
     return not _exchange(connection, OttlaCallRequest(PROBE, validate_only=True), None).error_code
 

@@ -40,7 +40,7 @@ def connected(
     for is_last_attempt in (False, True):
         with closing(Connection.open(address, options)) as connection:
             try:
-                status = _call(connection, validate_only=True)
+                status = _send_serve_reads_call(connection, validate_only=True)
             except ConnectionLostError:
                 if is_last_attempt:
                     raise
@@ -68,7 +68,7 @@ def serve_reads(
                 if status.refusal:
                     raise OttlaError(status.refusal)
                 if not validate_only:
-                    _call(connection, validate_only=False)
+                    _send_serve_reads_call(connection, validate_only=False)
                 return str(address)
         except ConnectionLostError as error:
             failures.append(f"{address}: {error}")
@@ -78,7 +78,7 @@ def serve_reads(
     )
 
 
-def _call(connection: Connection, *, validate_only: bool) -> IsolationStatus:
+def _send_serve_reads_call(connection: Connection, *, validate_only: bool) -> IsolationStatus:
     return send_call(
         connection,
         table.CONFIRMATION_SERVE_READS,

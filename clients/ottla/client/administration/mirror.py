@@ -324,7 +324,7 @@ def _compare_records(
     last_progress_ms = cluster.now_ms()
     while remaining:
         current, remaining, compared_before = remaining, [], compared_offsets
-        for record_range, comparison in _compare_next_parts(cluster, current):
+        for record_range, comparison in _compare_next_record_chunks(cluster, current):
             verification.equal_records += comparison.equal_records
             verification.compacted_records += comparison.compacted_records
             reached_offset = (
@@ -354,7 +354,7 @@ def _compare_records(
     ]
 
 
-def _compare_next_parts(
+def _compare_next_record_chunks(
     cluster: Cluster, ranges: Sequence[RecordRange]
 ) -> Iterator[tuple[RecordRange, RecordComparison]]:
     """Compare the next part of each range.
@@ -373,7 +373,7 @@ def _compare_next_parts(
     comparisons_by_range: dict[RecordRange, RecordComparison] = {}
     for leader_id, leader_ranges in by_leader.items():
         # An error may mean that the leader has moved, or that its release lacks this call.
-        # `_compare_next_part` then compares each range separately, with retries.
+        # `_compare_next_record_chunk` then compares each range separately, with retries.
         with contextlib.suppress(OttlaError):
             connect = partial(cluster.connection, leader_id)
             for chunk in _split_into_calls(leader_ranges):
@@ -386,11 +386,12 @@ def _compare_next_parts(
     for record_range in ranges:
         yield (
             record_range,
-            comparisons_by_range.get(record_range) or _compare_next_part(cluster, record_range),
+            comparisons_by_range.get(record_range)
+            or _compare_next_record_chunk(cluster, record_range),
         )
 
 
-def _compare_next_part(cluster: Cluster, part: RecordRange) -> RecordComparison:
+def _compare_next_record_chunk(cluster: Cluster, part: RecordRange) -> RecordComparison:
     """Ask the partition's leader to compare the beginning of one range, with retries."""
     is_retry = False
 

@@ -54,7 +54,7 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
     IncrementalAlterConfigsResponse,
 )
 
-_LISTING_UNSUPPORTED_ERRORS = (
+_UNDELETE_UNSUPPORTED_ERRORS = (
     ErrorCode.INVALID_TOPIC_EXCEPTION,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -176,15 +176,15 @@ def _alter_user(connection: Connection, change: UserChange) -> tuple[int, ...] |
     settings = [(JOIN, group) for group in change.join] + [(LEAVE, group) for group in change.leave]
     if change.cut_off is not None:
         settings.append((CUT_OFF, "true" if change.cut_off else "false"))
-    return _set_for_user(connection, change.name, settings)
+    return _set_user_configs(connection, change.name, settings)
 
 
 def _change_password(connection: Connection, change: PasswordChange) -> tuple[int, ...] | None:
     new = [(password.mechanism, password.salted) for password in change.new]
-    return _set_for_user(connection, change.name, [(CURRENT_PASSWORD, change.current), *new])
+    return _set_user_configs(connection, change.name, [(CURRENT_PASSWORD, change.current), *new])
 
 
-def _set_for_user(
+def _set_user_configs(
     connection: Connection, name: str, settings: Sequence[tuple[str, str]]
 ) -> tuple[int, ...] | None:
     """Send a user's changes as settings, and return the brokers that have not confirmed them.
@@ -208,16 +208,16 @@ def _set_for_user(
     return tuple(unconfirmed)
 
 
-def _list_deleted(connection: Connection, _: NoArguments) -> tuple[DeletedTopic, ...] | None:
+def _list_deleted_topics(connection: Connection, _: NoArguments) -> tuple[DeletedTopic, ...] | None:
     result = _describe(connection, ResourceKind.TOPIC, LISTING)
-    if result.error_code in _LISTING_UNSUPPORTED_ERRORS:
+    if result.error_code in _UNDELETE_UNSUPPORTED_ERRORS:
         return None
     check_code(result.error_code, "deleted topics", result.error_message)
     topics = [UndeletableTopic.decode(entry.value or "") for entry in result.configs]
     return tuple(DeletedTopic(**topic.as_json()) for topic in topics)
 
 
-def _check_hidden(connection: Connection, question: HiddenQuestion) -> bool | None:
+def _are_resources_hidden(connection: Connection, question: HiddenQuestion) -> bool | None:
     key = f"{question.listing}:{question.subject}"
     result = _describe(connection, ResourceKind.BROKER, HIDDEN, [key])
     check_code(result.error_code, f"the list of {question.listing}", result.error_message)
@@ -238,8 +238,8 @@ _LEGACY_SENDERS_BY_CALL: Final[Mapping[str, Callable[[Connection, Any], Any]]] =
     table.USER_DESCRIBE.name: _describe_users,
     table.USER_ALTER.name: _alter_user,
     table.USER_CHANGE_PASSWORD.name: _change_password,
-    table.DELETED_LIST.name: _list_deleted,
-    table.HIDDEN_CHECK.name: _check_hidden,
+    table.DELETED_LIST.name: _list_deleted_topics,
+    table.HIDDEN_CHECK.name: _are_resources_hidden,
     table.REGISTRY_ADDRESS.name: _registry_address,
 }
 """The calls whose old form is not the generic JSON one, with the function that sends each.

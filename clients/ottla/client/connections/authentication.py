@@ -30,8 +30,8 @@ Response = TypeVar("Response", bound=Message)
 Exchange: TypeAlias = Generator[bytes, bytes, None]
 """A generator that yields the client's SASL messages, and receives the broker's responses."""
 
-_SEPARATOR = "\x01"
-_ITERATIONS_MAX = 10_000_000  # bounds the CPU time that a broker can demand
+_OAUTHBEARER_SEPARATOR = "\x01"
+_SCRAM_ITERATIONS_MAX = 10_000_000  # bounds the CPU time that a broker can demand
 _SCRAM_CHALLENGE_PATTERN = (
     rf"r=(?P<nonce>{scram.NONCE_PATTERN}),s=(?P<salt>{scram.BASE64_PATTERN}),"
     rf"i=(?P<iterations>[1-9][0-9]{{0,9}}){scram.EXTENSIONS_PATTERN}"
@@ -164,10 +164,10 @@ def _scram_exchange(sasl_name: str, user: str, password: str) -> Exchange:
     if challenge["nonce"] == nonce or not challenge["nonce"].startswith(nonce):
         raise SaslError("its challenge does not extend the client's nonce")
     salt, iterations = b64decode(challenge["salt"]), int(challenge["iterations"])
-    if not scram.ITERATIONS <= iterations <= _ITERATIONS_MAX:
+    if not scram.ITERATIONS <= iterations <= _SCRAM_ITERATIONS_MAX:
         raise SaslError(
             f"its challenge has {iterations} iterations, outside "
-            f"{scram.ITERATIONS} to {_ITERATIONS_MAX}"
+            f"{scram.ITERATIONS} to {_SCRAM_ITERATIONS_MAX}"
         )
     salted = scram.salted_password(mechanism, password, salt, iterations)
     final = f"c=biws,r={challenge['nonce']}"  # biws is "n,," in base64
@@ -189,9 +189,9 @@ def _bearer_exchange(token: str | Callable[[], str]) -> Exchange:
     value = token if isinstance(token, str) else token()
     if not value or not value.isascii() or not value.isprintable() or " " in value:
         raise ConfigError("a bearer token has to be text without blanks")
-    refusal = yield f"n,,{_SEPARATOR}auth=Bearer {value}{_SEPARATOR}{_SEPARATOR}".encode()
+    refusal = yield f"n,,{_OAUTHBEARER_SEPARATOR}auth=Bearer {value}{_OAUTHBEARER_SEPARATOR}{_OAUTHBEARER_SEPARATOR}".encode()
     if refusal:
-        yield _SEPARATOR.encode()
+        yield _OAUTHBEARER_SEPARATOR.encode()
         raise SaslError(f"it refused the token: {_decode_text(refusal)}")
 
 

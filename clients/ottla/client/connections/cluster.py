@@ -184,7 +184,7 @@ class Cluster(ClientContext):
                 if step_ms < full_timeout_ms and self.now_ms() - started_ms >= step_ms - 1:
                     attempts.append((address, full_timeout_ms))
                 continue
-            self._witnesses.note_connection(self.now_ms() - started_ms)
+            self._witnesses.adapt_connect_timeout(self.now_ms() - started_ms)
             self._was_connected = True
             return self._control
         raise self._no_cluster_error(
@@ -330,7 +330,7 @@ class Cluster(ClientContext):
     def confirm_once(self, topics: Iterable[str] | None) -> MetadataResponse:
         """Confirm the metadata without retries. Raises UnconfirmedError if no majority responds."""
         request = _metadata_request(topics)
-        view, absent_brokers = self._compare_with_witnesses(
+        view, absent_brokers = self._compare_with_other_brokers(
             request, self._request_metadata(request), asks_all=True
         )
         # The list of absent brokers is empty if a majority has responded.
@@ -371,7 +371,7 @@ class Cluster(ClientContext):
         request = _metadata_request(topics)
         view = self._request_metadata(replace(request, allow_auto_topic_creation=create))
         if self._epochs.is_ahead_of(view) or (self._witnesses.is_due and is_suspect(view)):
-            view, absent_brokers = self._compare_with_witnesses(request, view)
+            view, absent_brokers = self._compare_with_other_brokers(request, view)
             if self._epochs.rejects(view, self.now_ms(), is_confirmed=not absent_brokers):
                 address = self.control().address
                 raise UnconfirmedError(f"the broker at {address} reports outdated leaders")
@@ -391,7 +391,7 @@ class Cluster(ClientContext):
         self._has_current_epochs = version >= _METADATA_VERSION_WITH_CURRENT_EPOCHS
         return view
 
-    def _compare_with_witnesses(
+    def _compare_with_other_brokers(
         self,
         request: MetadataRequest,
         control_view: MetadataResponse,
@@ -437,7 +437,7 @@ class Cluster(ClientContext):
                 ApiKey.METADATA, request, MetadataResponse, SWITCH_BROKER_AFTER_MS
             )
             self._adopt_brokers_and_epochs(
-                self._compare_with_witnesses(request, control_view, prefers_others=True)[0]
+                self._compare_with_other_brokers(request, control_view, prefers_others=True)[0]
             )
             self.stale = True
 
@@ -531,7 +531,7 @@ class Cluster(ClientContext):
                         f"{what} did not succeed within {timeout_ms / 1000:g} s: {reason}"
                     ) from error
             self.options.on_retry(f"{what}: {reason}; trying again")
-            self.pause(backoff.next_ms())
+            self.pause(backoff.next_delay_ms())
             if self.now_ms() >= switch_broker_at_ms:
                 self._try_another_broker()
                 switch_broker_at_ms = self.now_ms() + SWITCH_BROKER_AFTER_MS

@@ -49,7 +49,7 @@ The remaining time is a margin for slow networks and clocks.
 _API_VERSIONS_VERSION = 3  # the first version that names the client's software
 # Higher versions name topics by id, accept several groups in one request, or are for brokers. This
 # client needs none of these features.
-_VERSION_MAX: dict[ApiKey, int] = {
+_VERSION_MAX_BY_API: dict[ApiKey, int] = {
     ApiKey.PRODUCE: 12,
     ApiKey.FETCH: 12,
     ApiKey.LIST_OFFSETS: 9,
@@ -69,8 +69,8 @@ did not fit into the socket buffers, both sides would then block in a write.
 """
 # The size of a request header with the frame's length, and without the client id.
 _HEADER_BYTES = 15
-_LENGTH = Struct(">i")
-_INT16 = Struct(">h")
+_FRAME_LENGTH_STRUCT = Struct(">i")
+_INT16_STRUCT = Struct(">h")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ class Connection:
         offered = self._broker_versions.get(key)
         if offered is None:
             raise UnsupportedApiError(f"the broker at {self.address} does not serve {spec.name}")
-        version = min(offered[1], spec.max_version, _VERSION_MAX.get(key, spec.max_version))
+        version = min(offered[1], spec.max_version, _VERSION_MAX_BY_API.get(key, spec.max_version))
         if version < max(offered[0], spec.min_version):
             raise UnsupportedApiError(
                 f"the broker at {self.address} serves {spec.name} {offered[0]}–{offered[1]}; "
@@ -235,7 +235,7 @@ class Connection:
         header = RequestHeader(key, version, pending.correlation_id, self.options.client_id)
         header.encode_into(frame, request_header_version(key, version))
         message.encode_into(frame, version)
-        _LENGTH.pack_into(frame, 0, len(frame) - 4)
+        _FRAME_LENGTH_STRUCT.pack_into(frame, 0, len(frame) - 4)
         timeout_ms = timeout_ms or self.options.request_timeout_ms
         try:
             self.transport.send(frame, timeout_ms)
@@ -363,7 +363,7 @@ class Connection:
 def _error_code(body: bytearray, position: int) -> int:
     if len(body) < position + 2:
         raise DecodeError("a response to ApiVersions is too short for an error code")
-    (code,) = _INT16.unpack_from(body, position)
+    (code,) = _INT16_STRUCT.unpack_from(body, position)
     return int(code)
 
 

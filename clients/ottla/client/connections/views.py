@@ -19,7 +19,7 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 LOWER_EPOCHS_MS: Final = 5_000
 """How long a client rejects lower leader epochs that no other broker confirms."""
 
-_Partition = tuple[Uuid, int]
+_TopicIdPartition = tuple[Uuid, int]
 """A topic's id, which is nil before Kafka 2.8, and a partition's index."""
 
 
@@ -35,7 +35,7 @@ class LeaderEpochs:
 
     def __init__(self) -> None:
         self._cluster_id: str | None = None
-        self._topics: dict[str, dict[_Partition, int]] = {}
+        self._topics: dict[str, dict[_TopicIdPartition, int]] = {}
         self._rejected_since_ms: int | None = None
 
     def is_ahead_of(self, view: MetadataResponse) -> bool:
@@ -112,7 +112,7 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
     listing_counts = Counter(
         address for addresses in listed_addresses.values() for address in addresses
     )
-    highest_epochs: dict[tuple[str | None, _Partition], int] = {}
+    highest_epochs: dict[tuple[str | None, _TopicIdPartition], int] = {}
     for view in views.values():
         for key, leader_epoch in _leader_epochs(view):
             highest_epochs[key] = max(leader_epoch, highest_epochs.get(key, 0))
@@ -132,7 +132,9 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
     return max(views, key=rank)
 
 
-def _leader_epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
+def _leader_epochs(
+    view: MetadataResponse,
+) -> Iterator[tuple[tuple[str | None, _TopicIdPartition], int]]:
     """Yield (topic name, partition) and the leader epoch, for each partition that has an epoch."""
     for topic in view.topics:
         for partition in topic.partitions:

@@ -36,11 +36,11 @@ SAMPLE_SIZE: Final = 2
 
 Two witnesses form a majority against an outdated control broker.
 """
-_COMPARISON_INTERVAL_MS: Final = 1_000
+_METADATA_COMPARE_INTERVAL_MS: Final = 1_000
 """The shortest time between two routine comparisons."""
 _RESPONSE_TIMEOUT_FACTOR: Final = 4
 """The time-out for a witness's response, as a multiple of `Witnesses.step_ms`."""
-_SAMPLE_ROTATION_MS: Final = 30_000
+_BROKER_SAMPLE_ROTATION_MS: Final = 30_000
 """How long routine comparisons use the same sample of brokers.
 
 The sample rotates, because all its brokers may be cut off together with the control broker.
@@ -84,13 +84,16 @@ class Witnesses:
     def is_due(self) -> bool:
         """Whether enough time has passed for the next routine comparison of metadata."""
         last_ms = self._compared_ms
-        return last_ms is None or self._options.clock.now_ms() - last_ms >= _COMPARISON_INTERVAL_MS
+        return (
+            last_ms is None
+            or self._options.clock.now_ms() - last_ms >= _METADATA_COMPARE_INTERVAL_MS
+        )
 
     def close(self) -> None:
         while self._connections:
             self._connections.popitem()[1].close()
 
-    def note_connection(self, duration_ms: int) -> None:
+    def adapt_connect_timeout(self, duration_ms: int) -> None:
         """Adapt `step_ms` to the time that a connection to some broker took to open."""
         self.step_ms = max(SHORT_CONNECT_TIMEOUT_MS, 2 * duration_ms)
 
@@ -119,8 +122,8 @@ class Witnesses:
             if address not in self._failed_ms
             or now_ms - self._failed_ms[address] >= _FAILED_BROKER_BACKOFF_MS
         ]
-        # The start of the sample advances by one broker every `_SAMPLE_ROTATION_MS`.
-        first_index = now_ms // _SAMPLE_ROTATION_MS % max(len(usable_addresses), 1)
+        # The start of the sample advances by one broker every `_BROKER_SAMPLE_ROTATION_MS`.
+        first_index = now_ms // _BROKER_SAMPLE_ROTATION_MS % max(len(usable_addresses), 1)
         return (usable_addresses[first_index:] + usable_addresses[:first_index])[:SAMPLE_SIZE]
 
     def compare(

@@ -37,7 +37,7 @@ from ottla.record.control import ControlRecordType, control_record_type
 FETCH_BYTES = 8 * 1024 * 1024
 PARTITION_BYTES = 1024 * 1024
 FETCH_WAIT_MS_MAX = 500
-_RESPONSE_MARGIN_MS = 2_000
+_RESPONSE_TIMEOUT_MARGIN_MS = 2_000
 _WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
 IDLE_CHECK_MS = 15_000  # interval at which the leaders of idle partitions are checked
 # The first check is early, because the first metadata comes from one broker, which may be cut off
@@ -141,7 +141,7 @@ class ConsumerRecord:
     headers: tuple[tuple[str, bytes | None], ...]
 
 
-class _Partition:
+class _AssignedPartition:
     """One assigned partition."""
 
     __slots__ = ("damaged_at", "failing_since_ms", "key", "position", "records", "start")
@@ -167,7 +167,7 @@ class _Partition:
 
 
 @dataclass(slots=True)
-class _InFlight:
+class _InFlightFetch:
     """A Fetch request that has no response yet, with the offsets that it requested."""
 
     connection: Connection
@@ -206,9 +206,9 @@ class Fetcher:
         self._isolation = isolation
         self._fetch_bytes = fetch_bytes
         self._partition_bytes = partition_bytes
-        self._partitions: dict[TopicPartition, _Partition] = {}
+        self._partitions: dict[TopicPartition, _AssignedPartition] = {}
         # At most one request is in flight for each leader. The key is the leader's broker id.
-        self._in_flight: dict[int, _InFlight] = {}
+        self._in_flight: dict[int, _InFlightFetch] = {}
         self._retry_at_ms = 0
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._sockets_checked_ms = 0
@@ -225,7 +225,7 @@ class Fetcher:
             # The generator of records and its partition form a reference cycle. Break it, or the
             # buffer would stay in memory until a garbage collection.
             partition.records = None
-        self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
+        self._partitions = {key: _AssignedPartition(key, start) for key, start in starts.items()}
         self._error = None
 
     def seek(self, key: TopicPartition, start: int) -> bool:
@@ -233,7 +233,7 @@ class Fetcher:
         assigned."""
         if key not in self._partitions:
             return False
-        self._partitions[key] = _Partition(key, start)
+        self._partitions[key] = _AssignedPartition(key, start)
         self._error = None
         return True
 
@@ -365,7 +365,7 @@ class Fetcher:
                     raise
                 self._schedule_retry(fetchable, error)
                 return
-        by_leader: dict[int, list[_Partition]] = defaultdict(list)
+        by_leader: dict[int, list[_AssignedPartition]] = defaultdict(list)
         for partition in fetchable:
             description = self._cluster.leader(*partition.key)
             if description is None:
@@ -379,7 +379,7 @@ class Fetcher:
         for leader_id, partitions in by_leader.items():
             self._send(leader_id, partitions, max_wait_ms)
 
-    def _send(self, leader_id: int, partitions: list[_Partition], max_wait_ms: int) -> None:
+    def _send(self, leader_id: int, partitions: list[_AssignedPartition], max_wait_ms: int) -> None:
         offsets, leader_epochs, leaders = {}, {}, {}
         for partition in partitions:
             key = partition.key
@@ -401,7 +401,7 @@ class Fetcher:
         except ConnectionLostError as error:
             self._schedule_retry(partitions, error)
             return
-        self._in_flight[leader_id] = _InFlight(
+        self._in_flight[leader_id] = _InFlightFetch(
             connection, pending, offsets, leaders, self._cluster.now_ms()
         )
 
@@ -425,7 +425,7 @@ class Fetcher:
                 self._schedule_retry(self._requested_partitions(flight), error)
             else:
                 self._on_response(response, flight)
-        limit_ms = self._cluster.options.request_timeout_ms + _RESPONSE_MARGIN_MS
+        limit_ms = self._cluster.options.request_timeout_ms + _RESPONSE_TIMEOUT_MARGIN_MS
         for leader_id, flight in list(self._in_flight.items()):
             if self._cluster.now_ms() - flight.sent_ms > limit_ms:
                 del self._in_flight[leader_id]
@@ -433,17 +433,17 @@ class Fetcher:
                     self._requested_partitions(flight), self._cluster.give_up(flight.connection)
                 )
 
-    def _requested_partitions(self, flight: _InFlight) -> list[_Partition]:
+    def _requested_partitions(self, flight: _InFlightFetch) -> list[_AssignedPartition]:
         return [p for key in flight.offsets if (p := self._partitions.get(key)) is not None]
 
-    def _on_response(self, response: FetchResponse, flight: _InFlight) -> None:
+    def _on_response(self, response: FetchResponse, flight: _InFlightFetch) -> None:
         if response.error_code:
             error = protocol_error(response.error_code, "a fetch")
             if not error.retriable:
                 raise error
             self._schedule_retry(self._requested_partitions(flight), error)
             return
-        out_of_range: list[_Partition] = []
+        out_of_range: list[_AssignedPartition] = []
         for key, data in fetched_partitions(response):
             partition = self._partitions.get(key)
             # A new assignment or a reset may have changed the position since the request.
@@ -471,7 +471,7 @@ class Fetcher:
         if out_of_range:
             self._on_out_of_range(out_of_range, flight)
 
-    def _retry_or_raise(self, partition: _Partition, error: OttlaError) -> None:
+    def _retry_or_raise(self, partition: _AssignedPartition, error: OttlaError) -> None:
         """Fetch a partition again later. An error that is not retriable is raised."""
         if not self._cluster.may_retry(error):
             raise error
@@ -480,7 +480,9 @@ class Fetcher:
         except DeadlineError as deadline_error:
             self._error, partition.failing_since_ms = deadline_error, None
 
-    def _on_out_of_range(self, partitions: list[_Partition], flight: _InFlight) -> None:
+    def _on_out_of_range(
+        self, partitions: list[_AssignedPartition], flight: _InFlightFetch
+    ) -> None:
         """Handle OFFSET_OUT_OF_RANGE, which may come from a leader that was replaced.
 
         A position is reset if a majority of brokers confirms that the leader is current, or if the
@@ -516,7 +518,7 @@ class Fetcher:
     def _list_offset(self, key: TopicPartition, spec: OffsetSpec) -> int:
         return list_offsets(self._cluster, {key: spec})[key].offset or 0
 
-    def _reset_position(self, partition: _Partition) -> None:
+    def _reset_position(self, partition: _AssignedPartition) -> None:
         """Restart a partition at `reset`. Raises OFFSET_OUT_OF_RANGE if `reset` is None."""
         if self._reset is None:
             # The response does not say at which offsets the partition begins and ends.
@@ -530,7 +532,7 @@ class Fetcher:
             )
         partition.start, partition.position = self._reset, None
 
-    def _schedule_retry(self, partitions: list[_Partition], error: OttlaError) -> None:
+    def _schedule_retry(self, partitions: list[_AssignedPartition], error: OttlaError) -> None:
         """Try these partitions again a little later, or give up after the deadline."""
         now_ms = self._cluster.now_ms()
         timeout_ms = self._cluster.options.timeout_ms
@@ -546,10 +548,10 @@ class Fetcher:
             self._cluster.options.on_retry(
                 f"reading {partition.subject}: {sentence(error)}; trying again"
             )
-        self._retry_at_ms = now_ms + self._backoff.next_ms()
+        self._retry_at_ms = now_ms + self._backoff.next_delay_ms()
 
     def _decode(
-        self, partition: _Partition, data: memoryview, aborted: AbortedTransactions
+        self, partition: _AssignedPartition, data: memoryview, aborted: AbortedTransactions
     ) -> Iterator[ConsumerRecord]:
         """Yield the records of a response from the partition's position on.
 

@@ -32,26 +32,26 @@ from ottla.protocol.messages.offset_fetch_response import OffsetFetchResponse
 
 PROTOCOL_TYPE = "consumer"
 RANGE = "range"
-_VERSION = Struct(">h")
+_VERSION_STRUCT = Struct(">h")
 
 
 def encode_subscription(topics: Iterable[str]) -> bytes:
     """Encode a member's subscription in version 0, which every client can read."""
-    return _VERSION.pack(0) + ConsumerProtocolSubscription(sorted(topics)).encode(0)
+    return _VERSION_STRUCT.pack(0) + ConsumerProtocolSubscription(sorted(topics)).encode(0)
 
 
 def decode_subscription(data: bytes) -> list[str]:
     """Return the topics of a subscription of any version. Raises DecodeError."""
     version = _read_version(data)
     readable_version = min(version, ConsumerProtocolSubscription.MAX_VERSION)
-    return ConsumerProtocolSubscription.decode(data, readable_version, _VERSION.size).topics
+    return ConsumerProtocolSubscription.decode(data, readable_version, _VERSION_STRUCT.size).topics
 
 
 def encode_assignment(partitions: Iterable[TopicPartition]) -> bytes:
     """Encode a member's assignment in version 0."""
     topics = indexes_by_topic(sorted(partitions))
     assigned = [AssignedTopic(topic, indexes) for topic, indexes in topics.items()]
-    return _VERSION.pack(0) + ConsumerProtocolAssignment(assigned).encode(0)
+    return _VERSION_STRUCT.pack(0) + ConsumerProtocolAssignment(assigned).encode(0)
 
 
 def decode_assignment(data: bytes) -> list[TopicPartition]:
@@ -62,7 +62,7 @@ def decode_assignment(data: bytes) -> list[TopicPartition]:
     if not data:
         return []
     readable_version = min(_read_version(data), ConsumerProtocolAssignment.MAX_VERSION)
-    assignment = ConsumerProtocolAssignment.decode(data, readable_version, _VERSION.size)
+    assignment = ConsumerProtocolAssignment.decode(data, readable_version, _VERSION_STRUCT.size)
     return [
         (topic.topic, index)
         for topic in assignment.assigned_partitions
@@ -71,9 +71,9 @@ def decode_assignment(data: bytes) -> list[TopicPartition]:
 
 
 def _read_version(data: bytes) -> int:
-    if len(data) < _VERSION.size:
+    if len(data) < _VERSION_STRUCT.size:
         raise DecodeError("a group member's data is too short for a version")
-    (version,) = _VERSION.unpack_from(data)
+    (version,) = _VERSION_STRUCT.unpack_from(data)
     if version < 0:
         raise DecodeError(f"a group member's data has version {version}")
     return int(version)

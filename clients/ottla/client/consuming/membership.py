@@ -55,7 +55,7 @@ from ottla.protocol.messages.sync_group_response import SyncGroupResponse
 SESSION_TIMEOUT_MS = 45_000
 REBALANCE_TIMEOUT_MS = 60_000
 HEARTBEAT_MS = 3_000
-_RESPONSE_MARGIN_MS = 5_000
+_RESPONSE_TIMEOUT_MARGIN_MS = 5_000
 
 _MEMBER_REMOVED_ERRORS = frozenset(
     {
@@ -216,7 +216,7 @@ class Membership:
                 protocols=[JoinGroupRequestProtocol(RANGE, encode_subscription(self._topics))],
             ),
             JoinGroupResponse,
-            self._rebalance_timeout_ms + _RESPONSE_MARGIN_MS,
+            self._rebalance_timeout_ms + _RESPONSE_TIMEOUT_MARGIN_MS,
         )
         if join.error_code == ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = join.member_id
@@ -237,7 +237,7 @@ class Membership:
                 assignments=self._assign_partitions(join) if must_assign else [],
             ),
             SyncGroupResponse,
-            self._rebalance_timeout_ms + _RESPONSE_MARGIN_MS,
+            self._rebalance_timeout_ms + _RESPONSE_TIMEOUT_MARGIN_MS,
         )
         if self._handle_rebalance_error(sync.error_code):
             return None

@@ -46,7 +46,7 @@ After either limit, no further fetch begins. Transaction markers that were not f
 _RETRY_DELAYS_MS: Final = (0, 100, 400)
 """The pause before each attempt. The pauses cover a change of the leader, not an outage."""
 _FETCH_BYTES: Final = 4 * 1024 * 1024
-_PARTITION_BYTES: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
+_PARTITION_BYTES_BY_ATTEMPT: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
 """The size limit for each partition in the first, the second and all later fetches."""
 
 
@@ -175,7 +175,7 @@ class Backlog:
         try:
             for at, header in whole_batches(records):
                 batch = records[at : at + header.size]
-                self.skipped.note(header, is_abort=_is_abort(header, batch))
+                self.skipped.note(header, is_abort=_is_abort_marker(header, batch))
                 if not header.is_control:
                     self.batches.append((header, batch))
                 self.next_offset = header.next_offset
@@ -184,7 +184,7 @@ class Backlog:
         return len(records)
 
 
-def _is_abort(header: BatchHeader, batch: memoryview) -> bool:
+def _is_abort_marker(header: BatchHeader, batch: memoryview) -> bool:
     """Return whether the batch is the marker that aborts a transaction."""
     return header.is_control and any(
         control_record_type(record.key) is ControlRecordType.ABORT
@@ -209,7 +209,7 @@ def read_backlogs(
         for leader_id, keys in unread_by_leader.items():
             if fetched_bytes >= READING_BYTES_MAX or cluster.now_ms() >= deadline_ms:
                 return backlogs
-            limit = _PARTITION_BYTES[min(rounds, len(_PARTITION_BYTES) - 1)]
+            limit = _PARTITION_BYTES_BY_ATTEMPT[min(rounds, len(_PARTITION_BYTES_BY_ATTEMPT) - 1)]
             fetched_bytes += _fetch(cluster, leader_id, {key: backlogs[key] for key in keys}, limit)
         rounds += 1
         if fetched_bytes == bytes_before_round:

@@ -25,7 +25,7 @@ from ottla.client.configs import ResourceKind
 from ottla.core.errors import OttlaError
 from ottla.core.health.lag import age_text
 from ottla.core.health.problems import named
-from ottla.core.health.silence import ClientPartition, ConsumerIdleTimes
+from ottla.core.health.silence import ConsumerIdleTimes, ConsumerPartitionKey
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,
@@ -97,7 +97,7 @@ def _find_stalled_members(
     if group.state != "Stable" or group.type in ("share", "streams") or group.protocol == "stream":
         return []
     members = [member for member in group.members if not lagging.isdisjoint(member.partitions)]
-    coordinator_report = _fetch_activity_report(cluster, group.coordinator_id, group, members)
+    coordinator_report = _fetch_consumer_idle_times(cluster, group.coordinator_id, group, members)
     if coordinator_report is None:
         return []
     committed = {
@@ -109,13 +109,15 @@ def _find_stalled_members(
     members = [member for member in members if not uncommitted.isdisjoint(member.partitions)]
     reports = [coordinator_report]
     for broker_id in cluster.brokers.keys() - {group.coordinator_id}:  # followers serve fetches too
-        if (report := _fetch_activity_report(cluster, broker_id, group, members)) is None:
+        if (report := _fetch_consumer_idle_times(cluster, broker_id, group, members)) is None:
             return []
         reports.append(report)
     results = []
     for member in members:
         unfetched_ms = {
-            key: min(report[_activity_key(member, key)].unfetched_ms for report in reports)
+            key: min(
+                report[_activity_key(member, key)].idle_since_assignment_ms for report in reports
+            )
             for key in member.partitions
         }
         unfetched = {key for key, ms in unfetched_ms.items() if ms >= SILENT_MS}
@@ -128,9 +130,9 @@ def _find_stalled_members(
     return results
 
 
-def _fetch_activity_report(
+def _fetch_consumer_idle_times(
     cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
-) -> dict[ClientPartition, ConsumerIdleTimes] | None:
+) -> dict[ConsumerPartitionKey, ConsumerIdleTimes] | None:
     """Ask one broker how long ago each of the members' partitions was fetched and committed.
 
     Returns None if the broker does not report on all partitions.
@@ -153,14 +155,14 @@ def _fetch_activity_report(
         except OttlaError:
             return None
         for entry in (entry for result in response.results for entry in result.configs):
-            if entry.value and (client_partition := ClientPartition.named(entry.name)):
+            if entry.value and (client_partition := ConsumerPartitionKey.named(entry.name)):
                 report[client_partition] = ConsumerIdleTimes.decode(entry.value)
     return report if report.keys() >= {*client_partitions} else None
 
 
-def _activity_key(member: GroupMember, key: TopicPartition) -> ClientPartition:
+def _activity_key(member: GroupMember, key: TopicPartition) -> ConsumerPartitionKey:
     """Return the key under which brokers track a member's fetches and commits of a partition."""
-    return ClientPartition(member.client_id, _host(member), *key)
+    return ConsumerPartitionKey(member.client_id, _host(member), *key)
 
 
 def _host(member: GroupMember) -> str:

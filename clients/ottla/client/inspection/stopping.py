@@ -19,7 +19,7 @@ from ottla.client.model import QuorumDescription
 from ottla.core.errors import OttlaError
 from ottla.core.health.ok_to_stop import Obstacle, VoterState, obstacles_to_stop
 from ottla.core.health.steps import Action, manual_step
-from ottla.core.machines import machine_of_node
+from ottla.core.machines import node_ids_that_stop_together
 
 _USE_PRIVILEGED_USER_STEP = manual_step(
     Action.CHANGE_CLIENTS, "use a user with Describe and DescribeConfigs on all topics"
@@ -43,7 +43,7 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
         raise OttlaError(f"the cluster has no node {node_id}; its nodes are {listed}")
     live_broker_ids = {broker.broker_id for broker in brokers if not broker.fenced}
     # The ids of this node and of the brokers that stop with it.
-    machine_node_ids = machine_of_node(
+    machine_node_ids = node_ids_that_stop_together(
         node_id, {broker.broker_id: broker.host for broker in brokers}
     )
     topics = admin.list_topics(internal=True)

@@ -19,7 +19,7 @@ from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.client.reassignments import OngoingReassignment
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.definitions import PartitionState
-from ottla.core.health.unseen import Reason
+from ottla.core.health.unseen import UncheckedReason
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,
@@ -67,7 +67,7 @@ def with_moves(
     def add_moves(topic: TopicDescription) -> TopicDescription:
         topic_moves = by_topic[topic.name]
         partitions = (
-            _with_move(partition, topic_moves[partition.index])
+            _with_adding_replicas(partition, topic_moves[partition.index])
             if partition.index in topic_moves
             else partition
             for partition in topic.partitions
@@ -77,7 +77,9 @@ def with_moves(
     return [add_moves(topic) if topic.name in by_topic else topic for topic in topics]
 
 
-def _with_move(partition: PartitionDescription, move: OngoingReassignment) -> PartitionDescription:
+def _with_adding_replicas(
+    partition: PartitionDescription, move: OngoingReassignment
+) -> PartitionDescription:
     adding = {*move.adding}
     if {*move.target} <= {*partition.isr}:
         # After a move is cancelled, its new replicas are listed only as being removed. If all
@@ -146,16 +148,16 @@ def eligible_replicas(
     return eligible
 
 
-def why_unseen(error: OttlaError) -> Reason:
+def why_unseen(error: OttlaError) -> UncheckedReason:
     """Return why a health report lacks the result of a request: for lack of rights, an old version,
     or no response.
     """
     code = error.code if isinstance(error, ProtocolError) else None
     if code is not None and code.name.endswith("_AUTHORIZATION_FAILED"):
-        return Reason.RIGHTS
+        return UncheckedReason.RIGHTS
     if code is ErrorCode.UNSUPPORTED_VERSION or isinstance(error, UnsupportedApiError):
-        return Reason.OLD_VERSION
-    return Reason.NO_RESPONSE
+        return UncheckedReason.OLD_VERSION
+    return UncheckedReason.NO_RESPONSE
 
 
 def hosts_other_topics(admin: Admin, broker_id: int, known: Collection[str]) -> bool:

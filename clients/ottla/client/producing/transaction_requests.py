@@ -47,7 +47,7 @@ PRODUCE_VERSION_CLASSIC = 11
 """The highest version of Produce that does not add the partitions to the transaction."""
 
 _TRANSACTION_VERSION_FEATURE = "transaction.version"
-_IMPLICIT_ADD_LEVEL = 2
+_IMPLICIT_ADD_PARTITIONS_LEVEL = 2
 """From this transaction.version on, Produce adds its partitions to the transaction."""
 _END_TXN_VERSION_CLASSIC = 4
 _TXN_OFFSET_COMMIT_VERSION_CLASSIC = 4
@@ -98,7 +98,7 @@ class TransactionRequests:
             self._link.check(response.error_code)
             features = self._link.connection().features
             self.adds_partitions_implicitly = (
-                features.get(_TRANSACTION_VERSION_FEATURE, 0) >= _IMPLICIT_ADD_LEVEL
+                features.get(_TRANSACTION_VERSION_FEATURE, 0) >= _IMPLICIT_ADD_PARTITIONS_LEVEL
             )
             return ProducerIdentity(response.producer_id, response.producer_epoch)
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from ottla.client.settings.pem_files import PKCS12
 from ottla.core.errors import ConfigError
 from ottla.core.system.installation import install_command
-from ottla.core.system.operating_system import secret_file
+from ottla.core.system.operating_system import private_temporary_file
 from ottla.core.text.text_files import decode_text
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ _JKS_SALT: Final = b"Mighty Aphrodite"
 _JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
 _PKCS12_KEY_BAG_OID: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
 """The identifier before each encrypted key of PKCS #12 (RFC 7292, section 4.2.2)."""
-_SUBJECT_NAME_PATTERN: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
+_CERTIFICATE_SUBJECT_PATTERN: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
 """Matches a name that is a certificate's subject, and not an alias.
 
 Java names the certificates of a key's chain by their subjects. Aliases are in lower case.
@@ -72,7 +72,7 @@ def present(context: ssl.SSLContext, store: Store, name: str) -> None:
     """
     try:
         # Python's ssl loads a key only from a file.
-        with secret_file((store.certificates + store.key).encode()) as path:
+        with private_temporary_file((store.certificates + store.key).encode()) as path:
             context.load_cert_chain(path, password="")
     except OSError as error:
         raise ConfigError(
@@ -160,7 +160,7 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
         aliased_entries = [
             entry
             for entry in others
-            if entry.friendly_name and not _SUBJECT_NAME_PATTERN.match(entry.friendly_name)
+            if entry.friendly_name and not _CERTIFICATE_SUBJECT_PATTERN.match(entry.friendly_name)
         ]
         certificates = [entry.certificate for entry in (store.cert, *aliased_entries)]
     return Store(

@@ -50,7 +50,7 @@ def pair_fault(
     reason = getattr(error, "reason", None)
     if reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
         if any(
-            _matches_key(candidate, key, password)
+            _certificate_matches_key(candidate, key, password)
             for candidate in _CERTIFICATE_PATTERN.findall(contents[0])[1:]
         ):
             return (
@@ -82,7 +82,7 @@ def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
     return f"contains no {label.lower()} in PEM ('-----BEGIN {label}-----')"
 
 
-def _matches_key(certificate: bytes, key: str, password: str) -> bool:
+def _certificate_matches_key(certificate: bytes, key: str, password: str) -> bool:
     """Return whether a PEM certificate belongs to the key in the file `key`."""
     import tempfile
 

@@ -69,9 +69,11 @@ leftovers: Final[weakref.WeakSet[object]] = weakref.WeakSet()
 """The threads and tasks that began during a redirect, and have outlived it."""
 _lock: Final = threading.Lock()
 _active_redirects: Final[list[Redirect]] = []
-_original_variables: Final[dict[str, str | None]] = {}
+_original_environment: Final[dict[str, str | None]] = {}
 """The values that the variables had before any redirect applied."""
-_followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValueDictionary()
+_apps_following_redirects: Final[weakref.WeakValueDictionary[int, Follower]] = (
+    weakref.WeakValueDictionary()
+)
 
 
 def current() -> Redirect | None:
@@ -88,13 +90,13 @@ def regular_variables() -> dict[str, str]:
     if (redirect := current()) is not None:
         for name, value in redirect.variables.items():
             if variables.get(name) == value:
-                variables[name] = _original_variables.get(name)
+                variables[name] = _original_environment.get(name)
     return {name: value for name, value in variables.items() if value is not None}
 
 
 def watch(follower: Follower) -> None:
     """Register an app, so that it is notified whenever the current redirect changes."""
-    _followers[id(follower)] = follower
+    _apps_following_redirects[id(follower)] = follower
 
 
 def add(redirect: Redirect) -> None:
@@ -118,12 +120,12 @@ def _update_redirects(edit: Callable[[], object]) -> None:
         if (after := current()) is before:
             return
         if after is not None and before is None:
-            _original_variables.update({name: os.environ.get(name) for name in after.variables})
-        _set_variables(_original_variables if after is None else after.variables)
-    _notify_followers()
+            _original_environment.update({name: os.environ.get(name) for name in after.variables})
+        _set_environment_variables(_original_environment if after is None else after.variables)
+    _notify_apps_of_redirect()
 
 
-def _set_variables(variables: Mapping[str, str | None]) -> None:
+def _set_environment_variables(variables: Mapping[str, str | None]) -> None:
     for name, value in variables.items():
         if value is None:
             os.environ.pop(name, None)
@@ -131,8 +133,8 @@ def _set_variables(variables: Mapping[str, str | None]) -> None:
             os.environ[name] = value
 
 
-def _notify_followers() -> None:
+def _notify_apps_of_redirect() -> None:
     with ExitStack() as calls:  # One follower's error must not keep the others from being notified.
-        for reference in _followers.valuerefs():
+        for reference in _apps_following_redirects.valuerefs():
             if (follower := reference()) is not None:
                 calls.callback(follower._follow_redirect)

@@ -90,7 +90,7 @@ def find_target(
     may_replace = is_local and only_shows and data is None and not os.environ.get("OTTLA_DATA")
     # Leave out the folder's settings, so that its password is not sent to another cluster.
     if may_replace and (
-        replacement := _find_replacement_cluster(folder, merged(options, variables))
+        replacement := _find_cluster_at_same_addresses(folder, merged(options, variables))
     ):
         return replacement
     if is_local and check_address and (conflict := address_conflict(folder)):
@@ -123,14 +123,14 @@ def default_bootstrap(security: Security | None, *, only_shows: bool = False) ->
     return discovered.bootstrap if only_shows else first
 
 
-def _find_replacement_cluster(folder: Path, settings: ClusterSettings) -> Target | None:
+def _find_cluster_at_same_addresses(folder: Path, settings: ClusterSettings) -> Target | None:
     """Return the cluster that responds at the addresses of the folder's stopped cluster, if any."""
     addresses = _addresses_if_stopped(folder)
     if not addresses:
         return None
     if addresses[0] == discovery.DEFAULT_ADDRESSES[0]:
         addresses = [*dict.fromkeys([*addresses, *discovery.DEFAULT_ADDRESSES])]
-    if not any(map(discovery.accepts_connections, addresses)) or _has_locked_node(folder):
+    if not any(map(discovery.accepts_connections, addresses)) or _is_node_holding_lock_file(folder):
         return None
     security = _security(settings)
     discovered = discovery.discover(addresses, security)
@@ -209,7 +209,7 @@ def address_conflict(folder: Path) -> str | None:
     whether its processes run.
     """
     address = ",".join(filter(discovery.accepts_connections, _addresses_if_stopped(folder)))
-    if not address or _has_locked_node(folder):
+    if not address or _is_node_holding_lock_file(folder):
         return None
     return (
         f"the cluster in {folder} is stopped, and another program listens at its address; to use "
@@ -234,7 +234,7 @@ def _addresses_if_stopped(folder: Path) -> list[str]:
         return []
 
 
-def _has_locked_node(folder: Path) -> bool:
+def _is_node_holding_lock_file(folder: Path) -> bool:
     """Return whether a running node holds a lock file in the folder.
 
     This detects nodes that `ottla up` has not recorded, because they were started by hand or in a

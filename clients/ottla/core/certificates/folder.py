@@ -36,7 +36,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import lock_file
 from ottla.core.system.private_files import ignore_in_git, replace_file
 
-_OTHERS_MAY_WRITE = 0o022
+_GROUP_OR_OTHER_WRITE_BITS = 0o022
 _SERIALS_FILE = "serials.txt"
 
 
@@ -56,7 +56,7 @@ class CertificateFolder:
         except OSError as error:
             raise ConfigError(f"cannot use the folder {self.path}: {error.strerror}") from None
         try:
-            if os.fstat(descriptor).st_mode & _OTHERS_MAY_WRITE:
+            if os.fstat(descriptor).st_mode & _GROUP_OR_OTHER_WRITE_BITS:
                 raise ConfigError(
                     f"other users can change the files in {self.path}; "
                     "run chmod 700 on it, or choose another folder with --out"
@@ -76,7 +76,7 @@ class CertificateFolder:
     def certificate(self, name: str) -> x509.Certificate | None:
         """Return the certificate of a name, or None if it has none."""
         file = self.file(name, "pem")
-        data = _read(file)
+        data = _read_file_if_exists(file)
         if data is None:
             return None
         try:
@@ -89,7 +89,7 @@ class CertificateFolder:
     def key(self, name: str) -> ec.EllipticCurvePrivateKey | None:
         """Return the private key of a name, or None if it has none."""
         file = self.file(name, "key")
-        data = _read(file)
+        data = _read_file_if_exists(file)
         if data is None:
             return None
         try:
@@ -132,7 +132,7 @@ class CertificateFolder:
         data = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         # Only the certificates of nodes and clients have a chain, and only they can be revoked.
         if len(chain) > 1:
-            existing_lines = _read(self.path / _SERIALS_FILE) or b""
+            existing_lines = _read_file_if_exists(self.path / _SERIALS_FILE) or b""
             serials = {*self.serials(name), chain[0].serial_number} - self._recorded_serials(name)
             lines = "".join(f"{name} {serial:X}\n" for serial in sorted(serials))
             self._write(self.path / _SERIALS_FILE, existing_lines + lines.encode(), 0o644)
@@ -149,13 +149,13 @@ class CertificateFolder:
         """Return the serial numbers that ``serials.txt`` lists for a name."""
         line_pattern = rb"^%s ([0-9A-F]+)\r?$" % re.escape(name.encode())
         hex_serials = re.findall(
-            line_pattern, _read(self.path / _SERIALS_FILE) or b"", re.MULTILINE
+            line_pattern, _read_file_if_exists(self.path / _SERIALS_FILE) or b"", re.MULTILINE
         )
         return {int(serial, 16) for serial in hex_serials}
 
     def revocation_lists(self) -> list[x509.CertificateRevocationList]:
         file = self.path / REVOKED
-        blocks = (_read(file) or b"").split(b"-----BEGIN")[1:]
+        blocks = (_read_file_if_exists(file) or b"").split(b"-----BEGIN")[1:]
         try:
             return [x509.load_pem_x509_crl(b"-----BEGIN" + block) for block in blocks]
         except ValueError:
@@ -181,7 +181,7 @@ class CertificateFolder:
         replace_file(file, data, mode)
 
 
-def _read(file: Path) -> bytes | None:
+def _read_file_if_exists(file: Path) -> bytes | None:
     try:
         return file.read_bytes()
     except FileNotFoundError:

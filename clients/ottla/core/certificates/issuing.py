@@ -40,9 +40,9 @@ class Kind(StrEnum):
     CLIENT = "client"
 
 
-_AUTHORITIES: Final = {Kind.NODE: NODE_AUTHORITY, Kind.CLIENT: CLIENT_AUTHORITY}
+_AUTHORITY_FILE_NAMES: Final = {Kind.NODE: NODE_AUTHORITY, Kind.CLIENT: CLIENT_AUTHORITY}
 """The file name of the authority that signs each kind of certificate."""
-_COMMON_NAMES: Final = {Kind.NODE: "Ottla nodes", Kind.CLIENT: "Ottla clients"}
+_AUTHORITY_COMMON_NAMES: Final = {Kind.NODE: "Ottla nodes", Kind.CLIENT: "Ottla clients"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +72,11 @@ def create(
     with folder.locked(create=True):
         created = would_create(folder, nodes, clients)
         authorities = {}
-        for kind, name in _AUTHORITIES.items():
+        for kind, name in _AUTHORITY_FILE_NAMES.items():
             authority = folder.authority(name)
             if authority is None:
                 key = folder.load_or_create_key(name)
-                authority = new_authority(_COMMON_NAMES[kind], key, now, authority_valid)
+                authority = new_authority(_AUTHORITY_COMMON_NAMES[kind], key, now, authority_valid)
                 folder.store(name, authority.certificate)
             elif authority.certificate.not_valid_after_utc <= now:
                 raise ConfigError(
@@ -107,7 +107,7 @@ def would_create(
     Raises ConfigError if a certificate exists already, or if another node has the same `node.id`.
     """
     _check_names_unused(folder, nodes, clients)
-    missing = [name for name in _AUTHORITIES.values() if folder.certificate(name) is None]
+    missing = [name for name in _AUTHORITY_FILE_NAMES.values() if folder.certificate(name) is None]
     return [*missing, *(node.names[0] for node in nodes), *clients]
 
 
@@ -129,7 +129,7 @@ def renew(
     """
     with folder.locked():
         renewed_names = []
-        for kind, authority_name in _AUTHORITIES.items():
+        for kind, authority_name in _AUTHORITY_FILE_NAMES.items():
             authority = folder.authority(authority_name)
             if authority is None:
                 raise _no_authority_error(folder)
@@ -163,7 +163,7 @@ def revoke(
         kinds = {
             certificate.name: certificate.kind
             for certificate in certificates(folder)
-            if certificate.kind in _AUTHORITIES
+            if certificate.kind in _AUTHORITY_FILE_NAMES
         }
         serials: dict[Kind, set[int]] = {}
         for name in names:
@@ -184,7 +184,7 @@ def _write_revocation_lists(
 ) -> None:
     """Write each authority's revocation list, with the earlier serial numbers and `added`."""
     former_lists, lists = folder.revocation_lists(), []
-    for kind, name in _AUTHORITIES.items():
+    for kind, name in _AUTHORITY_FILE_NAMES.items():
         authority = folder.authority(name)
         if authority is None:
             raise _no_authority_error(folder)
@@ -206,29 +206,29 @@ def certificates(folder: CertificateFolder) -> list[Issued]:
     Certificates that other authorities have signed are left out.
     """
     descriptions = []
-    for kind, name in _AUTHORITIES.items():
+    for kind, name in _AUTHORITY_FILE_NAMES.items():
         authority = folder.certificate(name)
         if authority is None:
             raise _no_authority_error(folder)
-        descriptions.append(_describe(name, Kind.AUTHORITY, authority))
+        descriptions.append(_describe_certificate(name, Kind.AUTHORITY, authority))
         descriptions += [
-            _describe(issued_name, kind, issued)
+            _describe_certificate(issued_name, kind, issued)
             for issued_name, issued in _issued_certificates(folder, kind).items()
         ]
     return sorted(descriptions, key=lambda certificate: list(Kind).index(certificate.kind))
 
 
-def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
+def _describe_certificate(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
     return Issued(name, kind, tuple(names_of(certificate)), certificate.not_valid_after_utc)
 
 
 def _issued_certificates(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
     """Return the certificates of nodes or of clients by name."""
-    authority = folder.certificate(_AUTHORITIES[kind])
+    authority = folder.certificate(_AUTHORITY_FILE_NAMES[kind])
     by_name = {}
     for name in folder.names():
         certificate = folder.certificate(name)
-        if authority is None or certificate is None or name in _AUTHORITIES.values():
+        if authority is None or certificate is None or name in _AUTHORITY_FILE_NAMES.values():
             continue
         with contextlib.suppress(ValueError, TypeError, InvalidSignature):
             certificate.verify_directly_issued_by(authority)

@@ -24,7 +24,7 @@ NAME_CHARACTERS_MAX: Final = 64
 
 _DNS_LABEL: Final = r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?"
 _DNS_NAME: Final = re.compile(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})*", re.IGNORECASE)
-_CLIENT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9._@-]*", re.IGNORECASE)
+_CLIENT_NAME_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9._@-]*", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ def parse_node(text: str) -> NodeNames:
     for name in names:
         if not is_address(name) and not is_dns_name(name):
             raise ValueError(f"'{name}' is neither a DNS name nor an IP address")
-    _check_file_name(names[0])
+    _check_name_length(names[0])
     if equals:
         node_id = id_text.strip()
         if not re.fullmatch(r"[0-9]+", node_id):
@@ -73,9 +73,9 @@ def parse_node(text: str) -> NodeNames:
 def parse_client(text: str) -> str:
     """Parse the name of a client. Raises a ValueError that explains what is wrong."""
     name = text.strip()
-    if not _CLIENT_NAME.fullmatch(name):
+    if not _CLIENT_NAME_PATTERN.fullmatch(name):
         raise ValueError(f"'{name}' is not a name of letters, digits and the characters . _ @ -")
-    _check_file_name(name)
+    _check_name_length(name)
     return name
 
 
@@ -105,7 +105,7 @@ def is_address(name: str) -> bool:
     return True
 
 
-def _check_file_name(name: str) -> None:
+def _check_name_length(name: str) -> None:
     if name.lower() in (NODE_AUTHORITY, CLIENT_AUTHORITY):
         raise ValueError(f"the files of the authority are called {name}; choose another name")
     if len(name) > NAME_CHARACTERS_MAX:

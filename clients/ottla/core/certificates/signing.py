@@ -45,7 +45,7 @@ def new_authority(
     name: str, key: ec.EllipticCurvePrivateKey, now: datetime, valid: timedelta
 ) -> Authority:
     """Create a self-signed authority that may sign certificates, but no further authorities."""
-    subject = _subject(name)
+    subject = _x509_subject_name(name)
     extensions = (
         x509.Extension(x509.BasicConstraints.oid, True, x509.BasicConstraints(True, 0)),
         x509.Extension(x509.KeyUsage.oid, True, _key_usage(signs_certificates=True)),
@@ -77,7 +77,7 @@ def node_certificate(
             key, authority, ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
         ),
     )
-    return _issue(_subject(names[0]), key, extensions, authority, now, valid)
+    return _issue_certificate(_x509_subject_name(names[0]), key, extensions, authority, now, valid)
 
 
 def client_certificate(
@@ -89,7 +89,7 @@ def client_certificate(
 ) -> x509.Certificate:
     """Issue the certificate of a client, which only opens connections."""
     extensions = _leaf_extensions(key, authority, ExtendedKeyUsageOID.CLIENT_AUTH)
-    return _issue(_subject(name), key, extensions, authority, now, valid)
+    return _issue_certificate(_x509_subject_name(name), key, extensions, authority, now, valid)
 
 
 def renewed(
@@ -98,7 +98,9 @@ def renewed(
     """Reissue a certificate with a new serial number and a new expiry. Its key stays the same."""
     key = certificate.public_key()
     assert isinstance(key, ec.EllipticCurvePublicKey)
-    return _issue(certificate.subject, key, certificate.extensions, authority, now, valid)
+    return _issue_certificate(
+        certificate.subject, key, certificate.extensions, authority, now, valid
+    )
 
 
 def renewed_authority(authority: Authority, now: datetime, valid: timedelta) -> Authority:
@@ -144,7 +146,7 @@ def names_of(certificate: x509.Certificate) -> list[str]:
     return [str(alternative.value) for alternative in alternatives]
 
 
-def _issue(
+def _issue_certificate(
     subject: x509.Name,
     key: ec.EllipticCurvePublicKey,
     extensions: Iterable[x509.Extension[x509.ExtensionType]],
@@ -181,7 +183,7 @@ def _sign(
     return builder.sign(issuer_key, hashes.SHA256())
 
 
-def _subject(name: str) -> x509.Name:
+def _x509_subject_name(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 

@@ -36,7 +36,7 @@ from ottla.core.configs.config_spec import (
 )
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_configs_fault, topic_defaults
 
-_HOST_LIMIT: Final = re.compile(
+_HOST_CONNECTION_LIMIT_PATTERN: Final = re.compile(
     r"(?:\[(?P<bracketed>[\w.:%-]+)\]|(?P<host>[\w.-]+|[\w.%-]*:[\w.%-]*:[\w.:%-]*))"
     r"\s*:\s*(?P<limit>\d{1,10})",
     re.ASCII,
@@ -51,7 +51,11 @@ def limits_by_host(value: str) -> dict[str, int]:
     """
     limits = {}
     for entry in filter(None, map(str.strip, value.split(","))):
-        entry_match = _HOST_LIMIT.fullmatch(entry) if len(entry) <= _HOST_LIMIT_LENGTH_MAX else None
+        entry_match = (
+            _HOST_CONNECTION_LIMIT_PATTERN.fullmatch(entry)
+            if len(entry) <= _HOST_LIMIT_LENGTH_MAX
+            else None
+        )
         if entry_match is None or int(entry_match["limit"]) > INT_MAX:
             raise ValueError(f"'{shown(entry)}' is not a host with a number of connections")
         limits[entry_match["bracketed"] or entry_match["host"]] = int(entry_match["limit"])
@@ -87,7 +91,7 @@ ALTER_LOG_DIRS_RATE: Final = long_config(
     "moves.",
     minimum=0,
 )
-THROTTLES: Final = (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
+THROTTLE_RATE_CONFIGS: Final = (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 MAX_CONNECTIONS: Final = int_config(
     "max.connections", 10_000, "The most client connections of a node.", minimum=1
 )
@@ -136,7 +140,7 @@ DEAD_LETTER_TOPIC_PREFIX: Final = ConfigSpec(
     allowed="any text",
     find_fault=lambda value: None,
 )
-ASSIGNMENT_INTERVALS: Final[Mapping[str, ConfigSpec]] = {
+ASSIGNMENT_INTERVAL_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     kind: int_config(
         f"group.{kind}.assignment.interval.ms",
         1_000,
@@ -218,7 +222,7 @@ _BROKER_LEVEL_CONFIGS: Final = (
     TRANSACTION_PARTITION_VERIFICATION,
     DEAD_LETTER_AUTO_CREATE,
     DEAD_LETTER_TOPIC_PREFIX,
-    *ASSIGNMENT_INTERVALS.values(),
+    *ASSIGNMENT_INTERVAL_CONFIGS.values(),
     *_HEALING_FILE_CONFIGS,
 )
 

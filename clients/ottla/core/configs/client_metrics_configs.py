@@ -52,7 +52,7 @@ def match_entries(value: str) -> list[tuple[str, str]]:
     return entries
 
 
-def _match_fault(entries: list[str]) -> str | None:
+def _match_setting_fault(entries: list[str]) -> str | None:
     try:
         match_entries(",".join(entries))
     except ValueError as error:
@@ -60,7 +60,7 @@ def _match_fault(entries: list[str]) -> str | None:
     return None
 
 
-def _metrics_fault(prefixes: list[str]) -> str | None:
+def _metric_prefixes_fault(prefixes: list[str]) -> str | None:
     return f"{len(prefixes)} are too many" if len(prefixes) > PREFIXES_MAX else None
 
 
@@ -70,7 +70,7 @@ _ALL_CONFIGS: Final = (
         "",
         "Prefixes of the metrics that clients send, or * for all.",
         f"a list of up to {PREFIXES_MAX} prefixes, or *",
-        _metrics_fault,
+        _metric_prefixes_fault,
     ),
     int_config(
         INTERVAL_MS,
@@ -84,7 +84,7 @@ _ALL_CONFIGS: Final = (
         "",
         "Clients that send metrics: all of these expressions must match. Default: every client.",
         f"a list of selector=expression; the selectors are {', '.join(sorted(SELECTORS))}",
-        _match_fault,
+        _match_setting_fault,
     ),
 )
 

@@ -46,7 +46,7 @@ DEAD_LETTER_TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 DEAD_LETTER_COPY_RECORD_ENABLE: Final = "errors.deadletterqueue.copy.record.enable"
 
 _GROUP_TYPES: Final = ("consumer", "share", "streams")
-_BY_DURATION: Final = (
+_RESET_BY_DURATION_PATTERN: Final = (
     r"by_duration:(?ai:\+?P(?=.)(?:(\d{1,19})D)?"
     r"(?:T(?=.)(?:(\d{1,19})H)?(?:(\d{1,19})M)?(?:(\d{1,19})(?:[.,](\d{0,9}))?S)?)?)"
 )
@@ -58,7 +58,7 @@ def reset_duration_ms(value: str) -> int | None:
 
     The result is at most LONG_MAX.
     """
-    duration_match = re.fullmatch(_BY_DURATION, value)
+    duration_match = re.fullmatch(_RESET_BY_DURATION_PATTERN, value)
     if duration_match is None:
         return None
     *whole_units, fraction = duration_match.groups("0")

@@ -42,11 +42,11 @@ DELETION_PROTECTION: Final = "ottla.deletion.protection"
 LEADER_THROTTLED_REPLICAS: Final = "leader.replication.throttled.replicas"
 FOLLOWER_THROTTLED_REPLICAS: Final = "follower.replication.throttled.replicas"
 REMOTE_STORAGE_ENABLE: Final = "remote.storage.enable"
-_COPY_DISABLE: Final = "remote.log.copy.disable"
-_DELETE_ON_DISABLE: Final = "remote.log.delete.on.disable"
+_REMOTE_COPY_DISABLE_KEY: Final = "remote.log.copy.disable"
+_REMOTE_DELETE_ON_DISABLE_KEY: Final = "remote.log.delete.on.disable"
 
 
-class OnRestore(Enum):
+class RestoreDefaultPolicy(Enum):
     """What a restored topic uses if the old and the new cluster have different defaults.
 
     A topic's own value is always restored.
@@ -60,7 +60,7 @@ class OnRestore(Enum):
     """
 
 
-class OnMirror(Enum):
+class SettingMirrorPolicy(Enum):
     """How a mirrored topic gets the value of a setting.
 
     Users cannot change a value that follows the source.
@@ -96,8 +96,8 @@ class TopicSetting:
 
     Certain values may need a higher version (controller/metadata/rules.py).
     """
-    restore: OnRestore = OnRestore.USE_NEW_DEFAULT
-    mirror: OnMirror = OnMirror.FOLLOW_OWN
+    restore: RestoreDefaultPolicy = RestoreDefaultPolicy.USE_NEW_DEFAULT
+    mirror: SettingMirrorPolicy = SettingMirrorPolicy.FOLLOW_OWN
 
 
 def _cleanup_policy_fault(value: str) -> str | None:
@@ -121,14 +121,14 @@ def _throttled_replicas_fault(entries: list[str]) -> str | None:
 _THROTTLED_REPLICAS_FORMAT = "'*', or a list of partition:broker"
 
 SUBJECT_STRATEGIES: Final = ("TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy")
-_STRATEGY_PACKAGE: Final = "io.confluent.kafka.serializers.subject."
+_SUBJECT_STRATEGY_JAVA_PACKAGE: Final = "io.confluent.kafka.serializers.subject."
 
 
 def _schema_configs(part: str) -> tuple[ConfigSpec, ...]:
     """Return the settings with which a topic demands a schema for the `part` "key" or "value"."""
 
     def strategy_fault(value: str) -> str | None:
-        is_known = value.strip().removeprefix(_STRATEGY_PACKAGE) in SUBJECT_STRATEGIES
+        is_known = value.strip().removeprefix(_SUBJECT_STRATEGY_JAVA_PACKAGE) in SUBJECT_STRATEGIES
         return None if is_known else f"'{shown(value)}' is not known"
 
     return (
@@ -146,7 +146,7 @@ def _schema_configs(part: str) -> tuple[ConfigSpec, ...]:
         ConfigSpec(
             f"confluent.{part}.subject.name.strategy",
             ConfigType.STRING,
-            _STRATEGY_PACKAGE + SUBJECT_STRATEGIES[0],
+            _SUBJECT_STRATEGY_JAVA_PACKAGE + SUBJECT_STRATEGIES[0],
             f"The subject of a {part}'s schema: TOPIC-{part}, the name of the record type, or the "
             "topic and that name.",
             None,
@@ -172,8 +172,8 @@ _ALL_SETTINGS: Final = (
             _cleanup_policy_fault,
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_ALWAYS,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_ALWAYS,
     ),
     TopicSetting(
         ConfigSpec(
@@ -207,7 +207,7 @@ _ALL_SETTINGS: Final = (
             broker_setting="compression.type",
         ),
         level=Level.FIRST,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         int_config(
@@ -229,8 +229,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.cleaner.delete.retention.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         boolean_config(
@@ -259,7 +259,7 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.flush.interval.messages",
         ),
         level=Level.FIRST,
-        mirror=OnMirror.COPY_ONCE,
+        mirror=SettingMirrorPolicy.COPY_ONCE,
     ),
     TopicSetting(
         long_config(
@@ -270,7 +270,7 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.flush.interval.ms",
         ),
         level=Level.FIRST,
-        mirror=OnMirror.COPY_ONCE,
+        mirror=SettingMirrorPolicy.COPY_ONCE,
     ),
     TopicSetting(
         list_config(
@@ -281,7 +281,7 @@ _ALL_SETTINGS: Final = (
             _throttled_replicas_fault,
         ),
         level=Level.FIRST,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         int_config(
@@ -303,7 +303,7 @@ _ALL_SETTINGS: Final = (
             _throttled_replicas_fault,
         ),
         level=Level.FIRST,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         long_config(
@@ -315,7 +315,7 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.local.retention.bytes",
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         long_config(
@@ -326,7 +326,7 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.local.retention.ms",
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         long_config(
@@ -337,8 +337,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.cleaner.max.compaction.lag.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         default_only_config(
@@ -358,8 +358,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="message.max.bytes",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         long_config(
@@ -370,8 +370,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.message.timestamp.after.max.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         long_config(
@@ -382,8 +382,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.message.timestamp.before.max.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         choice_config(
@@ -394,8 +394,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.message.timestamp.type",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         ConfigSpec(
@@ -418,8 +418,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.cleaner.min.compaction.lag.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         int_config(
@@ -433,7 +433,7 @@ _ALL_SETTINGS: Final = (
         level=Level.FIRST,
         # A restored topic and a new mirrored topic keep the original's value if it is higher and
         # they have enough replicas for it.
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         boolean_config(
@@ -451,7 +451,7 @@ _ALL_SETTINGS: Final = (
             minimum=-1,
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         long_config(
@@ -461,24 +461,24 @@ _ALL_SETTINGS: Final = (
             minimum=-1,
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         boolean_config(
-            _COPY_DISABLE,
+            _REMOTE_COPY_DISABLE_KEY,
             "For a tiered topic: suspend local retention, so that new records stay on local disks.",
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         boolean_config(
-            _DELETE_ON_DISABLE,
+            _REMOTE_DELETE_ON_DISABLE_KEY,
             "Allow turning remote.storage.enable off, which deletes the records that only the "
             "archive has.",
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         boolean_config(
@@ -487,7 +487,7 @@ _ALL_SETTINGS: Final = (
             "archive.",
         ),
         level=Level.KAFKA_SETTINGS,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         long_config(
@@ -498,8 +498,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.retention.bytes",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_ALWAYS,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_ALWAYS,
     ),
     TopicSetting(
         long_config(
@@ -510,8 +510,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="log.retention.ms",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.FOLLOW_ALWAYS,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_ALWAYS,
     ),
     TopicSetting(
         int_config(
@@ -562,14 +562,14 @@ _ALL_SETTINGS: Final = (
             broker_setting="ottla.log.backup.enable",
         ),
         level=Level.ARCHIVE,
-        mirror=OnMirror.LOCAL,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
     TopicSetting(
         boolean_config(
             DELETION_PROTECTION, "Refuse to delete the topic, or its records by DeleteRecords."
         ),
         level=Level.DELETED_TOPICS,
-        mirror=OnMirror.COPY_ONCE,
+        mirror=SettingMirrorPolicy.COPY_ONCE,
     ),
     TopicSetting(
         boolean_config(
@@ -579,8 +579,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="unclean.leader.election.enable",
         ),
         level=Level.FIRST,
-        restore=OnRestore.KEEP_OLD_DEFAULT,
-        mirror=OnMirror.LOCAL,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.LOCAL,
     ),
 )
 
@@ -621,7 +621,7 @@ def topic_configs_fault(values: Mapping[str, str]) -> str | None:
             f"min.compaction.lag.ms ({shortest}) is above max.compaction.lag.ms ({longest}); "
             "lower the first or raise the second"
         )
-    return _tiered_fault(values) if is_tiered(values) else None
+    return _tiered_settings_fault(values) if is_tiered(values) else None
 
 
 def is_tiered(values: Mapping[str, str]) -> bool:
@@ -654,21 +654,25 @@ def is_followed(setting: str) -> bool:
     declared = TOPIC_SETTINGS.get(setting)
     if declared is None:
         return not setting.startswith(_UNMIRRORED_PREFIXES)
-    return declared.mirror not in (OnMirror.COPY_ONCE, OnMirror.LOCAL)
+    return declared.mirror not in (SettingMirrorPolicy.COPY_ONCE, SettingMirrorPolicy.LOCAL)
 
 
 def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
     """Return why a topic's settings cannot change from `before` to `after`, or None if they can."""
-    if is_tiered(before) and not is_tiered(after) and not _is_true(after, _DELETE_ON_DISABLE):
+    if (
+        is_tiered(before)
+        and not is_tiered(after)
+        and not _is_true(after, _REMOTE_DELETE_ON_DISABLE_KEY)
+    ):
         return (
             f"turning {REMOTE_STORAGE_ENABLE} off deletes the records that only the archive has, "
             "which in a restored topic may be all; "
-            f"confirm that with {_DELETE_ON_DISABLE}=true, or keep them with {_COPY_DISABLE}=true"
+            f"confirm that with {_REMOTE_DELETE_ON_DISABLE_KEY}=true, or keep them with {_REMOTE_COPY_DISABLE_KEY}=true"
         )
     return topic_configs_fault(after)
 
 
-def _tiered_fault(values: Mapping[str, str]) -> str | None:
+def _tiered_settings_fault(values: Mapping[str, str]) -> str | None:
     """Return the fault of a tiered topic's settings, or None.
 
     Only the topic's own values are compared. If a default makes the local retention longer than the
@@ -681,8 +685,8 @@ def _tiered_fault(values: Mapping[str, str]) -> str | None:
         # A local retention of -2 means the total retention. A retention of -1 means no limit.
         if local in (-2, total):
             continue
-        if _is_true(values, _COPY_DISABLE):
-            return f"local.{name} has no effect with {_COPY_DISABLE}=true; set it to -2"
+        if _is_true(values, _REMOTE_COPY_DISABLE_KEY):
+            return f"local.{name} has no effect with {_REMOTE_COPY_DISABLE_KEY}=true; set it to -2"
         if name in values and total != -1 and not 0 <= local <= total:
             return f"local.{name} ({local}) keeps more than {name} ({total}); lower it"
     return None

@@ -27,7 +27,7 @@ class Assignment(Protocol):
     def adding_replicas(self) -> tuple[int, ...]: ...
 
 
-class Replication(Assignment, Protocol):
+class AssignmentWithIsr(Assignment, Protocol):
     """An assignment and its ISR."""
 
     @property
@@ -47,7 +47,7 @@ class PartitionState:
     adding_replicas: tuple[int, ...] = ()
 
 
-def lagging_replicas(partition: Replication) -> list[int]:
+def lagging_replicas(partition: AssignmentWithIsr) -> list[int]:
     """Return the replicas that should be in sync and are not.
 
     If there are any, the partition is under-replicated.
@@ -58,7 +58,7 @@ def lagging_replicas(partition: Replication) -> list[int]:
     ]
 
 
-def required_in_sync(partition: Assignment, min_insync_replicas: int) -> int:
+def effective_min_isr(partition: Assignment, min_insync_replicas: int) -> int:
     """Return the size of the smallest ISR that accepts writes with acks=all."""
     return min(min_insync_replicas, len(partition.replicas) - len(partition.adding_replicas))
 

@@ -13,11 +13,11 @@ from typing import Final, Protocol
 
 EXACT_OFFSETS: Final = 1_000
 """The largest lag (inclusive) in which markers and aborted records do not count."""
-_TRACKED_OFFSETS: Final = 4 * EXACT_OFFSETS
+_REMEMBERED_OFFSETS_MIN: Final = 4 * EXACT_OFFSETS
 """The minimum number of recent offsets that `SkippedOffsets` remembers.
 
-The lag is therefore still exact if the high watermark is up to `_TRACKED_OFFSETS - EXACT_OFFSETS`
-below the log end.
+The lag is therefore still exact if the high watermark is up to `_REMEMBERED_OFFSETS_MIN -
+EXACT_OFFSETS` below the log end.
 """
 
 
@@ -84,8 +84,8 @@ class SkippedOffsets:
             return
         end = header.next_offset
         # Slide the window forward, and forget the oldest offsets.
-        if end - self._base > 2 * _TRACKED_OFFSETS:
-            shift = end - _TRACKED_OFFSETS - self._base
+        if end - self._base > 2 * _REMEMBERED_OFFSETS_MIN:
+            shift = end - _REMEMBERED_OFFSETS_MIN - self._base
             self._base += shift
             self._skipped >>= shift
             self._open_transactions = {
@@ -104,7 +104,7 @@ class SkippedOffsets:
 
     def truncate_to(self, offset: int) -> None:
         """Forget the offsets from `offset` on."""
-        kept_mask = self._mask_below(min(offset, self._base + 2 * _TRACKED_OFFSETS))
+        kept_mask = self._mask_below(min(offset, self._base + 2 * _REMEMBERED_OFFSETS_MIN))
         self._skipped &= kept_mask
         self._open_transactions = {
             producer_id: bits & kept_mask

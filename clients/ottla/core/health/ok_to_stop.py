@@ -13,11 +13,11 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ottla.core.health.definitions import PartitionState as PartitionState
-from ottla.core.health.definitions import required_in_sync
+from ottla.core.health.definitions import effective_min_isr
 from ottla.core.health.problems import named
 from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 
-CONTROLLERS_MIN: Final = 3
+FAULT_TOLERANT_VOTERS_MIN: Final = 3
 """The smallest quorum that keeps its majority while one voter is stopped."""
 VOTER_SILENT_MS_MAX: Final = 1_000
 """The longest time since a voter's last response for which it is up to date (inclusive)."""
@@ -113,7 +113,7 @@ def _partition_obstacle(
     in_sync = {
         replica for replica in other_replicas if replica in partition.isr and replica in live
     }
-    if len(in_sync) >= required_in_sync(partition, partition.min_insync_replicas):
+    if len(in_sync) >= effective_min_isr(partition, partition.min_insync_replicas):
         return None
     if node_id not in partition.isr:
         if node_id not in live:
@@ -182,7 +182,7 @@ def _quorum_obstacles(
     if lagging_ids:
         text = f"wait until controller {_join_with_or(lagging_ids)} has caught up"
         yield _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=lagging_ids))
-    elif controller_count >= CONTROLLERS_MIN:
+    elif controller_count >= FAULT_TOLERANT_VOTERS_MIN:
         effect += f", because only {len(voters)} of {controller_count} controllers are voters"
         text = "follow the steps that the other controllers report in /health/ready"
         yield _make_obstacle(effect, manual_step(Action.INVESTIGATE, text))

@@ -231,10 +231,12 @@ class ReportedProblem:
 
 def encode_problems(problems: Sequence[Problem]) -> str:
     """Return the first problems as JSON, as many as fit into a report."""
-    return encode_within_limit([problem.as_json() for problem in problems[:_REPORTED_PROBLEMS_MAX]])
+    return encode_report_within_limit(
+        [problem.as_json() for problem in problems[:_REPORTED_PROBLEMS_MAX]]
+    )
 
 
-def encode_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
+def encode_report_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
     """Return a report with the first entries, which are results of `Problem.as_json`.
 
     If the report is too long, the structured steps are dropped before any problem is. Little is

@@ -19,7 +19,7 @@ PARTITIONS_MAX: Final = 20
 The remaining ones appear in a later report.
 """
 RECOVERED_TOPIC_SUFFIX: Final = "-recovered"
-_TOPIC_LENGTH_MAX: Final = 249
+_TOPIC_NAME_LENGTH_MAX: Final = 249
 
 LIMIT_CONNECTIONS_STEP: Final = manual_step(
     Action.CHANGE_CLIENTS,
@@ -27,7 +27,7 @@ LIMIT_CONNECTIONS_STEP: Final = manual_step(
 )
 
 
-def brokers_text(broker_ids: Iterable[int]) -> str:
+def broker_list_text(broker_ids: Iterable[int]) -> str:
     ids = sorted(broker_ids)
     return f"broker{'' if len(ids) == 1 else 's'} {', '.join(map(str, ids))}"
 
@@ -37,12 +37,14 @@ def inspection_step(text: str, *words: str | int) -> Step:
     return replace(command_step(text, *words), action=Action.INVESTIGATE.value)
 
 
-def start_step(broker_ids: Collection[int]) -> Step:
-    return manual_step(Action.START_NODE, f"start {brokers_text(broker_ids)}", node_ids=broker_ids)
+def start_brokers_step(broker_ids: Collection[int]) -> Step:
+    return manual_step(
+        Action.START_NODE, f"start {broker_list_text(broker_ids)}", node_ids=broker_ids
+    )
 
 
 def restart_step(*broker_ids: int) -> Step:
-    text = f"restart {brokers_text(broker_ids)}"
+    text = f"restart {broker_list_text(broker_ids)}"
     return manual_step(Action.RESTART_NODE, text, node_ids=broker_ids)
 
 
@@ -88,7 +90,7 @@ def salvage_steps(path: str, topic: str, node_ids: Collection[int] = ()) -> list
     if topic.startswith("__"):
         text = f"check the groups and transactions, since {topic} cannot be replayed"
         return [manual_step(Action.INVESTIGATE, text), delete]
-    target = topic[: _TOPIC_LENGTH_MAX - len(RECOVERED_TOPIC_SUFFIX)] + RECOVERED_TOPIC_SUFFIX
+    target = topic[: _TOPIC_NAME_LENGTH_MAX - len(RECOVERED_TOPIC_SUFFIX)] + RECOVERED_TOPIC_SUFFIX
     create = ("topic", "create", "--partitions", "1", "--if-not-exists")
     if target.startswith("-"):
         target = f"_{target[1:]}"  # the command would read it as an option

@@ -22,7 +22,7 @@ PREFIX: Final = "ottla.silence."
 """The start of the name of each such DescribeConfigs entry."""
 
 
-class ClientPartition(NamedTuple):
+class ConsumerPartitionKey(NamedTuple):
     """A client, and a partition that it should read."""
 
     client_id: str
@@ -35,7 +35,7 @@ class ClientPartition(NamedTuple):
         return PREFIX + json.dumps(self)
 
     @classmethod
-    def named(cls, name: str) -> ClientPartition | None:
+    def named(cls, name: str) -> ConsumerPartitionKey | None:
         """Parse an `entry_name`. Returns None for any other name."""
         try:
             fields = json.loads(name.removeprefix(PREFIX)) if name.startswith(PREFIX) else None
@@ -60,7 +60,7 @@ class ConsumerIdleTimes:
     """How long ago the assignment of a member of the group last changed. None if unknown."""
 
     @property
-    def unfetched_ms(self) -> int:
+    def idle_since_assignment_ms(self) -> int:
         """The time without a fetch, counted from the member's last assignment at the earliest."""
         return (
             self.fetch_ms if self.assignment_ms is None else min(self.fetch_ms, self.assignment_ms)

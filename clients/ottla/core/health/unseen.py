@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 
-class Reason(Enum):
+class UncheckedReason(Enum):
     """Why a check failed. The values complete the sentence "… could not be checked, because"."""
 
     RIGHTS = "this user lacks a right"
@@ -20,4 +20,4 @@ class UncheckedPart:
 
     subject: str
     """What could not be checked, such as "the problems of node 2"."""
-    reason: Reason
+    reason: UncheckedReason

@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 
-def removal_refusal(node_id: int, voters: Collection[int], silent: Collection[int]) -> str | None:
+def voter_removal_refusal(
+    node_id: int, voters: Collection[int], silent: Collection[int]
+) -> str | None:
     """Return why the voter `node_id` must stay, or None if a majority of the others responds.
 
     `silent` contains the voters that do not respond to the leader.

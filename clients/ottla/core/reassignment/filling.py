@@ -34,7 +34,7 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
 
     def adds_rack(partition: PlannedPartition, source: int, target: int) -> bool:
         # Negative crowding means that fewer replicas share a rack after the move.
-        return layout.crowding(partition, source, target) < 0
+        return layout.rack_crowding_change(partition, source, target) < 0
 
     previous_counts = None
     while previous_counts != (counts := [layout.total.replicas[target] for target in targets]):
@@ -45,11 +45,11 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
                 layout, partitions, targets, _replica_count_key(layout, topic), adds_rack
             )
             if max(topic.replicas.values(), default=0) > 1:
-                _fill_topic(layout, partitions, targets)
-        _fill_totals(layout, targets)
+                _move_topic_to_targets(layout, partitions, targets)
+        _balance_cluster_totals(layout, targets)
 
 
-def even_topics(layout: Layout) -> None:
+def balance_within_topics(layout: Layout) -> None:
     """Make only the moves that spread a topic more evenly.
 
     Partitions that must not move (`is_pinned`) are included in the replica counts.
@@ -94,7 +94,7 @@ def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
     move_leaders(layout.partitions, layout.total)
 
 
-def _fill_topic(
+def _move_topic_to_targets(
     layout: Layout, partitions: Sequence[PlannedPartition], targets: Sequence[int]
 ) -> None:
     """Move replicas of one topic to `targets`.
@@ -119,7 +119,7 @@ def _fill_topic(
     )
 
 
-def _fill_totals(layout: Layout, targets: Sequence[int]) -> None:
+def _balance_cluster_totals(layout: Layout, targets: Sequence[int]) -> None:
     """Even out bytes and counts over all topics, with moves that make no topic less even."""
     total = layout.total
     mean = total.bytes.total() / len(layout.receivers)

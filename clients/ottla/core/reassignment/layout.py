@@ -146,7 +146,7 @@ class Layout:
             self.racks.get(b) == rack for b in partition.replicas if b not in (broker, without)
         )
 
-    def crowding(self, partition: PlannedPartition, source: int, target: int) -> int:
+    def rack_crowding_change(self, partition: PlannedPartition, source: int, target: int) -> int:
         """Return how a move changes the number of replicas that share a rack with the moved one.
 
         A negative result is an improvement.
@@ -161,7 +161,7 @@ class Layout:
             source in partition.replicas
             and target not in partition.replicas
             and self.fits(partition, target)
-            and self.crowding(partition, source, target) <= 0
+            and self.rack_crowding_change(partition, source, target) <= 0
         )
 
     def add(self, partition: PlannedPartition, broker: int) -> None:

@@ -24,7 +24,7 @@ from ottla.core.health.steps import Action, Step, manual_step, remedy_text
 from ottla.core.reassignment.balancing import SWAPS_MAX as SWAPS_MAX
 from ottla.core.reassignment.balancing import UNEVEN_BYTES as UNEVEN_BYTES
 from ottla.core.reassignment.balancing import balance_leaders, balance_replicas
-from ottla.core.reassignment.filling import even_topics, fill_leaders, fill_replicas
+from ottla.core.reassignment.filling import balance_within_topics, fill_leaders, fill_replicas
 from ottla.core.reassignment.layout import Broker as Broker
 from ottla.core.reassignment.layout import Layout, PlannedPartition
 from ottla.core.reassignment.layout import PartitionPlace as PartitionPlace
@@ -82,11 +82,11 @@ class Wishes:
     """Whether replicas are also swapped to even out the bytes of the brokers."""
     partial: bool = False
     """Whether a replica stays where it is if no broker can receive it. Otherwise the plan fails."""
-    may_keep_racks: bool = False
+    may_keep_rack_spread: bool = False
     """Whether a replica that must leave its broker may go to a rack that leaves the spread over
     racks as it is. This applies if the racks that would improve the spread lack the space.
     """
-    topics_only: bool = False
+    balances_within_topics: bool = False
     """Whether the plan only evens out the replica counts within each topic.
 
     Partitions with `is_pinned` are counted but not moved.
@@ -104,12 +104,12 @@ def plan(
     layout = Layout(partitions, brokers)
     for partition in layout.partitions:
         _place_replicas(layout, partition, wishes)
-    is_limited_plan = wishes.keep or wishes.topics_only or bool(wishes.fill)
+    is_limited_plan = wishes.keep or wishes.balances_within_topics or bool(wishes.fill)
     targets = sorted(wishes.fill.intersection(layout.receivers))
     if not is_limited_plan:
         balance_replicas(layout, level_bytes=wishes.level_bytes)
-    elif wishes.topics_only:
-        even_topics(layout)
+    elif wishes.balances_within_topics:
+        balance_within_topics(layout)
     elif targets and not wishes.keep:
         fill_replicas(layout, targets)
     _replace_leaders(layout)
@@ -180,7 +180,11 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
         # Only the racks with the fewest replicas are candidates, even if their disks are full. If
         # the replica went to a worse rack, a later plan would have to move it again.
         candidates = [broker for broker, count in rack_counts.items() if count == fewest_in_rack]
-        if wishes.may_keep_racks and leaving and len(partition.replicas) < len(place.replicas):
+        if (
+            wishes.may_keep_rack_spread
+            and leaving
+            and len(partition.replicas) < len(place.replicas)
+        ):
             previous_in_rack = min(layout.replicas_in_rack(partition, broker) for broker in leaving)
             candidates += [
                 broker
@@ -199,7 +203,7 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
         elif candidates and all(layout.brokers[broker].is_absent for broker in candidates):
             raise PlacementError(
                 f"the brokers that may receive {place.topic}-{place.index} "
-                f"({_id_list(candidates)}) are down",
+                f"({_broker_ids_text(candidates)}) are down",
                 manual_step(
                     Action.START_NODE, "start one of them, or add a broker", node_ids=candidates
                 ),
@@ -207,13 +211,13 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
         elif candidates:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {bytes_text(place.size_bytes)}, and the "
-                f"brokers that may receive it ({_id_list(candidates)}) lack the space",
+                f"brokers that may receive it ({_broker_ids_text(candidates)}) lack the space",
                 manual_step(Action.ENLARGE_DISK, "free some, or add a broker", node_ids=candidates),
             )
         else:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {factor} replicas, and only "
-                f"{len(layout.receivers)} brokers may have them ({_id_list(layout.receivers)})",
+                f"{len(layout.receivers)} brokers may have them ({_broker_ids_text(layout.receivers)})",
                 manual_step(
                     Action.ADD_BROKER,
                     "start more brokers, name more of them, or ask for fewer replicas",
@@ -257,5 +261,5 @@ def _ordered_replicas(partition: PlannedPartition) -> tuple[int, ...]:
     return tuple(sorted((*staying, *added), key=lambda broker: broker != partition.leader))
 
 
-def _id_list(brokers: Iterable[int]) -> str:
+def _broker_ids_text(brokers: Iterable[int]) -> str:
     return ", ".join(str(broker) for broker in sorted(brokers)) or "none"

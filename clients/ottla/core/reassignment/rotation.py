@@ -120,14 +120,14 @@ class SpreadOptimizer:
         while self._try_direct_move():
             pass
         for _ in range(ROTATIONS_MAX):
-            rotation = self._find_rotation()
+            rotation = self._find_improving_move_cycle()
             if rotation is None:
                 return
             for move in rotation:
                 self._apply(move)
         check(False, "rotations do not end", rotations=ROTATIONS_MAX)
 
-    def crowding(self, item: Item, source: int, target: int) -> int:
+    def rack_crowding_change(self, item: Item, source: int, target: int) -> int:
         """Return how much a move increases the squares of the item's copies per rack."""
         source_rack, target_rack = self._rack[source], self._rack[target]
         if source_rack == target_rack:
@@ -182,7 +182,10 @@ class SpreadOptimizer:
 
     def _move_cost(self, item: Item, source: int, target: int) -> int:
         moved = (target not in item.origin) - (source not in item.origin)
-        return self._crowding_weight * self.crowding(item, source, target) + moved * item.cost
+        return (
+            self._crowding_weight * self.rack_crowding_change(item, source, target)
+            + moved * item.cost
+        )
 
     def _cheapest_moves(self) -> dict[tuple[int, int], tuple[int, _Move | None]]:
         """Return the cheapest move from each broker to each other one.
@@ -207,7 +210,7 @@ class SpreadOptimizer:
                 edges[_VIRTUAL_NODE, broker] = (self._load_cost_increase(broker, -1), None)
         return edges
 
-    def _find_rotation(self) -> list[_Move] | None:
+    def _find_improving_move_cycle(self) -> list[_Move] | None:
         """Find moves that together improve the spread (Bellman-Ford), or return None."""
         edges = self._cheapest_moves()
         nodes = (*self._brokers, _VIRTUAL_NODE)

@@ -36,7 +36,7 @@ class ListEntries:
     entries: tuple[str, ...]
 
 
-def resume_step(setting: str, broker_id: int) -> Step:
+def resume_copying_step(setting: str, broker_id: int) -> Step:
     """Return the operator step that resumes copying after a throttle was set to 0.
 
     The step sets the throttle to the default of `ottla.healing.bytes.per.second`. It sets the value

@@ -109,7 +109,7 @@ class AclFilter:
     operation: Operation = Operation.ANY
     permission: AclPermission = AclPermission.ANY
 
-    def only_match(self) -> Acl | None:
+    def as_exact_acl(self) -> Acl | None:
         """Return the only entry that the filter can select, or None if it can select several."""
         if (
             self.resource is ResourceType.ANY

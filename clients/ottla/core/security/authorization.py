@@ -63,7 +63,7 @@ _ALLOWING_OPERATIONS: Final = {
     for operation in Operation
 }
 """For each requested operation, the operations with which an ALLOW entry applies to the request."""
-_ANY_NAME: Final = (PatternType.LITERAL, WILDCARD)
+_WILDCARD_PATTERN: Final = (PatternType.LITERAL, WILDCARD)
 _PROBE_RESOURCE_NAME: Final = "hardcode"
 """The arbitrary resource name that Kafka authorizes first, when it checks whether a client may
 access any resource of a type.
@@ -73,7 +73,7 @@ _Key = TypeVar("_Key")
 _Pattern: TypeAlias = tuple[PatternType, str]
 _AddressRange: TypeAlias = tuple[int, int, int] | str
 """A range of addresses as (IP version, prefix length, prefix bits), or any other host as text."""
-_Entries: TypeAlias = dict[_Pattern, list[Acl]]
+_AclEntryTable: TypeAlias = dict[_Pattern, list[Acl]]
 """The entries for one resource type, one principal, one range and one permission."""
 
 
@@ -130,7 +130,9 @@ class AccessRules:
     ) -> None:
         self.super_users: Final = frozenset(super_users)
         self.allow_if_no_acl: Final = allow_if_no_acl
-        self._entries: dict[tuple[AclPermission, ResourceType, str, _AddressRange], _Entries] = {}
+        self._entries: dict[
+            tuple[AclPermission, ResourceType, str, _AddressRange], _AclEntryTable
+        ] = {}
         self._patterns: Counter[tuple[ResourceType, _Pattern]] = Counter()
         """How many entries have each pattern."""
         self._name_lengths: dict[ResourceType, Counter[int]] = {
@@ -187,7 +189,7 @@ class AccessRules:
         """Return whether a client may do this to the resource."""
         return self.client(principal, host, groups).decide(operation, resource, name)
 
-    def named_groups(self) -> set[str]:
+    def referenced_user_groups(self) -> set[str]:
         """Return the groups that entries or super.users name."""
         principals = self.super_users.union(principal for _, _, principal, _ in self._entries)
         return {
@@ -219,16 +221,20 @@ class AccessRules:
         resource: ResourceType,
         principal: str,
         hosts: _AddressRange,
-    ) -> _Entries | None:
+    ) -> _AclEntryTable | None:
         return self._entries.get((permission, resource, principal, hosts))
 
-    def patterns_of(self, resource: ResourceType, name: str) -> list[_Pattern]:
+    def patterns_matching_name(self, resource: ResourceType, name: str) -> list[_Pattern]:
         """Return the patterns that can match a resource name, in this order: the literal name, its
         prefixes from the longest to the shortest, and ``*``.
         """
-        return [(PatternType.LITERAL, name), *self.prefixes_of(resource, name), _ANY_NAME]
+        return [
+            (PatternType.LITERAL, name),
+            *self.prefix_patterns_of(resource, name),
+            _WILDCARD_PATTERN,
+        ]
 
-    def prefixes_of(self, resource: ResourceType, name: str) -> Iterator[_Pattern]:
+    def prefix_patterns_of(self, resource: ResourceType, name: str) -> Iterator[_Pattern]:
         """Yield the prefixes of `name` with a length that some entry has, the longest first."""
         for length in sorted(self._name_lengths[resource], reverse=True):
             if length <= len(name):
@@ -259,13 +265,13 @@ class ClientRules:
             (candidate for candidate in client_principals if candidate in rules.super_users), None
         )
         self._hosts = rules.ranges_containing(host)
-        self._entries_cache: dict[tuple[AclPermission, ResourceType], list[_Entries]] = {}
+        self._entries_cache: dict[tuple[AclPermission, ResourceType], list[_AclEntryTable]] = {}
 
     def decide(self, operation: Operation, resource: ResourceType, name: str) -> Decision:
         """Return whether the client may do this to the resource."""
         if self._super_user is not None:
             return Decision(True, Rule.SUPER_USER, group=self._principals[self._super_user])
-        patterns = self._rules.patterns_of(resource, name)
+        patterns = self._rules.patterns_matching_name(resource, name)
         acl = self._find_entry(
             AclPermission.DENY, _DENYING_OPERATIONS[operation], resource, patterns
         )
@@ -294,17 +300,19 @@ class ClientRules:
         def is_denied(patterns: Iterable[_Pattern]) -> bool:
             return self._find_entry(AclPermission.DENY, operations, resource, patterns) is not None
 
-        if is_denied((_ANY_NAME,)):
+        if is_denied((_WILDCARD_PATTERN,)):
             return False
         for entries in self._entries(AclPermission.ALLOW, resource):
             for pattern, acls in entries.items():
                 if not any(acl.operation in operations for acl in acls):
                     continue
-                if pattern == _ANY_NAME:
+                if pattern == _WILDCARD_PATTERN:
                     return True
                 kind, name = pattern
                 literal_pattern = (pattern,) if kind is PatternType.LITERAL else ()
-                if not is_denied((*literal_pattern, *self._rules.prefixes_of(resource, name))):
+                if not is_denied(
+                    (*literal_pattern, *self._rules.prefix_patterns_of(resource, name))
+                ):
                     return True
         return False
 
@@ -329,7 +337,7 @@ class ClientRules:
                         return acl
         return None
 
-    def _entries(self, permission: AclPermission, resource: ResourceType) -> list[_Entries]:
+    def _entries(self, permission: AclPermission, resource: ResourceType) -> list[_AclEntryTable]:
         """Return the entries for each of this client's principals and address ranges."""
         client_entries = self._entries_cache.get((permission, resource))
         if client_entries is None:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from subprocess import PIPE, Popen
 from typing import IO
 
-from ottla.core.system.installed_files import active_files
+from ottla.core.system.installed_files import active_files_snapshot
 
 
 def python_command(code: str, *arguments: str) -> list[str]:
@@ -27,14 +27,14 @@ def python_command(code: str, *arguments: str) -> list[str]:
         "import json, sys; sys.path[:] = json.loads(sys.argv.pop(1)); "
     )
     python = sys.executable
-    if files := active_files():
-        python, start = files.interpreter(), start + files.code_for_child()
+    if files := active_files_snapshot():
+        python, start = files.interpreter(), start + files.child_bootstrap_code()
     return [python, "-I", "-c", start + code, json.dumps(sys.path), *arguments]
 
 
 def inherited_descriptors() -> tuple[int, ...]:
     """Return the `pass_fds` for a child that runs a `python_command`."""
-    files = active_files()
+    files = active_files_snapshot()
     return () if files is None else files.descriptors
 
 

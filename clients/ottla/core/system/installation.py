@@ -32,7 +32,7 @@ def server_folder() -> str | None:
     """Return the folder that contains the package `ottla_server`, or None if it is not
     installed.
     """
-    for folder in _module_path():
+    for folder in _module_search_path():
         if os.path.isfile(os.path.join(folder, "ottla_server", "__main__.py")):
             return folder
     return None
@@ -45,7 +45,7 @@ def library_folders() -> list[str]:
     folders are included only if packages are installed in them. This excludes the source folders of
     the user's project, where a file could shadow a library of the same name.
     """
-    installed = {folder: _distributions_in(folder) for folder in _module_path()}
+    installed = {folder: _distributions_in(folder) for folder in _module_search_path()}
     folders = [_CLIENT_FOLDER, server_folder() or _CLIENT_FOLDER]
     # An editable installation has its libraries apart from its code.
     folders += [folder for folder, names in installed.items() if "ottla_server" in names]
@@ -60,22 +60,22 @@ def install_command(extra: str) -> str:
     client = _client_distribution()
     libraries = [] if extra == "server" else list(_extra_requirements(client, extra))
     return _shell_line(
-        [*_installer_command(client), *(libraries or _source_arguments(client, extra))]
+        [*_installer_command(client), *(libraries or _extra_install_arguments(client, extra))]
     )
 
 
-def install_elsewhere_command(extra: str) -> str:
+def active_env_install_command(extra: str) -> str:
     """Return the shell command that installs this Ottla with an extra into the active
     environment.
     """
-    return _shell_line(["pip", "install", *_source_arguments(_client_distribution(), extra)])
+    return _shell_line(["pip", "install", *_extra_install_arguments(_client_distribution(), extra)])
 
 
 def server_sources() -> list[str]:
     """Return the arguments with which an installer gets this client, and then the server that fits
     it.
     """
-    return _source_arguments(_client_distribution(), "server")
+    return _extra_install_arguments(_client_distribution(), "server")
 
 
 def installed_commit(folder: str | None = None) -> str | None:
@@ -90,14 +90,14 @@ def installed_commit(folder: str | None = None) -> str | None:
         return None
 
 
-def is_tool() -> bool:
+def is_uv_or_pipx_tool() -> bool:
     """Return whether uv or pipx has installed this Ottla into an environment of its own."""
     return any(
         Path(sys.prefix, name).exists() for name in ("uv-receipt.toml", "pipx_metadata.json")
     )
 
 
-def _module_path() -> list[str]:
+def _module_search_path() -> list[str]:
     return list(dict.fromkeys([_CLIENT_FOLDER, *map(os.path.abspath, sys.path)]))
 
 
@@ -113,7 +113,7 @@ def _client_distribution() -> Distribution | None:
     """Return the client's distribution, or None if the code is on the path without installation."""
     from importlib.metadata import distributions
 
-    return next(iter(distributions(name="ottla", path=_module_path())), None)
+    return next(iter(distributions(name="ottla", path=_module_search_path())), None)
 
 
 def _installer_command(client: Distribution | None) -> list[str]:
@@ -146,7 +146,7 @@ def _extra_requirements(client: Distribution | None, extra: str) -> Iterator[str
             yield requirement.strip()
 
 
-def _source_arguments(client: Distribution | None, extra: str) -> list[str]:
+def _extra_install_arguments(client: Distribution | None, extra: str) -> list[str]:
     """Return the installer's arguments for an extra, from the source of this installation.
 
     The server requires the client. The arguments give the source of both, because the installer

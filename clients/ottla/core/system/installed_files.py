@@ -30,7 +30,9 @@ from typing import IO, Final, NamedTuple
 
 _BUFFER_BYTES: Final = 256 * 1024
 _SKIPPED_SUFFIXES: Final = ("__pycache__", ".md", ".pyi", ".schema")
-_SUFFIXES: Final = sorted(all_suffixes(), key=lambda suffix: (suffix == ".pyc", suffix == ".py"))
+_MODULE_SUFFIXES: Final = sorted(
+    all_suffixes(), key=lambda suffix: (suffix == ".pyc", suffix == ".py")
+)
 """The suffixes of modules in Python's order of preference: extensions, source, bytecode."""
 
 Stamp = list[int]
@@ -44,7 +46,7 @@ class FilesReplaced(ModuleNotFoundError):
         super().__init__(_replaced_message(name), name=name)
 
 
-class _Index(NamedTuple):
+class _SnapshotIndex(NamedTuple):
     packages: dict[str, str]
     """The folder of each copied package, by its name."""
     files: dict[str, tuple[int, int, Stamp]]
@@ -64,7 +66,7 @@ class InstalledFiles:
     def __init__(self, copy: int | bytes, index_position: int, index_size: int) -> None:
         self._copy = copy
         self._index_range = index_position, index_size
-        self._index = _Index(*json.loads(self._read(index_position, index_size)))
+        self._index = _SnapshotIndex(*json.loads(self._read(index_position, index_size)))
         self._replaced_library: str | None = None
 
     @property
@@ -100,7 +102,7 @@ class InstalledFiles:
     def _is_stamp_unchanged(self, path: str) -> bool:
         return _file_stamp(path) == self._index.files[path][2]
 
-    def first_replaced(self, *, is_thorough: bool) -> str | None:
+    def first_replaced_file(self, *, is_thorough: bool) -> str | None:
         """Return the name of a file or library that was replaced or removed, or None.
 
         Without `is_thorough`, this first checks only the top `__init__.py` of each package, which
@@ -127,7 +129,7 @@ class InstalledFiles:
         is_same = os.path.realpath(sys.executable) == self._index.interpreter
         return sys.executable if is_same else self._index.interpreter
 
-    def code_for_child(self) -> str:
+    def child_bootstrap_code(self) -> str:
         """Return the statements that make a child process use the same files as this process.
 
         If the child cannot inherit the copy, it uses the installed files. This method then raises
@@ -135,7 +137,7 @@ class InstalledFiles:
         """
         source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "installed_files.py")
         if isinstance(self._copy, bytes) or source not in self._index.files:
-            if replaced := self.first_replaced(is_thorough=True):
+            if replaced := self.first_replaced_file(is_thorough=True):
                 raise OSError(_replaced_message(replaced))
             return ""
         position, size, _ = self._index.files[source]
@@ -158,16 +160,18 @@ class InstalledFiles:
         """Find a module as it was at the start. Raises FilesReplaced if that version is gone."""
         package, *inner = name.split(".")
         if package not in self._index.packages:
-            self._check_library(name, path)
+            self._check_library_unchanged(name, path)
             return None
         base = os.path.join(self._index.packages[package], *inner)
         was_installed = False
         for stem in (os.path.join(base, "__init__"), base):
-            for file in (stem + suffix for suffix in _SUFFIXES):
+            for file in (stem + suffix for suffix in _MODULE_SUFFIXES):
                 if file not in self._index.files:
                     continue
                 if file.endswith(".py"):
-                    return spec_from_file_location(name, file, loader=_Loader(name, file, self))
+                    return spec_from_file_location(
+                        name, file, loader=_SnapshotLoader(name, file, self)
+                    )
                 if self.is_unchanged(file):  # Python loads compiled modules only from their files
                     return spec_from_file_location(name, file)
                 was_installed = True
@@ -175,7 +179,7 @@ class InstalledFiles:
             raise FilesReplaced(name)
         return None
 
-    def _check_library(self, name: str, path: Sequence[str] | None) -> None:
+    def _check_library_unchanged(self, name: str, path: Sequence[str] | None) -> None:
         """Raise FilesReplaced if the module's library was removed, or has another version."""
         package = name.partition(".")[0]
         for folder, entries in self._index.libraries.items():
@@ -206,7 +210,7 @@ class InstalledFiles:
         return data
 
 
-class _Loader(SourceFileLoader):
+class _SnapshotLoader(SourceFileLoader):
     """Loads a module from its file if that is unchanged, and otherwise from the copy."""
 
     def __init__(self, name: str, path: str, files: InstalledFiles) -> None:
@@ -226,7 +230,7 @@ class _Loader(SourceFileLoader):
 _active_installed_files: InstalledFiles | None = None
 
 
-def active_files() -> InstalledFiles | None:
+def active_files_snapshot() -> InstalledFiles | None:
     """Return this process's snapshot of the installed files, or None outside a node."""
     return _active_installed_files
 
@@ -254,7 +258,7 @@ def keep_installed_files(packages: Iterable[str]) -> None:
     ]
     for new_file in new_files:
         with suppress(OSError), new_file() as file:
-            index_range = _write_copy(file, folders)
+            index_range = _write_snapshot(file, folders)
             file.flush()
             copy = file.getvalue() if isinstance(file, io.BytesIO) else os.dup(file.fileno())
             InstalledFiles(copy, *index_range).activate()
@@ -280,9 +284,9 @@ def list_package_folder(folder: os.PathLike[str]) -> list[str]:
     return names or os.listdir(folder)
 
 
-def _write_copy(copy: IO[bytes], packages: dict[str, str]) -> tuple[int, int]:
+def _write_snapshot(copy: IO[bytes], packages: dict[str, str]) -> tuple[int, int]:
     """Write the files and their index. Returns the position and the size of the index."""
-    index, position = _Index(packages, {}, {}, os.path.realpath(sys.executable)), 0
+    index, position = _SnapshotIndex(packages, {}, {}, os.path.realpath(sys.executable)), 0
     for path in _files_in(packages.values()):
         try:
             stamp, content = _read_with_stamp(path)

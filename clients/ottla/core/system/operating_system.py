@@ -58,7 +58,16 @@ _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
 DIRECT_BYTES: Final = 4_096
 """The alignment and the unit of size for direct I/O."""
-_DESCRIPTOR_LIMITS: Final = (1 << 20, 245_760, 122_880, 61_440, 49_152, 24_576, 10_240, 4_096)
+_DESCRIPTOR_LIMITS_TO_TRY: Final = (
+    1 << 20,
+    245_760,
+    122_880,
+    61_440,
+    49_152,
+    24_576,
+    10_240,
+    4_096,
+)
 """The descriptor limits to try. They include the usual kern.maxfilesperproc values of macOS."""
 
 
@@ -71,7 +80,7 @@ def require_posix(subject: str = "a local cluster") -> None:
         )
 
 
-_ELAPSED_CLOCK: Final[int | None] = getattr(
+_SUSPEND_AWARE_CLOCK_ID: Final[int | None] = getattr(
     time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None)
 )
 
@@ -82,7 +91,7 @@ def elapsed_ms() -> int:
     `time.monotonic` excludes a suspension. The CLOCK_MONOTONIC of macOS includes it, unlike that of
     Linux.
     """
-    nanoseconds: int = _time.clock_gettime_ns(_ELAPSED_CLOCK)
+    nanoseconds: int = _time.clock_gettime_ns(_SUSPEND_AWARE_CLOCK_ID)
     return nanoseconds // 1_000_000
 
 
@@ -142,7 +151,7 @@ def has_peer_closed(connection: socket.socket) -> bool:
 
 
 class TcpState(NamedTuple):
-    arrivals: int = 0
+    arrival_counter: int = 0
     """A counter that grows when new bytes reach the socket, even if they arrive out of order after
     a lost packet.
     """
@@ -151,7 +160,7 @@ class TcpState(NamedTuple):
     """The smoothed mean of the round trip, plus twice its deviation."""
 
 
-_TCP_INFO: Final = struct.Struct("=68xII52xQ12xI72xI")
+_TCP_INFO_STRUCT: Final = struct.Struct("=68xII52xQ12xI72xI")
 """The fields rtt, rttvar, bytes_received, min_rtt and rcv_ooopack of Linux's struct tcp_info."""
 
 
@@ -161,11 +170,11 @@ def read_tcp_state(connection: socket.socket) -> TcpState:
     if option is None:
         return TcpState()
     try:
-        info = connection.getsockopt(socket.IPPROTO_TCP, option, _TCP_INFO.size)
+        info = connection.getsockopt(socket.IPPROTO_TCP, option, _TCP_INFO_STRUCT.size)
     except (OSError, ValueError):
         return TcpState()
-    info = info.ljust(_TCP_INFO.size, b"\0")  # an older kernel has fewer fields
-    mean_us, deviation_us, received, shortest_us, out_of_order = _TCP_INFO.unpack(info)
+    info = info.ljust(_TCP_INFO_STRUCT.size, b"\0")  # an older kernel has fewer fields
+    mean_us, deviation_us, received, shortest_us, out_of_order = _TCP_INFO_STRUCT.unpack(info)
     if not mean_us:  # the other times are placeholders until the first measurement
         return TcpState(received + out_of_order)
     return TcpState(
@@ -318,15 +327,15 @@ _FS_IOC_SETFLAGS: Final = 0x40086602
 _FS_NOCOW_FL: Final = 0x00800000
 _BTRFS_IOC_START_SYNC: Final = 0x80089418
 _BTRFS_IOC_FS_INFO: Final = 0x8400941F
-_FILE_FLAGS: Final = struct.Struct("=I4x")
+_FILE_FLAGS_STRUCT: Final = struct.Struct("=I4x")
 
 
 def forbid_copy_on_write(descriptor: int) -> None:
     """Do what `chattr +C` does on Linux. Raises OSError if the file system cannot."""
     if PLATFORM == "linux":  # elsewhere, the same number may be another request
-        packed_flags = _fcntl.ioctl(descriptor, _FS_IOC_GETFLAGS, bytes(_FILE_FLAGS.size))
-        (flags,) = _FILE_FLAGS.unpack(packed_flags)
-        _fcntl.ioctl(descriptor, _FS_IOC_SETFLAGS, _FILE_FLAGS.pack(flags | _FS_NOCOW_FL))
+        packed_flags = _fcntl.ioctl(descriptor, _FS_IOC_GETFLAGS, bytes(_FILE_FLAGS_STRUCT.size))
+        (flags,) = _FILE_FLAGS_STRUCT.unpack(packed_flags)
+        _fcntl.ioctl(descriptor, _FS_IOC_SETFLAGS, _FILE_FLAGS_STRUCT.pack(flags | _FS_NOCOW_FL))
 
 
 def start_btrfs_commit(descriptor: int) -> None:
@@ -335,7 +344,7 @@ def start_btrfs_commit(descriptor: int) -> None:
         _fcntl.ioctl(descriptor, _BTRFS_IOC_START_SYNC, bytes(8))
 
 
-def delayed_btrfs_bytes(descriptor: int) -> int:
+def unflushed_btrfs_bytes(descriptor: int) -> int:
     """Return how many written bytes the file's btrfs has not stored on the disk yet.
 
     Raises OSError on another file system of Linux.
@@ -383,7 +392,7 @@ def write_back(descriptor: int, position: int, size: int) -> OSError | None:
 
     Only Linux has the call. The kernel of macOS writes early by itself.
     """
-    if (sync_file_range := _sync_file_range()) is None:
+    if (sync_file_range := _load_sync_file_range()) is None:
         return None
     if sync_file_range(descriptor, position, size, _SYNC_FILE_RANGE_WRITE):
         return None  # Starting the write clears no error, and a sandbox may forbid the call.
@@ -397,7 +406,7 @@ def write_back(descriptor: int, position: int, size: int) -> OSError | None:
 
 
 @functools.cache
-def _sync_file_range() -> Any:
+def _load_sync_file_range() -> Any:
     ctypes = _optional_module("ctypes")
     function = (
         getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None) if ctypes else None
@@ -502,7 +511,7 @@ def enable_buffer_autotuning(connected: socket.socket) -> bool:
 
 
 @contextlib.contextmanager
-def secret_file(data: bytes) -> Iterator[str]:
+def private_temporary_file(data: bytes) -> Iterator[str]:
     """Yield the path of a temporary file that only this user can read. On Linux it is in memory."""
     if hasattr(os, "memfd_create") and _has_procfs():
         with open(_os.memfd_create("secret"), "wb") as file:
@@ -602,8 +611,8 @@ def raise_descriptor_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return
-    highest_limit = _DESCRIPTOR_LIMITS[0] if hard == resource.RLIM_INFINITY else hard
-    for limit in (highest_limit, *_DESCRIPTOR_LIMITS):
+    highest_limit = _DESCRIPTOR_LIMITS_TO_TRY[0] if hard == resource.RLIM_INFINITY else hard
+    for limit in (highest_limit, *_DESCRIPTOR_LIMITS_TO_TRY):
         if soft < limit <= highest_limit:
             with contextlib.suppress(OSError, ValueError):
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))

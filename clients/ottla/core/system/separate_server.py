@@ -35,7 +35,7 @@ from ottla.core.system import installation
 
 SERVER_PATH_VARIABLE: Final = "OTTLA_SERVER_PATH"
 _COMMAND: Final = "ottla-server"
-_PROBE_CODE: Final = (
+_VERSION_PROBE_SCRIPT: Final = (
     "import ottla, sys; from ottla_server import main; "
     r"print('', ottla.__version__, ottla.__path__[0], sys.executable, sep='\0', end='\0')"
 )
@@ -61,7 +61,7 @@ def server_python() -> str | None:
         return _python_at(value)
     if (folder := installation.server_folder()) is None:
         return _search_server_python()
-    _check_own_version(folder)
+    _check_local_server_version(folder)
     return None
 
 
@@ -76,7 +76,7 @@ def python_with_libraries() -> str | None:
     return None
 
 
-def _check_own_version(folder: str) -> None:
+def _check_local_server_version(folder: str) -> None:
     """Raise ServerMissing if this environment's server has another version than the client.
 
     pip only warns if it upgrades the client alone. An editable server has no record of its version.
@@ -145,8 +145,8 @@ def _command_folders() -> Iterator[Path]:
 def _tool_environments() -> Iterator[Path]:
     home = Path(os.path.expanduser("~"))
     tool_folders = (
-        os.environ.get("UV_TOOL_DIR") or _data_folder() / "uv/tools",
-        Path(os.environ.get("PIPX_HOME") or _data_folder() / "pipx", "venvs"),
+        os.environ.get("UV_TOOL_DIR") or _xdg_data_home() / "uv/tools",
+        Path(os.environ.get("PIPX_HOME") or _xdg_data_home() / "pipx", "venvs"),
         home / ".local/pipx/venvs",  # pipx before 1.3
         home / "Library/Application Support/pipx/venvs",
     )
@@ -156,14 +156,14 @@ def _tool_environments() -> Iterator[Path]:
     yield _suggested_environment()
 
 
-def _data_folder() -> Path:
+def _xdg_data_home() -> Path:
     return Path(os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share"))
 
 
 def _suggested_environment() -> Path:
     commit = installation.installed_commit()
     suffix = f"-{commit[:_COMMIT_CHARACTERS]}" if commit else ""
-    return _data_folder() / f"ottla/server-{__version__}{suffix}"
+    return _xdg_data_home() / f"ottla/server-{__version__}{suffix}"
 
 
 def _probe_server(folder: Path, *, commit: str | None) -> str:
@@ -173,7 +173,7 @@ def _probe_server(folder: Path, *, commit: str | None) -> str:
     """
     try:
         result = subprocess.run(
-            [folder / "python3", "-I", "-c", _PROBE_CODE],
+            [folder / "python3", "-I", "-c", _VERSION_PROBE_SCRIPT],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=_PROBE_SECONDS_MAX,
@@ -205,7 +205,7 @@ def _install_command(*, has_other_ottla: bool) -> str:
 
     It changes no library of the project, and no tool that another project may need.
     """
-    if installation.is_tool():
+    if installation.is_uv_or_pipx_tool():
         return installation.install_command("server")
     sources = installation.server_sources()
     has_uv = shutil.which("uv") is not None

@@ -8,7 +8,7 @@ import sys
 import unicodedata
 from typing import Final
 
-_INVISIBLE: Final = re.compile(
+_INVISIBLE_CHARACTER_PATTERN: Final = re.compile(
     r"[\u00a0\u00ad\u2000-\u200b\u200e\u200f\u2028-\u202f\u205f\u2060\u3000\ufeff]"
 )
 """Invisible characters, except the joiners U+200C and U+200D, which Persian and emoji need."""
@@ -16,7 +16,7 @@ _INVISIBLE: Final = re.compile(
 
 def invisible_warning(subject: str, text: str) -> str | None:
     """Return a warning if `text` has an invisible character, or None. It does not quote `text`."""
-    if (match := _INVISIBLE.search(text)) is None:
+    if (match := _INVISIBLE_CHARACTER_PATTERN.search(text)) is None:
         return None
     return (
         f"{subject} contains the invisible character U+{ord(match[0]):04X} "

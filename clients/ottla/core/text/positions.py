@@ -30,7 +30,7 @@ TIME_FORMS: Final = (
     "2026-01-31 12:00 (UTC), 2026-01-31T12:00:00+01:00, yesterday 14:00, -2h, or milliseconds "
     "since 1970"
 )
-_TEXT_CHARACTERS_MAX: Final = 100
+_TIME_TEXT_CHARACTERS_MAX: Final = 100
 """The most characters of a time (inclusive). Errors quote no more than this."""
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
@@ -51,7 +51,9 @@ _ZONE_OFFSET: Final = re.compile(
     r"(?P<hours>[01]?[0-9]|2[0-3])(?::?(?P<minutes>[0-5][0-9]))?",
     re.IGNORECASE,
 )
-_CURSOR: Final = re.compile(r"[0-9]{1,9}:[0-9]{1,18}(, ?[0-9]{1,9}:[0-9]{1,18})*")
+_PARTITION_OFFSETS_PATTERN: Final = re.compile(
+    r"[0-9]{1,9}:[0-9]{1,18}(, ?[0-9]{1,9}:[0-9]{1,18})*"
+)
 _RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 
 
@@ -99,7 +101,7 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
     `zone` applies if the text names no zone. The default is UTC.
     """
     text = _normalize_text(text)
-    if len(text) <= _TEXT_CHARACTERS_MAX:
+    if len(text) <= _TIME_TEXT_CHARACTERS_MAX:
         if match := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
             return Moment(int(match[1]))
         if match := re.fullmatch(r"@?(?:([0-9]{13})|([0-9]{10}(?:\.[0-9]{1,9})?))", text):
@@ -120,7 +122,7 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
         if parse_duration_ms(text) is not None:
             raise ConfigError(f"'{text}' is a duration; write -{text} for that long ago")
     raise UnknownFormError(
-        f"'{text[:_TEXT_CHARACTERS_MAX]}' is not a date and time; write {TIME_FORMS}"
+        f"'{text[:_TIME_TEXT_CHARACTERS_MAX]}' is not a date and time; write {TIME_FORMS}"
     )
 
 
@@ -147,14 +149,14 @@ def parse_position(
             if prefix in ("-", "+"):
                 return Position("shift", shift=-number if prefix == "-" else number)
             return Position("offset", offset=number)
-    if _CURSOR.fullmatch(text):
-        return Position("cursor", cursor=_parse_cursor(text, partitions))
+    if _PARTITION_OFFSETS_PATTERN.fullmatch(text):
+        return Position("cursor", cursor=_parse_partition_offsets(text, partitions))
     try:
         time = text.replace(",", "") if match else text
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
     except UnknownFormError:
         raise UnknownFormError(
-            f"'{text[:_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an "
+            f"'{text[:_TIME_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an "
             "offset, a "
             f"shift such as -100, a cursor such as 0:17,1:4, or a time such as {TIME_FORMS}"
         ) from None
@@ -183,7 +185,7 @@ def parse_partitions(text: str, topic: str, count: int, chosen_max: int | None =
         match = _RANGE.fullmatch(part.strip())
         if match is None or int(match[1]) > int(match[2] or match[1]):
             raise ConfigError(
-                f"'{part[:_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as 0,2,10-19"
+                f"'{part[:_TIME_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as 0,2,10-19"
             )
         first, last = int(match[1]), int(match[2] or match[1])
         if last >= count:
@@ -217,12 +219,12 @@ def _normalize_text(text: str) -> str:
     return " ".join(text.replace("\N{MINUS SIGN}", "-").split())
 
 
-def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
+def _parse_partition_offsets(text: str, partitions: int | None) -> dict[int, int]:
     pairs = [(int(index), int(offset)) for index, offset in re.findall(r"(\d+):(\d+)", text)]
     cursor = dict(pairs)
     if len(cursor) < len(set(pairs)):
         raise ConfigError(
-            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' has two offsets for one partition"
+            f"the cursor '{text[:_TIME_TEXT_CHARACTERS_MAX]}' has two offsets for one partition"
         )
     is_of_other_topic = partitions is not None and min(cursor) >= partitions
     looks_like_time = re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text)
@@ -232,7 +234,7 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
         )
     if is_of_other_topic:
         raise UnknownPartitionError(
-            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has "
+            f"the cursor '{text[:_TIME_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has "
             f"no partition {min(cursor)}"
         )
     return cursor

@@ -7,8 +7,8 @@ from typing import Final
 
 from ottla.core.errors import ConfigError
 
-_LINE: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
-_NAME: Final = re.compile(r"[A-Za-z][\w.\-]*")
+_PROPERTY_LINE_PATTERN: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
+_PROPERTY_NAME_PATTERN: Final = re.compile(r"[A-Za-z][\w.\-]*")
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 _JAAS_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
 _JAAS_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_JAAS_OPTION})*)\s*;?")
@@ -24,11 +24,11 @@ def parse_properties(text: str) -> dict[str, str]:
         joined_line = line
         while (len(joined_line) - len(joined_line.rstrip("\\"))) % 2:
             joined_line = joined_line[:-1] + next(lines, "")
-        match = _LINE.fullmatch(joined_line)
+        match = _PROPERTY_LINE_PATTERN.fullmatch(joined_line)
         if match is None:
             continue
         name = _unescape(match[1])
-        if _NAME.fullmatch(name):
+        if _PROPERTY_NAME_PATTERN.fullmatch(name):
             properties[name] = _unescape(match[2]).strip()
     return properties
 

@@ -12,7 +12,7 @@ from typing import Final
 HIDDEN: Final = "[hidden]"
 
 # Clients choose parts of these texts, so no pattern may take quadratic time.
-_SECRETS: Final = re.compile(
+_SECRET_PATTERN: Final = re.compile(
     r"""
       (?P<scheme>://) [^\s/@:]*+ (?: : (?!\d{1,5}[/,]) (?: (?!://) \S )* )? (?=@)
     | (?P<parameter>[?&] (?i: [\w-]{0,32} (?:token|key|signature) | sig ) =) [^\s&'"]+
@@ -26,6 +26,6 @@ _SECRETS: Final = re.compile(
 
 def without_secrets(text: str) -> str:
     """Return `text` without credentials in URLs, `password=` values, PEM private keys and JWTs."""
-    return _SECRETS.sub(
+    return _SECRET_PATTERN.sub(
         lambda found: (found["scheme"] or found["parameter"] or found["name"] or "") + HIDDEN, text
     )

@@ -40,9 +40,9 @@ with contextlib.suppress(ImportError):  # Windows
 _LOCAL_FLAGS, _KEYS = 3, 6
 """Positions in the result of `termios.tcgetattr`."""
 _READ_BYTES: Final = 64 * 1024
-_ECHO_SECONDS_MAX: Final = 1.0
+_ECHO_WRITE_TIMEOUT_SECONDS: Final = 1.0
 _PASTE_PAUSE_SECONDS: Final = 0.1
-_DISCARD_SECONDS_MAX: Final = 2.0
+_PASTE_DISCARD_SECONDS_MAX: Final = 2.0
 
 
 class TruncatedLineError(ConfigError):
@@ -59,7 +59,7 @@ def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[
     if not (termios and stream.isatty()):
         yield cast(io.BufferedReader, stream)
         return
-    terminal = _Terminal(stream.fileno(), is_secret=is_secret)
+    terminal = _TerminalLineReader(stream.fileno(), is_secret=is_secret)
     with io.BufferedReader(terminal) as reader, terminal.without_line_mode():
         yield cast(io.BufferedReader, reader)
 
@@ -94,7 +94,7 @@ def ask_password(prompt: str) -> str:
         raise ConfigError(f"the password is not {error.encoding} text") from None
 
 
-class _Terminal(io.RawIOBase):
+class _TerminalLineReader(io.RawIOBase):
     """Returns the finished lines of a terminal. The caller keeps `descriptor` open."""
 
     def __init__(self, descriptor: int, *, is_secret: bool) -> None:
@@ -214,7 +214,7 @@ class _Terminal(io.RawIOBase):
 
     def _discard_paste(self) -> None:
         """Read the rest of a paste after an error. Otherwise the shell would run its lines."""
-        deadline = time.monotonic() + _DISCARD_SECONDS_MAX
+        deadline = time.monotonic() + _PASTE_DISCARD_SECONDS_MAX
         with contextlib.suppress(OSError):
             while (
                 self._saved_mode is not None
@@ -232,7 +232,7 @@ class _Terminal(io.RawIOBase):
         """
         with contextlib.suppress(OSError):
             while data and self._echoes_input:
-                seconds = 0 if self._is_echo_blocked else _ECHO_SECONDS_MAX
+                seconds = 0 if self._is_echo_blocked else _ECHO_WRITE_TIMEOUT_SECONDS
                 self._is_echo_blocked = not select.select([], [self._echo_descriptor], [], seconds)[
                     1
                 ]

@@ -12,8 +12,8 @@ from typing import Final
 from ottla.core.errors import ConfigError
 
 _NUMBER: Final = r"\d+(?:\.\d+)?"
-_SIZE: Final = re.compile(rf"({_NUMBER})\s*([kmgt]?i?)(?:b|bytes?)?(?:/s)?", re.IGNORECASE)
-_DURATION: Final = re.compile(rf"({_NUMBER})\s*([a-zµ]+)\s*", re.IGNORECASE)
+_SIZE_PATTERN: Final = re.compile(rf"({_NUMBER})\s*([kmgt]?i?)(?:b|bytes?)?(?:/s)?", re.IGNORECASE)
+_DURATION_PATTERN: Final = re.compile(rf"({_NUMBER})\s*([a-zµ]+)\s*", re.IGNORECASE)
 _EXPONENT_BY_SIZE_PREFIX: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 _MS_PER_UNIT: Final = {
     **dict.fromkeys(("ms", "milliseconds", "millisecond"), 1),
@@ -27,9 +27,9 @@ _THOUSANDS_SEPARATED: Final = re.compile(r"(?<![\d.,])[1-9]\d{0,2}(?:,\d{3})+(?!
 _ISO_DURATION: Final = re.compile(r"P(\d+[WD])?(?:T((?:[\d.]+[HMS])+))?")
 _MS_PER_SETTING_UNIT: Final = {"ms": 1, "seconds": 1_000, "minutes": 60_000, "hours": 3_600_000}
 """The units with which names of settings end."""
-_SIZE_SUFFIXES: Final = ("bytes", "byte_rate", "per.second", "throttled.rate", ".size")
-_UNITS: Final = ("B", "kB", "MB", "GB", "TB")
-_UNLIMITED: Final = {
+_SIZE_SETTING_SUFFIXES: Final = ("bytes", "byte_rate", "per.second", "throttled.rate", ".size")
+_BYTE_UNITS: Final = ("B", "kB", "MB", "GB", "TB")
+_UNLIMITED_VALUES: Final = {
     **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
     **dict.fromkeys(
         ("flush.ms", "flush.messages", "max.compaction.lag.ms", "message.timestamp.before.max.ms"),
@@ -37,7 +37,7 @@ _UNLIMITED: Final = {
     ),
 }
 """What 'unlimited' means for a topic's settings."""
-_EXACT_UNITS: Final = {
+_UNITS_BY_SETTING_SUFFIX: Final = {
     "ms": {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1},
     "bytes": {
         "TiB": 2**40,
@@ -60,7 +60,7 @@ def parse_size(text: str) -> int | None:
     # With a unit of kB or larger, commas stay and the text is rejected: 1,500 MB may mean 1.5 MB.
     if not re.search("[kmg]i?b?(/s)?$|ti?b?(/s)?$", text, re.IGNORECASE):
         text = _THOUSANDS_SEPARATED.sub(lambda found: found[0].replace(",", ""), text)
-    match = _SIZE.fullmatch(text)
+    match = _SIZE_PATTERN.fullmatch(text)
     if match is None or match[2].lower() == "i":
         return None
     unit = match[2].lower()
@@ -81,7 +81,7 @@ def parse_duration_ms(text: str) -> int | None:
         return None
     position, total = 0, Decimal(0)
     while position < len(text):
-        match = _DURATION.match(text, position)
+        match = _DURATION_PATTERN.match(text, position)
         if match is None or match[2].lower() not in _MS_PER_UNIT:
             return None
         total += Decimal(match[1]) * _MS_PER_UNIT[match[2].lower()]
@@ -104,9 +104,9 @@ def setting_value(name: str, text: str) -> str:
     number of the setting's unit. Other text is returned unchanged, for the check of the setting to
     reject.
     """
-    if name in _UNLIMITED and text.strip().lower() == "unlimited":
-        return _UNLIMITED[name]
-    if name.endswith(_SIZE_SUFFIXES):
+    if name in _UNLIMITED_VALUES and text.strip().lower() == "unlimited":
+        return _UNLIMITED_VALUES[name]
+    if name.endswith(_SIZE_SETTING_SUFFIXES):
         size = parse_size(text)
         if size is None:
             _reject_bad_unit(name, text, "whole bytes, or a size such as 500MB, 1.5GB or 2GiB")
@@ -137,7 +137,7 @@ def _reject_bad_unit(name: str, text: str, forms: str) -> None:
         return
     if "," in number:
         reason = "is ambiguous: a comma may separate decimals or thousands"
-    elif unit == "M" and not name.endswith(_SIZE_SUFFIXES):
+    elif unit == "M" and not name.endswith(_SIZE_SETTING_SUFFIXES):
         reason = "is ambiguous: M may mean minutes or months"
     else:
         reason = "has an unknown unit, or too many decimals"
@@ -146,9 +146,9 @@ def _reject_bad_unit(name: str, text: str, forms: str) -> None:
 
 def setting_text(name: str, value: str) -> str:
     """Format a setting's value in the largest exact unit. `setting_value` reverses this."""
-    if _UNLIMITED.get(name) == value:
+    if _UNLIMITED_VALUES.get(name) == value:
         return "unlimited"
-    units = _EXACT_UNITS.get(name.rpartition(".")[2])
+    units = _UNITS_BY_SETTING_SUFFIX.get(name.rpartition(".")[2])
     if units is None or not re.fullmatch("[1-9][0-9]{0,18}", value):
         return value
     unit = next(unit for unit, size in units.items() if int(value) % size == 0)
@@ -157,8 +157,8 @@ def setting_text(name: str, value: str) -> str:
 
 def bytes_text(size: float) -> str:
     """Format a size as '12.3 MB', in powers of 1,000."""
-    for unit in _UNITS:
-        if size < 999.5 or unit == _UNITS[-1]:
+    for unit in _BYTE_UNITS:
+        if size < 999.5 or unit == _BYTE_UNITS[-1]:
             return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
         size /= 1_000
     raise AssertionError(size)

@@ -24,7 +24,7 @@ ENTRIES_PER_REQUEST_MAX: Final = 16
 """The most entries in one request. For each entry, the leader walks through the unfinished records
 of a partition.
 """
-_NAME: Final = re.compile(re.escape(PREFIX) + r"(.{1,249})\.([0-9]{1,9})")
+_RESOURCE_NAME_PATTERN: Final = re.compile(re.escape(PREFIX) + r"(.{1,249})\.([0-9]{1,9})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,5 +63,5 @@ def entry_name(topic: str, index: int) -> str:
 
 def partition_named(name: str) -> tuple[str, int] | None:
     """Return the topic and the index in a name from `entry_name`, or None for any other name."""
-    name_match = _NAME.fullmatch(name)
+    name_match = _RESOURCE_NAME_PATTERN.fullmatch(name)
     return None if name_match is None else (name_match[1], int(name_match[2]))

@@ -23,14 +23,14 @@ from ottla.protocol.generation.schema import (
     snake_case,
 )
 
-_LOCAL_NAMES = frozenset(
+_RESERVED_LOCAL_NAMES = frozenset(
     {"data", "position", "count", "version", "items", "n", "end", "tag", "tags", "tag_end"}
     | {"out", "item", "raw", "content", "parts", "len", "range", "struct", "field", "pacer"}
     | {"bool", "int", "str", "bytes", "list", "bytearray", "memoryview"}
 )
 """Names that generated functions use themselves."""
 
-_NAME_LETTERS = {"?": "o", "16s": "u", "B": "c", "H": "w", "I": "v"}
+_NAME_LETTER_BY_STRUCT_CODE = {"?": "o", "16s": "u", "B": "c", "H": "w", "I": "v"}
 """The lower-case letter that stands for a struct code in the name of a constant."""
 
 
@@ -74,7 +74,7 @@ class Code:
         """Define a module constant for a method of a `struct.Struct`, and return the constant's
         name.
         """
-        name = prefix + "".join(_NAME_LETTERS.get(code, code) for code in codes)
+        name = prefix + "".join(_NAME_LETTER_BY_STRUCT_CODE.get(code, code) for code in codes)
         self.constants[name] = f'struct.Struct(">{"".join(codes)}").{method}'
         return name
 
@@ -146,7 +146,7 @@ def condition_of(part: Versions, whole: Versions) -> str | None:
 
 def local_name(line: Field) -> str:
     """Return a field's local variable: its attribute, with "_" if generated code uses that name."""
-    return line.attribute + "_" if line.attribute in _LOCAL_NAMES else line.attribute
+    return line.attribute + "_" if line.attribute in _RESERVED_LOCAL_NAMES else line.attribute
 
 
 def mode_versions(message: MessageSchema, structure: Structure, flexible: bool) -> Versions:

@@ -23,18 +23,18 @@ from ottla.protocol.generation.schema import MessageSchema, Structure, Versions,
 from ottla.protocol.generation.writing import carries_parts, emit_writer
 
 
-def _import_order(name: str) -> list[str | int]:
+def _import_sort_key(name: str) -> list[str | int]:
     """Return the sort key of a name in an import list: constants first, and numbers by value."""
     return [int(part) if part.isdigit() else part for part in re.split(r"(\d+)", name)]
 
 
-_WIRE_NAMES = sorted(
+_WIRE_MODULE_IMPORTS = sorted(
     (
         name
         for name, value in vars(wire).items()
         if name == "MALFORMED" or getattr(value, "__module__", "") == wire.__name__
     ),
-    key=_import_order,
+    key=_import_sort_key,
 )
 """What a module may import from `wire`, in the order of a sorted import."""
 
@@ -100,7 +100,7 @@ def _module_header(message: MessageSchema, code: Code) -> list[str]:
     if part_imports:
         lines.append(f"from ottla.protocol.parts import {', '.join(part_imports)}")
     lines.append("from ottla.protocol.wire import (")
-    lines += [f"    {name}," for name in _WIRE_NAMES if _uses_name(body, name)]
+    lines += [f"    {name}," for name in _WIRE_MODULE_IMPORTS if _uses_name(body, name)]
     lines += [")", ""]
     lines += [f"{name} = {value}" for name, value in sorted(code.constants.items())]
     return [*lines, "", ""]
@@ -179,7 +179,7 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
         code.add("return message, end")
     code.add()
     with code.block("def _write(self, out: bytearray, version: int, pacer: Pacer | None) -> None:"):
-        _emit_dispatch(code, message, ", None" if has_parts else "")
+        _emit_version_dispatch(code, message, ", None" if has_parts else "")
     if has_parts:
         code.add()
         with code.block(
@@ -187,13 +187,13 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
         ):
             code.add("out = bytearray()")
             code.add("parts: list[Part] = []")
-            _emit_dispatch(code, message, ", parts")
+            _emit_version_dispatch(code, message, ", parts")
             with code.block("if out:"):
                 code.add("parts.append(bytes(out))")
             code.add("return parts")
 
 
-def _emit_dispatch(code: Code, message: MessageSchema, parts: str) -> None:
+def _emit_version_dispatch(code: Code, message: MessageSchema, parts: str) -> None:
     """Emit the call of the writer for each version. `parts` is the source of an extra argument."""
     for word, test, flexible in _version_branches(message):
         writer = function_name("write", message.root, flexible)

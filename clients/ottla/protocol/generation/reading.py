@@ -38,10 +38,10 @@ _BYTES_BY_STRUCT_CODE = {"b": 1, "B": 1, "h": 2, "i": 4}
 
 def emit_reader(code: Code, message: MessageSchema, structure: Structure, flexible: bool) -> None:
     """Append the reader of `structure` for its flexible or its classic versions."""
-    _Reader(code, message, structure, flexible).emit()
+    _ReaderCodeGenerator(code, message, structure, flexible).emit()
 
 
-class _Reader:
+class _ReaderCodeGenerator:
     """Emits the reader of one structure, for either its flexible or its classic versions."""
 
     def __init__(

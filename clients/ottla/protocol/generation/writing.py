@@ -41,10 +41,10 @@ def carries_parts(message: MessageSchema, structure: Structure) -> bool:
 
 def emit_writer(code: Code, message: MessageSchema, structure: Structure, flexible: bool) -> None:
     """Append the writer of `structure` for its flexible or its classic versions."""
-    _Writer(code, message, structure, flexible).emit()
+    _WriterCodeGenerator(code, message, structure, flexible).emit()
 
 
-class _Writer:
+class _WriterCodeGenerator:
     """Emits the writer of one structure, for either its flexible or its classic versions."""
 
     def __init__(
@@ -83,7 +83,7 @@ class _Writer:
     def _emit_fields(self) -> None:
         lines_before = len(self.code.lines)
         for field in self.absent_fields:
-            self._emit_absent_check(field)
+            self._emit_unsupported_field_check(field)
         self._emit_body()
         if len(self.code.lines) == lines_before:  # these versions have no field
             self.code.add("pass")
@@ -128,7 +128,7 @@ class _Writer:
     ) -> None:
         code = self.code
         for field in absent:
-            self._emit_absent_check(field)
+            self._emit_unsupported_field_check(field)
         codes = [FIXED_CODES[field.type] for field in present] + tail
         if not codes:
             return
@@ -138,7 +138,7 @@ class _Writer:
         values = ", ".join(f"item.{field.attribute}" for field in present)
         code.add(f"out += {code.packer(codes)}({values})")
 
-    def _emit_absent_check(self, field: Field) -> None:
+    def _emit_unsupported_field_check(self, field: Field) -> None:
         """Emit code that raises ValueError if a field is set although these versions cannot carry
         it.
         """

@@ -29,13 +29,18 @@ from ottla.tools.apply.planner import Options, file_refusal, make_plan
 
 BATCH_MAX: Final = 200
 """The most steps in one request. A new topic counts once for each partition."""
-_VALIDATED_STEPS: Final = (
+_VALIDATABLE_STEP_TYPES: Final = (
     steps.CreateTopic,
     steps.ChangeReplicationFactor,
     steps.ChangeSettings,
     steps.ChangeQuotas,
 )
-_BATCHED_STEPS: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
+_BATCHABLE_STEP_TYPES: Final = (
+    steps.CreateTopic,
+    steps.DeleteTopic,
+    steps.AddRight,
+    steps.RemoveRight,
+)
 """The kinds of steps of which several are sent in one request. Settings are excluded: a broker
 commits them one by one, so a request with many could time out.
 """
@@ -83,7 +88,7 @@ class Applier:
         rejects one. Only new topics, replication factors, settings and quotas can be validated.
         """
         for batch in _split_into_batches(
-            [step for step in plan.steps if isinstance(step, _VALIDATED_STEPS)]
+            [step for step in plan.steps if isinstance(step, _VALIDATABLE_STEP_TYPES)]
         ):
             self._send(batch, {}, validate_only=True)
 
@@ -188,7 +193,7 @@ def _batch_weight(step: Step) -> int:
         # All changes of replication factors share one request, so that the cluster checks the disk
         # space for their sum.
         return 0
-    return 1 if isinstance(step, _BATCHED_STEPS) else BATCH_MAX
+    return 1 if isinstance(step, _BATCHABLE_STEP_TYPES) else BATCH_MAX
 
 
 def _new_topic(step: steps.CreateTopic) -> NewTopic:

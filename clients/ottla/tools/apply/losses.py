@@ -41,7 +41,7 @@ def loss(before: Layers, after: Layers, brokers: Iterable[BrokerDefaults]) -> st
         return None
     reasons: list[str] = []
     for broker in brokers:
-        reasons += _loss_reasons(
+        reasons += _data_loss_reasons(
             _effective_settings(before, broker), _effective_settings(after, broker)
         )
     return ", and ".join(dict.fromkeys(reasons)) or None
@@ -54,7 +54,7 @@ def _effective_settings(layers: Layers, broker: BrokerDefaults) -> Settings:
     )
 
 
-def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
+def _data_loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
     for name in ("retention.ms", "retention.bytes"):
         if _retention_limit(new, name) < _retention_limit(old, name):
             yield f"records beyond a retention of {setting_text(name, new[name])} are removed"
@@ -64,9 +64,9 @@ def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
         and _retention_limit(new, "retention.ms") < math.inf
     ):
         yield "new records age from their producer's timestamp, so they can be removed at once"
-    if _has_policy(new, "compact") and not _has_policy(old, "compact"):
+    if _has_cleanup_policy(new, "compact") and not _has_cleanup_policy(old, "compact"):
         yield "compaction removes all but the last record of each key"
-    elif _has_policy(new, "compact"):
+    elif _has_cleanup_policy(new, "compact"):
         for name in ("min.compaction.lag.ms", "delete.retention.ms"):
             if int(new[name]) < int(old[name]):
                 yield f"compaction removes records sooner with a lower {name}"
@@ -75,10 +75,10 @@ def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
     )
 
 
-def _has_policy(settings: Settings, policy: str) -> bool:
+def _has_cleanup_policy(settings: Settings, policy: str) -> bool:
     return policy in split_list(settings["cleanup.policy"])
 
 
 def _retention_limit(settings: Settings, name: str) -> float:
     limit = int(settings[name])
-    return limit if limit >= 0 and _has_policy(settings, "delete") else math.inf
+    return limit if limit >= 0 and _has_cleanup_policy(settings, "delete") else math.inf

@@ -104,7 +104,7 @@ class Resources:
 @dataclass(slots=True)
 class Declaration(Resources):
     deleted_topics: set[str] = field(default_factory=set)
-    has_end_marker: bool = False
+    has_yaml_end_marker: bool = False
     """Whether the file ends with YAML's `...` line, which proves that it is not truncated."""
     warnings: list[str] = field(default_factory=list)
 
@@ -146,7 +146,7 @@ class State(Resources):
     """Deleted topics that can be undeleted. The cluster does not show their settings."""
     factors: dict[str, frozenset[int]] = field(default_factory=dict)
     """For each topic, the replication factors of its partitions once their moves have ended."""
-    topics_with_goals: set[str] | None = None
+    topics_changing_factor: set[str] | None = None
     """The topics whose replication factor is changing. A *goal* is a request to the controller to
     reach such a factor. This field is None if the cluster does not support goals, or if the user
     may not list them.

@@ -76,7 +76,7 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
     if "topics" in sections or "settings" in sections:
         declared_topics = {*wanted.topics, *wanted.deleted_topics} if wanted else set()
         _read_topics(admin, state, declared_topics, needs_all_topics)
-        _read_defaults(admin, state, live_broker_ids)
+        _read_broker_topic_defaults(admin, state, live_broker_ids)
         state.sees_all_topics = needs_all_topics and _sees_all_topics(admin, state)
         state.sections.add("topics")
     if wanted and "settings" in sections:
@@ -183,7 +183,7 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
             active = [
                 status.goal for status in admin.move_status().goals if status.state == "active"
             ]
-            state.topics_with_goals = {goal.topic for goal in active if goal.topic}
+            state.topics_changing_factor = {goal.topic for goal in active if goal.topic}
 
 
 def _move_targets(admin: Admin) -> dict[tuple[str, int], int]:
@@ -207,7 +207,7 @@ def _forbidden_topics(admin: Admin, names: list[str]) -> set[str]:
     return admin.cluster.retry("describing topics", attempt)
 
 
-def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
+def _read_broker_topic_defaults(admin: Admin, state: State, live: list[int]) -> None:
     """Read each broker's defaults for topics.
 
     DescribeConfigs for any topic returns these defaults as synonyms of the topic's settings. That

@@ -75,7 +75,7 @@ def file_refusal(wanted: Declaration, cluster_id: str | None, options: Options) 
             f"the file is for cluster {wanted.cluster_id}, but this is cluster {cluster_id}; "
             "connect to the right cluster, or change cluster-id"
         )
-    if options.prune and not wanted.has_end_marker:
+    if options.prune and not wanted.has_yaml_end_marker:
         return "--prune needs '...' as the file's last line, which shows that it is not truncated"
     return None
 
@@ -133,9 +133,13 @@ class _Planner:
             step = steps.ChangeSettings(
                 ConfigResource(ResourceKind.TOPIC, name), layers_before.topic, overrides
             )
-            if self._is_safe(Layers(overrides, old_defaults), layers_after, layers_before):
+            if self._keeps_records_in_between(
+                Layers(overrides, old_defaults), layers_after, layers_before
+            ):
                 self._add_steps(step)
-            elif self._is_safe(Layers(topic.settings, new_defaults), layers_after, layers_before):
+            elif self._keeps_records_in_between(
+                Layers(topic.settings, new_defaults), layers_after, layers_before
+            ):
                 steps_after_defaults.append(step)
             else:
                 self.plan.refusals.append(
@@ -162,7 +166,7 @@ class _Planner:
             )
         self._add_steps(*steps_after_defaults)
 
-    def _is_safe(self, between: Layers, *ends: Layers) -> bool:
+    def _keeps_records_in_between(self, between: Layers, *ends: Layers) -> bool:
         """Return whether the intermediate settings `between` keep all records that at least one of
         `ends` keeps. `ends` are the settings before and after the run.
         """
@@ -197,7 +201,7 @@ class _Planner:
             return
         # The cluster cannot change the factor in the background (a *goal*), or the user may not ask
         # it to.
-        if state.topics_with_goals is None:
+        if state.topics_changing_factor is None:
             if factor != old:
                 self.plan.refusals.append(
                     f"topic '{name}' has replication factor {old}, not {factor}; apply changes it "
@@ -206,7 +210,7 @@ class _Planner:
                 )
             return
         factors = state.factors[name]
-        if factors != {factor} or name in state.topics_with_goals:
+        if factors != {factor} or name in state.topics_changing_factor:
             self._add_steps(steps.ChangeReplicationFactor(name, factors, factor))
         if factor < max(factors):
             self._add_risk(
@@ -268,7 +272,7 @@ class _Planner:
         }
         pruned = self._items_to_prune("users", undeclared - protected)
         users = state.users | self._declaration.users | dict.fromkeys(pruned, User())
-        added = self._added_rights()
+        added = self._acls_to_add()
         removed = self._items_to_prune("rights", state.rights - self._declaration.rights, command)
 
         self._add_steps(
@@ -291,7 +295,7 @@ class _Planner:
             you = "you" if state.own_user else "possibly you"
             self._add_risk(Consent.LOCKOUT, f"{principal} ({you}) cannot manage rights afterwards")
 
-    def _added_rights(self) -> list[Acl]:
+    def _acls_to_add(self) -> list[Acl]:
         added = self._declaration.rights - self._state.rights
         if added and not self._state.has_authorizer:
             warnings_or_refusals = (

@@ -87,7 +87,7 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     sections: set[str] = {key for key in SECTIONS if key in keys and keys[key].value is not None}
     if not sections:
         raise ConfigError(f"{path} declares nothing; 'ottla export' writes a file to begin with")
-    declaration = Declaration(sections=sections, has_end_marker=has_end_marker)
+    declaration = Declaration(sections=sections, has_yaml_end_marker=has_end_marker)
     if "cluster-id" in keys:
         declaration.cluster_id = keys["cluster-id"].text()
     # A missing section is read as an empty one.
@@ -101,26 +101,26 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     for name, node in keys["users"].mapping().items():
         _add_user(declaration, name, node, path.parent, needs_passwords)
     for node in keys["rights"].sequence():
-        _add_right(declaration, node)
+        _add_acl_entries(declaration, node)
     for node in keys["quotas"].sequence():
         _add_quota(declaration, node)
     declaration.schemas = _parse_schemas(keys["schemas"].mapping(), path.parent)
     for section in ("consumer-groups", "users", "rights", "quotas"):
-        declaration.warnings += dict.fromkeys(_invisible_characters(keys[section]))
+        declaration.warnings += dict.fromkeys(_invisible_character_warnings(keys[section]))
     return declaration
 
 
-def _invisible_characters(node: Node, key: str = "") -> Iterator[str]:
+def _invisible_character_warnings(node: Node, key: str = "") -> Iterator[str]:
     """Yield a warning for each key or value below `node` that has an invisible character."""
     text = node.value if isinstance(node.value, str) else ""
     if warning := invisible_warning("this entry", key + text):
-        yield node.located(warning)
+        yield node.with_file_and_line(warning)
     if isinstance(node.value, dict):
         for name, child in node.value.items():
-            yield from _invisible_characters(child, name)
+            yield from _invisible_character_warnings(child, name)
     elif isinstance(node.value, list):
         for child in node.value:
-            yield from _invisible_characters(child)
+            yield from _invisible_character_warnings(child)
 
 
 @contextlib.contextmanager
@@ -150,7 +150,7 @@ def _parse_settings(
         if topic_level_name.startswith("retention.") and re.fullmatch("[1-9][0-9]{0,2}", text):
             unit = name.rpartition(".")[2]
             declaration.warnings.append(
-                node.located(f"{name} is only {text} {unit}; is a unit missing?")
+                node.with_file_and_line(f"{name} is only {text} {unit}; is a unit missing?")
             )
     return values
 
@@ -186,7 +186,9 @@ def _add_user(
     if "password-env" in keys and "password-file" in keys:
         raise node.error("password-env and password-file exclude each other")
     if name.startswith("User:"):
-        declaration.warnings.append(node.located("'User:' becomes part of this user's name"))
+        declaration.warnings.append(
+            node.with_file_and_line("'User:' becomes part of this user's name")
+        )
     password = None
     try:
         password = _read_password(keys, folder)
@@ -215,7 +217,7 @@ def _read_password(keys: Mapping[str, Node], folder: Path) -> str | None:
     return None
 
 
-def _add_right(declaration: Declaration, node: Node) -> None:
+def _add_acl_entries(declaration: Declaration, node: Node) -> None:
     if isinstance(node.value, dict):
         keys = node.value
         if keys.keys() != set(_ACL_KEYS):
@@ -239,7 +241,7 @@ def _add_right(declaration: Declaration, node: Node) -> None:
             entries = parse_right(line)
     declaration.rights.update(entries)
     declaration.warnings += map(
-        node.located, dict.fromkeys(filter(None, map(never_matches, entries)))
+        node.with_file_and_line, dict.fromkeys(filter(None, map(never_matches, entries)))
     )
 
 
@@ -261,7 +263,7 @@ def _add_quota(declaration: Declaration, node: Node) -> None:
             names[kind] = keys[key].text()
             if names[kind] == "*":
                 declaration.warnings.append(
-                    node.located(f"* is no wildcard; use 'any-{key}: true'")
+                    node.with_file_and_line(f"* is no wildcard; use 'any-{key}: true'")
                 )
     entity = tuple(names.items())
     if not entity:

@@ -26,13 +26,13 @@ reader visits them again.
 """
 _SPLIT_ADVICE: Final = "split it into several files"
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
-_NULLS: Final = ("", "~", "null", "Null", "NULL")
+_NULL_SPELLINGS: Final = ("", "~", "null", "Null", "NULL")
 PASTED_CHARACTERS: Final = tuple("\u00a0\u200b\ufeff“”‘’")
 """Characters that look like indentation or quotes, and often come from pasted text.
 
 A key that begins with one of them is rejected unless it is in plain quotes.
 """
-_LIKELY_CAUSES: Final = {
+_SYNTAX_ADVICE_BY_PATTERN: Final = {
     "^ *[\t\u00a0]": "indent with plain spaces, not with tabs or no-break spaces",
     "[:-]\u00a0": "replace the no-break space with a plain space",
     "^ *```": "remove the lines with ```",
@@ -53,12 +53,12 @@ class Node:
     file: str
     line: int
 
-    def located(self, text: str) -> str:
+    def with_file_and_line(self, text: str) -> str:
         """Return `text` with the file and the line of this node in front."""
         return f"{self.file}, line {self.line}: {text}"
 
     def error(self, text: str) -> ConfigError:
-        return ConfigError(self.located(text))
+        return ConfigError(self.with_file_and_line(text))
 
     def mapping(self, known: Collection[str] | None = None) -> dict[str, Node]:
         """Return the entries of a mapping. Raises ConfigError for a key that is not in `known`."""
@@ -135,7 +135,7 @@ def parse_yaml(text: str, file: str) -> tuple[Node, bool]:
         index = min(error.problem_mark.line if error.problem_mark else 0, len(lines) - 1)
         problem = f"this is not valid YAML: {error.problem}"
         for number in (index, max(0, index - 1)):
-            for pattern, cause in _LIKELY_CAUSES.items():
+            for pattern, cause in _SYNTAX_ADVICE_BY_PATTERN.items():
                 if re.search(pattern, lines[number]):
                     raise Node(None, file, number + 1).error(f"{cause} ({problem})") from None
         if error.context_mark and error.context_mark.line != index:
@@ -178,7 +178,7 @@ class _Composer:
         count_before = self._value_count
         self._count_values(1, node)
         if isinstance(event, yaml.ScalarEvent):
-            if event.style or event.value not in _NULLS:
+            if event.style or event.value not in _NULL_SPELLINGS:
                 node = replace(node, value=event.value)
         elif isinstance(event, yaml.SequenceStartEvent):
             node = replace(node, value=[self.node(child, depth + 1) for child in self._children()])

@@ -63,7 +63,7 @@ from ottla.tools.deploy.plan import (
     check_racks,
     listener_addresses,
 )
-from ottla.tools.deploy.topic_defaults import loss_by_defaults, read_topic_defaults
+from ottla.tools.deploy.topic_defaults import data_loss_from_new_defaults, read_topic_defaults
 from ottla.tools.deploy.unit import UNIT, unit_text
 from ottla.tools.deploy.variables import NAMING_FILES, parse_variables, variables_text
 from ottla.tools.local.plan import ADMINISTRATOR, HTTP_PORT_DISTANCE, to_toml
@@ -73,9 +73,9 @@ from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE, client_files
 PLAN: Final = "machines.json"
 SETTINGS: Final = "settings.toml"
 _HISTORY_FILE: Final = "history"
-_CHANGES_MAX: Final = 10_000
-_TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
-_TARGETS_FILE: Final = f"{CLIENTS}/prometheus-targets.json"
+_HISTORY_ENTRIES_MAX: Final = 10_000
+_METRICS_TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
+_PROMETHEUS_TARGETS_FILE: Final = f"{CLIENTS}/prometheus-targets.json"
 _AUTHORITY_VALIDITY: Final = timedelta(days=2 * 3650)
 _SETTINGS_HEADER: Final = """\
 # Settings of all machines. After a change, run 'ottla deploy update'.
@@ -134,7 +134,7 @@ class ClusterFolder:
         files = {
             SETTINGS: (_SETTINGS_HEADER + to_toml({**FIRST_SETTINGS, **chosen})).encode(),
             PASSWORD_FILE: f"{secrets.token_urlsafe(24)}\n".encode(),
-            _TOKEN_FILE: f"{secrets.token_urlsafe(24)}\n".encode(),
+            _METRICS_TOKEN_FILE: f"{secrets.token_urlsafe(24)}\n".encode(),
             **_environment_files(environment),
         }
         is_new = not self.path.exists()
@@ -199,7 +199,7 @@ class ClusterFolder:
         }
         history = self._record_change()
         for machine in plan.machines:
-            self._certify_brokers(plan, machine)
+            self._add_brokers_to_certificate(plan, machine)
             first_user = {PASSWORD: f"{password}\n".encode()} if machine.is_controller else {}
             self._write_machine(
                 plan, machine, settings[machine], shared_files | first_user, history
@@ -208,10 +208,10 @@ class ClusterFolder:
         for manifest in [*self.path.glob(f"machines/*/{MANIFEST}")]:
             if manifest.parent not in current_folders:
                 shutil.rmtree(manifest.parent)
-        self._write_clients(plan, password, shared_files["ca.pem"])
-        replace_file(self.path / _TARGETS_FILE, targets, 0o644)
+        self._write_client_files(plan, password, shared_files["ca.pem"])
+        replace_file(self.path / _PROMETHEUS_TARGETS_FILE, targets, 0o644)
 
-    def check_retention(self, plan: Plan) -> None:
+    def check_retention_not_reduced(self, plan: Plan) -> None:
         """Raise ConfigError if settings.toml would make a node delete records it keeps today."""
         defaults_by_node = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
@@ -222,7 +222,8 @@ class ClusterFolder:
             current = defaults_by_node.get(machine.node_id)
             earlier = defaults_by_node.values() if current is None else [current]
             reasons = [
-                loss_by_defaults(defaults, read_topic_defaults(wanted)) for defaults in earlier
+                data_loss_from_new_defaults(defaults, read_topic_defaults(wanted))
+                for defaults in earlier
             ]
             # An existing node is compared with its own earlier settings. A new node is compared
             # with every other node, and is refused only if it keeps less than all of them.
@@ -258,10 +259,10 @@ class ClusterFolder:
             try:
                 read_topic_defaults(
                     settings
-                )  # the next `check_retention` must be able to read them
+                )  # the next `check_retention_not_reduced` must be able to read them
             except ConfigError as error:
                 raise ConfigError(f"{self.path / SETTINGS}: {error}") from None
-        shared = {"http.metrics.token": self._read_secret(_TOKEN_FILE), **shared}
+        shared = {"http.metrics.token": self._read_secret(_METRICS_TOKEN_FILE), **shared}
         by_machine: dict[Machine, Settings] = {
             machine: plan.node_settings(
                 machine, {**shared, **per_machine.get(str(machine.node_id), {})}
@@ -309,7 +310,7 @@ class ClusterFolder:
                 authority_valid=_AUTHORITY_VALIDITY,
             )
 
-    def _certify_brokers(self, plan: Plan, machine: Machine) -> None:
+    def _add_brokers_to_certificate(self, plan: Plan, machine: Machine) -> None:
         """Add the names of new brokers to a machine's certificate.
 
         Names are never removed. A broker that was dropped from the plan keeps running and reloads
@@ -335,7 +336,7 @@ class ClusterFolder:
         """Append a new random id to the history file, and return the history."""
         file = self.path / _HISTORY_FILE
         earlier = read_text_file(file).split() if file.exists() else []
-        history = [*earlier, secrets.token_hex(8)][-_CHANGES_MAX:]
+        history = [*earlier, secrets.token_hex(8)][-_HISTORY_ENTRIES_MAX:]
         replace_file(file, "".join(f"{change_id}\n" for change_id in history).encode())
         return history
 
@@ -367,7 +368,7 @@ class ClusterFolder:
         )
         MachineFolder(manifest, files).write(self.folder_of(machine))
 
-    def _write_clients(self, plan: Plan, password: str, authority: bytes) -> None:
+    def _write_client_files(self, plan: Plan, password: str, authority: bytes) -> None:
         hosts = [machine.host for machine in plan.machines]
         bootstrap = ",".join(str(plan.address(host)) for host in hosts)
         urls = ",".join(f"https://{plan.address(host, HTTP_PORT_DISTANCE)}" for host in hosts)

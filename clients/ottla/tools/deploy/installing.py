@@ -96,7 +96,7 @@ def install(
         if not keeps_running:
             _STARTED.unlink(missing_ok=True)
         _write_files(folder, installed, drop_in, user)
-        _prepare_data(folder, user)
+        _prepare_data_folders(folder, user)
         service.run("systemctl", "daemon-reload")
         service.run("systemctl", "enable", UNIT)
         if keeps_running:
@@ -176,22 +176,26 @@ def _run_preflight_checks(
     faults: dict[Check, Callable[[], str | None]] = {
         Check.HOST: lambda: preflight.host_fault(new.host),
         Check.AGE: lambda: preflight.age_fault(new, installed),
-        Check.DISK: lambda: preflight.disk_fault(_used_folders(), data_paths),
+        Check.DISK: lambda: preflight.disk_fault(_prepared_data_folders(), data_paths),
         Check.EDITS: lambda: _locally_edited_file_fault(new, installed),
         Check.ARCHIVE: lambda: (
             None if archive is None else preflight.archive_fault(archive, data_paths)
         ),
-        Check.MEMORY: lambda: preflight.memory_fault(settings, new.brokers, _memory_bytes()),
-        Check.PORTS: lambda: preflight.ports_fault(settings, installed_broker_count, new.brokers),
+        Check.MEMORY: lambda: preflight.too_little_memory_error(
+            settings, new.brokers, _memory_bytes()
+        ),
+        Check.PORTS: lambda: preflight.ports_in_use_error(
+            settings, installed_broker_count, new.brokers
+        ),
     }
     for check, find in faults.items():
         if check not in ignored and (fault := find()):
             raise ConfigError(check.refusal(fault))
     if fault := (
-        preflight.server_fault()
+        preflight.server_not_installed_error()
         or preflight.certificate_fault(new, int(time.time() * 1000))
         or preflight.data_fault(data_paths, new)
-        or preflight.replicas_fault(log_folders(settings), new)
+        or preflight.dropped_broker_replicas_error(log_folders(settings), new)
         or preflight.program_fault(preflight.program_folders())
     ):
         raise ConfigError(fault)
@@ -203,7 +207,7 @@ def _memory_bytes() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
-def _used_folders() -> list[Path]:
+def _prepared_data_folders() -> list[Path]:
     return [*map(Path, _FOLDERS.read_text("utf-8").splitlines())] if _FOLDERS.exists() else []
 
 
@@ -300,7 +304,7 @@ def _write_files(
     replace_file(CONFIG_FOLDER / MANIFEST, to_json(folder.manifest))
 
 
-def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
+def _prepare_data_folders(folder: MachineFolder, user: pwd.struct_passwd) -> None:
     """Create the data folders, and format the metadata folder of a new controller.
 
     Formatting stores the administrator's password only as salted keys. Formatting a replaced disk

@@ -25,7 +25,7 @@ from ottla.core.system.installation import install_command, server_folder
 from ottla.core.text.units import parse_size
 from ottla.tools.deploy.machine_folder import Manifest
 from ottla.tools.deploy.plan import Settings, listener_addresses
-from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
+from ottla.tools.deploy.unit import BROKERS_MEMORY_PERCENT, USER, is_hidden
 
 _NODE_IDENTITY_FILES: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller store the cluster id and the node id of a data
@@ -37,9 +37,9 @@ user's packages and variables.
 """
 _SYMLINK_DEPTH_MAX: Final = 40
 _MIB: Final = 1 << 20
-_BROKER_BYTES_MIN: Final = 256 * _MIB
-_BROKER_FOLDER: Final = re.compile(r"node\.([0-9]+)")
-_REPLICA_FOLDER: Final = re.compile(r".+-[0-9]{1,10}")
+_BROKER_MEMORY_BYTES_MIN: Final = 256 * _MIB
+_BROKER_FOLDER_PATTERN: Final = re.compile(r"node\.([0-9]+)")
+_REPLICA_FOLDER_PATTERN: Final = re.compile(r".+-[0-9]{1,10}")
 
 
 def host_fault(host: str) -> str | None:
@@ -100,7 +100,9 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     for folder in used:
         has_data = any((folder / name).is_file() for name in _NODE_IDENTITY_FILES)
         if folder.resolve() not in configured:
-            if has_data and _broker_id_of_subfolder(folder, used) is None:  # see `replicas_fault`
+            if (
+                has_data and _broker_id_of_subfolder(folder, used) is None
+            ):  # see `dropped_broker_replicas_error`
                 return (
                     f"{folder} has data of this node, and the new settings leave it out; name it "
                     "again, or stop the node and move the data to the new folder"
@@ -113,7 +115,7 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     return None
 
 
-def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
+def dropped_broker_replicas_error(logs: Iterable[Path], manifest: Manifest) -> str | None:
     """Check that the brokers which the new folder omits have no replicas left.
 
     Such a replica may be the only copy.
@@ -124,7 +126,7 @@ def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
             broker_id = _broker_id_of_subfolder(folder, [log])
             if broker_id is None or broker_id in running:
                 continue
-            if any(map(_REPLICA_FOLDER.fullmatch, os.listdir(folder))):
+            if any(map(_REPLICA_FOLDER_PATTERN.fullmatch, os.listdir(folder))):
                 return (
                     f"broker {broker_id} would not run, but has replicas in {folder}; first run "
                     f"'ottla broker drain {broker_id}', or keep the broker with 'ottla deploy "
@@ -133,11 +135,11 @@ def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
     return None
 
 
-def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | None:
+def too_little_memory_error(settings: Settings, brokers: int, machine_bytes: int) -> str | None:
     """Check that the machine has enough memory for all its brokers, if it runs several."""
     limit_bytes = parse_size(str(settings.get("ottla.memory.limit.bytes", 0)))
-    broker_bytes = limit_bytes or _BROKER_BYTES_MIN
-    usable_bytes = machine_bytes * MEMORY_PERCENT // 100
+    broker_bytes = limit_bytes or _BROKER_MEMORY_BYTES_MIN
+    usable_bytes = machine_bytes * BROKERS_MEMORY_PERCENT // 100
     if brokers == 1 or brokers * broker_bytes <= usable_bytes:
         return None
     remedy = "lower ottla.memory.limit.bytes" if limit_bytes else "add memory"
@@ -147,7 +149,7 @@ def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | 
     )
 
 
-def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
+def ports_in_use_error(settings: Settings, running: int, brokers: int) -> str | None:
     """Check that the ports of new brokers are free.
 
     `running` is the number of brokers that are already installed. All brokers of a machine are one
@@ -207,7 +209,7 @@ def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
     return None
 
 
-def server_fault() -> str | None:
+def server_not_installed_error() -> str | None:
     """Check that ottla-server is installed where a service can import it."""
     if server_folder() is None:
         return f"the package ottla-server is missing; install it with: {install_command('server')}"
@@ -254,7 +256,7 @@ def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
 
 def _broker_id_of_subfolder(folder: Path, folders: Sequence[Path]) -> int | None:
     """Return the broker id of a folder node.ID inside one of `folders`, or None for any other."""
-    match = _BROKER_FOLDER.fullmatch(folder.name)
+    match = _BROKER_FOLDER_PATTERN.fullmatch(folder.name)
     return int(match[1]) if match and folder.parent in folders else None
 
 

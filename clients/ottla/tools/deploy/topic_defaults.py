@@ -29,7 +29,7 @@ def read_topic_defaults(settings: Mapping[str, object]) -> dict[str, str]:
     return topic_defaults(values)
 
 
-def loss_by_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
+def data_loss_from_new_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
     """Return how a topic can lose records through the new defaults, or None if none can.
 
     Some defaults matter only for topics that override another setting, such as a compacted topic.

@@ -16,11 +16,11 @@ from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, writt
 UNIT: Final = "ottla.service"
 USER: Final = "ottla"
 """The system user that runs the service."""
-MEMORY_PERCENT: Final = 90
+BROKERS_MEMORY_PERCENT: Final = 90
 """If a machine runs several brokers, they divide this percentage of its memory among them. Without
 a limit, each broker would count on all of the memory.
 """
-_HIDDEN_PATHS: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+_PATHS_HIDDEN_FROM_SERVICE: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 _READ_ONLY_PATHS: Final = ("/usr", "/etc")
 _HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: systemctl edit ottla"
 
@@ -34,10 +34,10 @@ def unit_text(settings: Settings, brokers: int = 1) -> str:
     writable = "".join(
         f"BindPaths=-{_quoted(folder)}\n"
         for folder in written_folders(settings)
-        if any(map(folder.is_relative_to, (*_HIDDEN_PATHS, *_READ_ONLY_PATHS)))
+        if any(map(folder.is_relative_to, (*_PATHS_HIDDEN_FROM_SERVICE, *_READ_ONLY_PATHS)))
     )
     options = "".join(f" {option}" for option in server_options(brokers))
-    memory = f"MemoryMax={MEMORY_PERCENT}%\n" if brokers > 1 else ""
+    memory = f"MemoryMax={BROKERS_MEMORY_PERCENT}%\n" if brokers > 1 else ""
     return f"""\
 {_HEADER}
 [Unit]
@@ -107,7 +107,7 @@ def is_hidden(path: Path) -> bool:
     """Return whether the unit's sandbox hides this path from the service, unless it is
     bind-mounted.
     """
-    return any(map(path.is_relative_to, _HIDDEN_PATHS))
+    return any(map(path.is_relative_to, _PATHS_HIDDEN_FROM_SERVICE))
 
 
 def _quoted(word: str | Path) -> str:

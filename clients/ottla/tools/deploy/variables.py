@@ -21,7 +21,7 @@ NAMING_FILES: Final = (
 )
 """The variables whose value is the path of a file. Each machine needs a copy of that file."""
 
-_LINE: Final = re.compile(
+_ASSIGNMENT_LINE_PATTERN: Final = re.compile(
     r"""(?:export\s+)?([A-Za-z_]\w*)\s*=\s*
     (?: "((?:[^"\\]|\\.)*)" | '([^']*)' | (?!["'\s])(.*?) )
     (?:\s+\#.*)?""",
@@ -35,7 +35,7 @@ def parse_variables(text: str, file_name: str) -> dict[str, str]:
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if not line or line.startswith("#"):
             continue
-        match = _LINE.fullmatch(line)
+        match = _ASSIGNMENT_LINE_PATTERN.fullmatch(line)
         if match is None:
             raise ConfigError(f"{file_name}, line {number}: expected NAME=VALUE on one line")
         name, escaped, quoted, plain = match.groups("")

@@ -20,7 +20,7 @@ from ottla.tools.local.plan import CERTIFIED_HOSTS
 
 _VALIDITY: Final = timedelta(days=365)
 _AUTHORITY_VALIDITY: Final = timedelta(days=3650)
-_RENEWED_WITHIN: Final = timedelta(days=60)
+_RENEW_BEFORE_EXPIRY: Final = timedelta(days=60)
 _WRITE_SECONDS_MAX: Final = 60
 
 
@@ -62,7 +62,7 @@ def _write_in_this_process(folder: Path, node_ids: Sequence[int]) -> None:
     renew(
         certificates,
         now,
-        within=_RENEWED_WITHIN,
+        within=_RENEW_BEFORE_EXPIRY,
         everyone=False,
         valid=_VALIDITY,
         authority_valid=_AUTHORITY_VALIDITY,

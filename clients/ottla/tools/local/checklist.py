@@ -25,7 +25,7 @@ from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hi
 from ottla.tools.local.findings import FindingKind, sort_user_topics_first
 from ottla.tools.local.reachability import is_loopback
 
-_MIN_ISR: Final = "min.insync.replicas"
+_MIN_ISR_SETTING: Final = "min.insync.replicas"
 _REPLICAS_MIN: Final = 3
 _PER_NODE_SETTINGS: Final = re.compile(
     r"(node|broker)\.(id|rack)|process\.roles|controller\.quorum\..*|ottla\.broker\..*"
@@ -136,7 +136,7 @@ def _check_defaults(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "new topics can acknowledge a record that is on one disk"
     change = "set it to 2 on all nodes"
     yield from _check_setting(
-        facts, _MIN_ISR, _is_one_of("1"), effect, change, before=before, value="2"
+        facts, _MIN_ISR_SETTING, _is_one_of("1"), effect, change, before=before, value="2"
     )
 
 
@@ -182,13 +182,13 @@ def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
         wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
         steps = _topic_config_steps(
-            dict.fromkeys(names - topics_with_small_isr, f"{_MIN_ISR}=2")
+            dict.fromkeys(names - topics_with_small_isr, f"{_MIN_ISR_SETTING}=2")
         ) or [wait]
         yield Finding.with_steps(
             FindingKind.UNSAFE_MIN_ISR, f"{_topics_text(names)} with {problem}", *steps
         )
     changes = {
-        partition.topic: f"{_MIN_ISR}={len(partition.replicas) - 1}"
+        partition.topic: f"{_MIN_ISR_SETTING}={len(partition.replicas) - 1}"
         for partition in with_settings
         if partition.min_insync_replicas >= len(partition.replicas) > 2
     }
@@ -200,7 +200,7 @@ def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _check_elections(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_unclean_elections(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "a replica that lacks records can become the leader"
     yield from _check_setting(
         facts, UNCLEAN, _is_one_of("true"), effect, "set it to false", value="false"
@@ -332,7 +332,7 @@ def _check_verified_email(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _check_same_settings(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_brokers_settings_agree(facts: ClusterFacts) -> Iterator[Finding]:
     brokers: dict[str, dict[str, list[int]]] = {}
     for broker_id, settings in sorted(facts.settings.items()):
         effective = dict(settings)
@@ -369,12 +369,12 @@ CHECKS: Final = (
     Check("machines", _check_machines, is_required=True),
     Check("defaults", _check_defaults, is_required=True),
     Check("replicas", _check_replicas, is_required=True),
-    Check("elections", _check_elections, is_required=True),
+    Check("elections", _check_unclean_elections, is_required=True),
     Check("disks", _check_disks, is_required=True),
     Check("backup", backup_hints, is_required=True),
     Check("initialize", _check_initialize_flag, is_required=True),
     Check("security", _check_security, is_required=True),
-    Check("same-settings", _check_same_settings),
+    Check("same-settings", _check_brokers_settings_agree),
     Check("racks", _check_racks),
     Check("metrics", _check_metrics),
     Check("undelete", _check_undelete),

@@ -70,7 +70,7 @@ STOP_SECONDS_MAX = 30.0
 _KILL_SECONDS_MAX = 10.0
 _POLL_SECONDS = 0.015
 _OUTPUT_LINES_SHOWN = 20
-_KILLED_LINE = "Killed by the command 'ottla kill'."
+_KILLED_LOG_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
 _GITIGNORE_TEXT = (
     "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
@@ -258,7 +258,7 @@ class LocalCluster:
             if self.process(node.node_id) is None:
                 self._check_node_ports(node)
 
-    def has_taken_port(self) -> bool:
+    def has_port_conflict(self) -> bool:
         """Return whether another program uses a port of a node that is stopped."""
         stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
         return not all(port_is_free(port) for node in stopped for port in node.ports)
@@ -396,7 +396,7 @@ class LocalCluster:
             for line in output.splitlines()
             if line.strip() and not line.startswith("ottla-server node ")
         ]
-        if lines[-1:] == [_KILLED_LINE]:
+        if lines[-1:] == [_KILLED_LOG_LINE]:
             return f"node {node_id} was killed on request"
         errors = [line for line in lines if line.startswith("error: ")]
         if errors:
@@ -427,7 +427,7 @@ class LocalCluster:
             contextlib.suppress(OSError),
             open(path, "a", encoding="utf-8", opener=private) as file,
         ):
-            file.write(f"\n{_KILLED_LINE}\n")
+            file.write(f"\n{_KILLED_LOG_LINE}\n")
 
     def stop(self, node_id: int, timeout_seconds: float = STOP_SECONDS_MAX) -> bool:
         """Stop a node with SIGTERM, or with SIGKILL after the time-out.

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from ottla.core.health.definitions import PartitionState
 from ottla.core.health.problems import ReportedProblem
 from ottla.core.health.steps import Action, manual_step
-from ottla.core.health.unseen import Reason
+from ottla.core.health.unseen import UncheckedReason
 from ottla.tools.local.diagnosis.addresses import check_addresses, check_metadata_agreement
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
@@ -26,13 +26,13 @@ from ottla.tools.local.diagnosis.facts import (
 )
 from ottla.tools.local.diagnosis.hints import backup_hints, load_hints, urgent_hints
 from ottla.tools.local.diagnosis.nodes import (
-    fenced_brokers,
-    reported_problems,
-    silent_voters,
-    stopped_nodes,
+    fenced_broker_findings,
+    reported_problem_findings,
+    stopped_node_findings,
+    unresponsive_voter_findings,
 )
-from ottla.tools.local.diagnosis.partitions import check_partitions, postpone_unsafe_starts
-from ottla.tools.local.diagnosis.placement import shared_machines, shared_racks
+from ottla.tools.local.diagnosis.partitions import check_partitions, defer_stale_broker_start_steps
+from ottla.tools.local.diagnosis.placement import shared_machine_findings, shared_rack_findings
 from ottla.tools.local.findings import Finding, FindingKind
 
 __all__ = [
@@ -56,19 +56,19 @@ __all__ = [
 
 FREE_BYTES_LOW = 1 << 30
 _STEPS_BY_UNCHECKED_REASON = {
-    Reason.RIGHTS: [
+    UncheckedReason.RIGHTS: [
         manual_step(
             Action.CHANGE_CLIENTS,
             "ask as a user with Describe and DescribeConfigs on the cluster and all topics",
         )
     ],
-    Reason.NO_RESPONSE: [
+    UncheckedReason.NO_RESPONSE: [
         manual_step(Action.WAIT, "ask again"),
         manual_step(Action.INVESTIGATE, "check the load and the logs of the nodes").only_if(
             "if that fails too"
         ),
     ],
-    Reason.OLD_VERSION: [
+    UncheckedReason.OLD_VERSION: [
         manual_step(
             Action.UPGRADE_NODE, "upgrade the nodes; until then, read /health/ready of each"
         )
@@ -95,20 +95,31 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
     """Return all findings, causes before consequences. `pause` is called for each partition, so
     that the caller can let other work run.
     """
-    findings = [*stopped_nodes(facts), *reported_problems(facts), *check_addresses(facts)]
+    findings = [
+        *stopped_node_findings(facts),
+        *reported_problem_findings(facts),
+        *check_addresses(facts),
+    ]
     if any(address.error is None for address in facts.addresses):
         findings += [
             *check_metadata_agreement(facts),
-            *fenced_brokers(facts),
-            *silent_voters(facts),
+            *fenced_broker_findings(facts),
+            *unresponsive_voter_findings(facts),
         ]
         findings += check_partitions(facts, pause)
         # Report shared racks only if no replicas share a machine, because one reassignment fixes
         # both.
-        findings += [*shared_machines(facts, pause)] or [*shared_racks(facts, pause)]
-    findings += [*_check_archives(facts), *_check_free_space(facts), *_unchecked_findings(facts)]
+        findings += [*shared_machine_findings(facts, pause)] or [
+            *shared_rack_findings(facts, pause)
+        ]
+    findings += [
+        *_check_archives(facts),
+        *_check_free_space(facts),
+        *_findings_for_unchecked_parts(facts),
+    ]
     return Diagnosis(
-        [*postpone_unsafe_starts(facts, findings)], [*urgent_hints(facts), *backup_hints(facts)]
+        [*defer_stale_broker_start_steps(facts, findings)],
+        [*urgent_hints(facts), *backup_hints(facts)],
     )
 
 
@@ -136,8 +147,8 @@ def _check_free_space(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _unchecked_findings(facts: ClusterFacts) -> Iterator[Finding]:
-    for reason in Reason:
+def _findings_for_unchecked_parts(facts: ClusterFacts) -> Iterator[Finding]:
+    for reason in UncheckedReason:
         subjects = dict.fromkeys(
             unseen.subject for unseen in facts.unseen if unseen.reason is reason
         )

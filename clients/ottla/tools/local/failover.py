@@ -49,11 +49,11 @@ def check_killable(cluster: LocalCluster, node_id: int) -> None:
         raise OttlaError(f"node {node_id} is already down; 'ottla restart {node_id}' starts it")
     raise OttlaError(
         f"the cluster in {cluster.directory} is stopped; start it with 'ottla up'. "
-        f"{compose_advice(node_id)}"
+        f"{advice_for_non_local_cluster(node_id)}"
     )
 
 
-def compose_advice(node_id: int) -> str:
+def advice_for_non_local_cluster(node_id: int) -> str:
     """Return the sentence for a user whose cluster is not one of `ottla up`."""
     return f"For a cluster of docker compose, run 'docker compose kill broker-{node_id}'"
 

@@ -67,38 +67,38 @@ class FindingKind(StrEnum):
 
 
 _PROCEDURES: Final[dict[str, str]] = {
-    **dict.fromkeys(FindingKind, procedures.CHECKLIST),
-    FindingKind.CLUSTER_STOPPED: procedures.NODE_DOWN,
-    FindingKind.NODE_STOPPED: procedures.NODE_DOWN,
-    FindingKind.BROKER_CUT_OFF: procedures.NODE_DOWN,
-    FindingKind.BROKER_DOWN: procedures.NODE_DOWN,
-    FindingKind.VOTER_CUT_OFF: procedures.NODE_DOWN,
-    FindingKind.VOTER_SILENT: procedures.NODE_DOWN,
-    FindingKind.CLIENT_REFUSED: procedures.CANNOT_CONNECT,
-    FindingKind.ADDRESS_UNREACHABLE: procedures.CANNOT_CONNECT,
-    FindingKind.SEVERAL_CLUSTERS: procedures.CANNOT_CONNECT,
-    FindingKind.METADATA_LAGS: procedures.NODE_NOT_READY,
-    FindingKind.NODE_NOT_READY: procedures.NODE_NOT_READY,
-    FindingKind.NO_CONTROLLER: procedures.NO_CONTROLLER,
-    FindingKind.ISR_STUCK: procedures.NO_CONTROLLER,
-    FindingKind.NO_LEADER: procedures.NO_LEADER,
-    FindingKind.UNDER_MIN_ISR: procedures.NOT_IN_SYNC,
-    FindingKind.REPLICA_LAGS: procedures.NOT_IN_SYNC,
-    FindingKind.LEFTOVER_THROTTLE: procedures.NOT_IN_SYNC,
-    FindingKind.SHARED_MACHINE: procedures.SHARED_MACHINE_OR_RACK,
-    FindingKind.SHARED_RACK: procedures.SHARED_MACHINE_OR_RACK,
-    FindingKind.ARCHIVE_INCOMPLETE: procedures.NO_ARCHIVE,
-    FindingKind.NO_BACKUP: procedures.NO_ARCHIVE,
-    FindingKind.LITTLE_SPACE: procedures.DISK_FULL,
-    FindingKind.UNSEEN: procedures.UNCHECKED_PART,
-    FindingKind.OVERLOADED: procedures.OVERLOADED,
-    FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER,
+    **dict.fromkeys(FindingKind, procedures.CHECKLIST_LINK),
+    FindingKind.CLUSTER_STOPPED: procedures.NODE_DOWN_LINK,
+    FindingKind.NODE_STOPPED: procedures.NODE_DOWN_LINK,
+    FindingKind.BROKER_CUT_OFF: procedures.NODE_DOWN_LINK,
+    FindingKind.BROKER_DOWN: procedures.NODE_DOWN_LINK,
+    FindingKind.VOTER_CUT_OFF: procedures.NODE_DOWN_LINK,
+    FindingKind.VOTER_SILENT: procedures.NODE_DOWN_LINK,
+    FindingKind.CLIENT_REFUSED: procedures.CANNOT_CONNECT_LINK,
+    FindingKind.ADDRESS_UNREACHABLE: procedures.CANNOT_CONNECT_LINK,
+    FindingKind.SEVERAL_CLUSTERS: procedures.CANNOT_CONNECT_LINK,
+    FindingKind.METADATA_LAGS: procedures.NODE_NOT_READY_LINK,
+    FindingKind.NODE_NOT_READY: procedures.NODE_NOT_READY_LINK,
+    FindingKind.NO_CONTROLLER: procedures.NO_CONTROLLER_LINK,
+    FindingKind.ISR_STUCK: procedures.NO_CONTROLLER_LINK,
+    FindingKind.NO_LEADER: procedures.NO_LEADER_LINK,
+    FindingKind.UNDER_MIN_ISR: procedures.NOT_IN_SYNC_LINK,
+    FindingKind.REPLICA_LAGS: procedures.NOT_IN_SYNC_LINK,
+    FindingKind.LEFTOVER_THROTTLE: procedures.NOT_IN_SYNC_LINK,
+    FindingKind.SHARED_MACHINE: procedures.SHARED_MACHINE_OR_RACK_LINK,
+    FindingKind.SHARED_RACK: procedures.SHARED_MACHINE_OR_RACK_LINK,
+    FindingKind.ARCHIVE_INCOMPLETE: procedures.NO_ARCHIVE_LINK,
+    FindingKind.NO_BACKUP: procedures.NO_ARCHIVE_LINK,
+    FindingKind.LITTLE_SPACE: procedures.DISK_FULL_LINK,
+    FindingKind.UNSEEN: procedures.UNCHECKED_PART_LINK,
+    FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,
+    FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER_LINK,
 }
 
 
-def procedure_for(kind: str) -> str | None:
+def manual_section_for(kind: str) -> str | None:
     """Return the manual's section for a kind of finding, or None for a kind of a later release."""
-    return _PROCEDURES.get(kind) or procedures.for_kind(kind)
+    return _PROCEDURES.get(kind) or procedures.link_for_problem_kind(kind)
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ class Finding:
 
     @classmethod
     def with_steps(cls, kind: FindingKind, problem: str, *steps: Step) -> Finding:
-        procedure = procedure_for(kind)
+        procedure = manual_section_for(kind)
         return cls(problem, remedy_text(steps), procedure=procedure, kind=kind.value, steps=steps)
 
     def __str__(self) -> str:
@@ -133,12 +133,12 @@ def nodes_text(noun: str, node_ids: Collection[int]) -> str:
     return f"{noun}s {', '.join(names[:-1])} and {names[-1]}"
 
 
-def start_step(noun: str, node_ids: Collection[int], addition: str = "") -> Step:
+def start_node_step(noun: str, node_ids: Collection[int], addition: str = "") -> Step:
     text = f"start {nodes_text(noun, node_ids)}{addition}"
     return manual_step(Action.START_NODE, text, node_ids=node_ids)
 
 
-def named_partitions(partitions: Iterable[PartitionState]) -> str:
+def partitions_text(partitions: Iterable[PartitionState]) -> str:
     """Name the first few partitions. Those of users' topics come first, as they matter most."""
     names = [f"{partition.topic}-{partition.index}" for partition in partitions]
     return named("partition", sorted(names, key=lambda name: name.startswith("_")))

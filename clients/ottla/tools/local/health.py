@@ -54,7 +54,7 @@ from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
 from ottla.core.health.steps import Action, manual_step, printable
-from ottla.core.health.unseen import Reason, UncheckedPart
+from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.core.identifiers import uuid_text
 from ottla.core.reassignment.throttles import LISTS, RATES
 from ottla.protocol.extensions.hidden import Listing
@@ -72,13 +72,13 @@ from ottla.tools.local.doctor import (
     machine_of,
 )
 from ottla.tools.local.findings import FindingKind
-from ottla.tools.local.isolation import Isolation, isolated_among_fenced, isolation_at
+from ottla.tools.local.isolation import Isolation, isolated_among_fenced, read_isolation_report
 from ottla.tools.local.lost_voters import lost_voters
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.probes import brokers_seen as brokers_seen
 from ottla.tools.local.probes import cluster_at as cluster_at
 from ottla.tools.local.reachability import DialFailure
-from ottla.tools.local.readiness import problems_at, report_of_node, why_not_ready
+from ottla.tools.local.readiness import problems_at, read_node_problems, why_not_ready
 
 DIAL_SECONDS_MAX = 3.0
 QUORUM_SECONDS_MAX = 2.0
@@ -106,7 +106,7 @@ class _QuorumReport:
     leader_id: int | None = None
     silent_voters: Sequence[int] = ()
     hosts: Sequence[str] = ()
-    unseen: Reason | None = None
+    unseen: UncheckedReason | None = None
     """Why the quorum could not be described, or None if it could.
 
     If this is set, `leader_id` is only the controller id from DescribeCluster.
@@ -120,7 +120,7 @@ def _read_quorum(address: str, security: Security | None) -> _QuorumReport:
             try:
                 quorum = admin.describe_quorum()
             except OttlaError as error:
-                if (reason := why_unseen(error)) is Reason.NO_RESPONSE:
+                if (reason := why_unseen(error)) is UncheckedReason.NO_RESPONSE:
                     raise
                 return _QuorumReport(admin.describe_cluster().controller_id, unseen=reason)
     except OttlaError:
@@ -337,7 +337,7 @@ def observe_for_doctor(
     `http_addresses` are the HTTP ports of further nodes. `with_groups` adds the stalled members of
     groups, which are only hints.
     """
-    facts = _dial_all(bootstrap, local, security)
+    facts = _probe_all_addresses(bootstrap, local, security)
     responding = [probe.address for probe in facts.addresses if probe.error is None]
     if not responding:
         return _with_problems(facts, local, http_addresses, security)
@@ -367,11 +367,13 @@ def observe_for_doctor(
     # If the active controller is not one of the listed brokers, it has not been asked for its
     # problems yet. Ask for them through a broker.
     if leader_id is not None and leader_id not in facts.places:
-        facts = _with_report(facts, leader_id, report_of_node(source, leader_id, security))
-    return _with_brokers(facts, security)
+        facts = _with_reported_problems(
+            facts, leader_id, read_node_problems(source, leader_id, security)
+        )
+    return _with_broker_reports(facts, security)
 
 
-def _dial_all(
+def _probe_all_addresses(
     bootstrap: str, local: LocalCluster | None, security: Security | None
 ) -> ClusterFacts:
     """Dial the bootstrap addresses, the local nodes, and every address that a broker advertises."""
@@ -395,7 +397,7 @@ def _dial_all(
     undialled = list(node_id_by_address)
     while undialled:
         address = undialled.pop(0)
-        dialled[address], brokers = _dial(address, security, isolated.append)
+        dialled[address], brokers = _probe_broker_address(address, security, isolated.append)
         for broker in brokers:
             broker_address = str(Address(broker.host, broker.port))
             advertised[broker_address] = broker.broker_id
@@ -485,7 +487,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
     with _record_failure_as_unchecked("the partitions", unseen):
         topics = admin.list_topics(internal=True)
         if _has_hidden_topics(admin, {topic.name for topic in topics}, _responding_brokers(facts)):
-            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS))
+            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, UncheckedReason.RIGHTS))
     with _record_failure_as_unchecked("the reassignments", unseen):
         current = admin.list_reassignments()
         moves += current
@@ -497,7 +499,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         missing = {topic.name for topic in topics} - settings.keys()
         if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:
             # The missing topics still exist, so the user lacks a right.
-            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS))
+            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, UncheckedReason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
     with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
@@ -529,12 +531,12 @@ def _has_hidden_topics(admin: Admin, known: Collection[str], broker_ids: Iterabl
     try:
         return any(hosts_other_topics(admin, broker_id, known) for broker_id in broker_ids)
     except OttlaError as error:
-        if why_unseen(error) is not Reason.RIGHTS:
+        if why_unseen(error) is not UncheckedReason.RIGHTS:
             raise
         return True
 
 
-def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFacts:
+def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> ClusterFacts:
     """Add the settings, the load and the host report of each responding broker."""
     settings, loads, hosts, unread, unseen = {}, {}, {}, [*facts.unread], [*facts.unseen]
     throttled: list[int | None] = []
@@ -551,7 +553,7 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
             run_time_defaults |= {
                 entry.name for entry in entries if entry.source == _CLUSTER_WIDE_SOURCE
             }
-            throttled += _throttle_owners(admin, broker_id)
+            throttled += _throttled_broker_ids(admin, broker_id)
             if load := BrokerLoad.decode(_read_report_setting(admin, broker_id, LOAD_SETTING)):
                 loads[broker_id] = load
             if host := HostReport.decode(_read_report_setting(admin, broker_id, HOST_SETTING)):
@@ -571,7 +573,7 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
     )
 
 
-def _throttle_owners(admin: Admin, broker_id: int) -> list[int | None]:
+def _throttled_broker_ids(admin: Admin, broker_id: int) -> list[int | None]:
     """Return where this broker's throttled rates were set at run time: its id, or None for the
     cluster-wide default.
     """
@@ -601,32 +603,32 @@ def _with_problems(
     http_by_node = {i: local.plan.http_address(i) for i in addresses} if local is not None else {}
     addresses |= responding
 
-    def report_of(node_id: int) -> list[ReportedProblem] | Reason:
+    def report_of(node_id: int) -> list[ReportedProblem] | UncheckedReason:
         if (http := http_by_node.get(node_id)) is None:
-            return report_of_node(addresses[node_id], node_id, security)
+            return read_node_problems(addresses[node_id], node_id, security)
         problems = problems_at(http, f"node {node_id}")
-        return Reason.NO_RESPONSE if problems is None else problems
+        return UncheckedReason.NO_RESPONSE if problems is None else problems
 
     with ThreadPoolExecutor() as pool:  # each paused node takes its whole time limit
         reports = dict(zip(addresses, pool.map(report_of, addresses), strict=True))
     for node_id, report in reports.items():
         # A node that does not respond to clients is a finding already.
-        if node_id in responding or not isinstance(report, Reason):
-            facts = _with_report(facts, node_id, report)
-    return replace(facts, problems=[*facts.problems, *_problems_at_ports(http_addresses)])
+        if node_id in responding or not isinstance(report, UncheckedReason):
+            facts = _with_reported_problems(facts, node_id, report)
+    return replace(facts, problems=[*facts.problems, *_problems_from_http_ports(http_addresses)])
 
 
-def _with_report(
-    facts: ClusterFacts, node_id: int, report: Sequence[ReportedProblem] | Reason
+def _with_reported_problems(
+    facts: ClusterFacts, node_id: int, report: Sequence[ReportedProblem] | UncheckedReason
 ) -> ClusterFacts:
-    """Add a node's problems. A `Reason` in their place is why they could not be read."""
-    if isinstance(report, Reason):
+    """Add a node's problems. A `UncheckedReason` in their place is why they could not be read."""
+    if isinstance(report, UncheckedReason):
         unseen = UncheckedPart(f"the problems of node {node_id}", report)
         return replace(facts, unseen=[*facts.unseen, unseen])
     return replace(facts, problems=[*facts.problems, *report])
 
 
-def _problems_at_ports(http_addresses: Sequence[str]) -> Iterator[ReportedProblem]:
+def _problems_from_http_ports(http_addresses: Sequence[str]) -> Iterator[ReportedProblem]:
     for address in http_addresses:
         problems = problems_at(address, address)
         if problems is None:
@@ -650,7 +652,7 @@ def _problems_at_ports(http_addresses: Sequence[str]) -> Iterator[ReportedProble
         yield from problems
 
 
-def _dial(
+def _probe_broker_address(
     address: str, security: Security | None, on_isolated: Callable[[Isolation], None]
 ) -> tuple[AddressFacts, Sequence[BrokerDescription]]:
     """Ask the broker at one address for its cluster and the brokers."""
@@ -661,7 +663,9 @@ def _dial(
         failure = DialFailure.REFUSED_CLIENT
         return AddressFacts(address, None, error=str(error), failure=failure), ()
     except OttlaError as error:
-        if not isinstance(error, NoClusterError) and (isolation := isolation_at(address, security)):
+        if not isinstance(error, NoClusterError) and (
+            isolation := read_isolation_report(address, security)
+        ):
             on_isolated(isolation)
             failure = DialFailure.ISOLATED
             return AddressFacts(address, None, failure.value, failure), isolation.others

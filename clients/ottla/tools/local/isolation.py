@@ -42,7 +42,7 @@ class Isolation:
     """The brokers to which the isolated broker sends its clients."""
 
 
-def isolation_at(address: str, security: Security | None) -> Isolation | None:
+def read_isolation_report(address: str, security: Security | None) -> Isolation | None:
     """Return what the isolated broker at `address` reports.
 
     Returns None if the broker is not isolated, does not respond, or refuses this user.
@@ -86,7 +86,7 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
     unreachable. This client may reach both sides of the network fault, so it asks the other
     brokers.
     """
-    isolation = isolation_at(address, security)
+    isolation = read_isolation_report(address, security)
     others = {*map(str, parse_bootstrap(bootstrap))} - {address}
     others |= (
         {str(Address(broker.host, broker.port)) for broker in isolation.others}
@@ -129,4 +129,6 @@ def explaining_isolation(bootstrap: str, security: Security | None) -> Iterator[
 
 def _isolated_among(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
     with ThreadPoolExecutor() as pool:
-        return [*filter(None, pool.map(partial(isolation_at, security=security), addresses))]
+        return [
+            *filter(None, pool.map(partial(read_isolation_report, security=security), addresses))
+        ]

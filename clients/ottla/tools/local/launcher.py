@@ -37,7 +37,7 @@ from ottla.tools.local.processes import NodeProcess, ProcessIdentity, process_st
 
 REPORT_BYTES_MAX: Final = 32
 
-_open_nodes: set[ForkedNode] = set()
+_forked_nodes_kept_alive: set[ForkedNode] = set()
 """References to all forked nodes, which keep their sockets open.
 
 A node that was started with `--exit-with-parent` stops when its standard input closes. Without
@@ -71,13 +71,13 @@ class ForkedNode(NodeProcess):
         self._reports = reports
         self._tie = tie
         self._exit_code: int | None = None
-        _open_nodes.add(self)
+        _forked_nodes_kept_alive.add(self)
 
     def is_alive(self) -> bool:
-        return not self._wait_report(0) or (self._exit_code is None and super().is_alive())
+        return not self._wait_for_exit_code(0) or (self._exit_code is None and super().is_alive())
 
     def exit_code(self) -> int | None:
-        self._wait_report(0)
+        self._wait_for_exit_code(0)
         return self._exit_code
 
     def send(self, number: signal.Signals) -> bool:
@@ -88,16 +88,16 @@ class ForkedNode(NodeProcess):
         return super().send(number) or self.is_alive()
 
     def wait_ended(self, timeout_seconds: float) -> bool:
-        if not self._wait_report(timeout_seconds):
+        if not self._wait_for_exit_code(timeout_seconds):
             return False
         return self._exit_code is not None or super().wait_ended(timeout_seconds)
 
     def close(self) -> None:
         self._reports.close()
         self._tie.close()
-        _open_nodes.discard(self)
+        _forked_nodes_kept_alive.discard(self)
 
-    def _wait_report(self, timeout_seconds: float) -> bool:
+    def _wait_for_exit_code(self, timeout_seconds: float) -> bool:
         """Wait for the launcher to report the node's exit code.
 
         Returns True if the code has arrived or can never arrive, and False after the time-out.

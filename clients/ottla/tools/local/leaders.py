@@ -48,7 +48,7 @@ def rebalance_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[s
         is_balanced = all(
             partition.leader_id in (None, partition.replicas[0]) for partition in before.values()
         )
-        if not is_balanced and _rebalances_leaders(admin, cluster.plan.nodes[0].node_id):
+        if not is_balanced and _has_auto_leader_rebalance(admin, cluster.plan.nodes[0].node_id):
             elected = {name for name, error in admin.elect_leaders().items() if error is None}
             moved = {name: partition for name, partition in before.items() if name in elected}
             _wait_for_brokers(cluster, admin, options, partial(_have_new_leaders, moved))
@@ -76,7 +76,7 @@ def _are_in_sync(partitions: Partitions) -> bool:
     )
 
 
-def _rebalances_leaders(admin: Admin, node_id: int) -> bool:
+def _has_auto_leader_rebalance(admin: Admin, node_id: int) -> bool:
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(node_id)))
     settings = {entry.name: entry.value for entry in entries}
     return settings.get("auto.leader.rebalance.enable") == "true"

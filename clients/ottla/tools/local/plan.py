@@ -246,15 +246,15 @@ def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
         NodePlan(
             node_id=index + 1,
             client_port=first_port + index,
-            internal_port=_below_ephemeral(first_port + INTERNAL_PORT_DISTANCE) + index,
-            raft_port=_below_ephemeral(first_port + RAFT_PORT_DISTANCE) + index,
+            internal_port=_wrap_below_ephemeral_ports(first_port + INTERNAL_PORT_DISTANCE) + index,
+            raft_port=_wrap_below_ephemeral_ports(first_port + RAFT_PORT_DISTANCE) + index,
             http_port=first_port + index + HTTP_PORT_DISTANCE,
         )
         for index in range(brokers)
     )
 
 
-def _below_ephemeral(first_port: int) -> int:
+def _wrap_below_ephemeral_ports(first_port: int) -> int:
     """Wrap a port to below the ephemeral range, with room to grow to `BROKERS_MAX` brokers."""
     while first_port + BROKERS_MAX > EPHEMERAL_PORT_MIN:
         first_port -= _EPHEMERAL_PORT_SHIFT

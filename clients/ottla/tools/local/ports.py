@@ -22,7 +22,7 @@ from ottla.core.system.operating_system import lock_byte, require_posix
 # takes the port of a stopped node before the node starts again.
 _FIRST, _LAST = 10_000, 30_000
 _TRIES_MAX = 1_000
-_CLAIMED_MAX = 2_000
+_CLAIMED_PORTS_MAX = 2_000
 
 # The ports that this process has claimed. A port is unbound until its node starts, and whenever the
 # node is stopped. Without this list, another cluster of the same process could receive the port
@@ -49,24 +49,24 @@ def claim_ports(ports: Sequence[int]) -> bool:
     if any(port in _claimed_ports or not port_is_free(port) for port in ports):
         return False
     try:
-        _lock(ports)
+        _lock_port_claims(ports)
     except (BlockingIOError, PermissionError):
-        _lock(ports, release=True)
+        _lock_port_claims(ports, release=True)
         return False
     _claimed_ports.extend(ports)
-    while len(_claimed_ports) > _CLAIMED_MAX:
-        _lock([_claimed_ports.popleft()], release=True)
+    while len(_claimed_ports) > _CLAIMED_PORTS_MAX:
+        _lock_port_claims([_claimed_ports.popleft()], release=True)
     return True
 
 
-def _lock(ports: Sequence[int], *, release: bool = False) -> None:
-    if (descriptor := _claims_file()) is not None:
+def _lock_port_claims(ports: Sequence[int], *, release: bool = False) -> None:
+    if (descriptor := _open_port_claims_file()) is not None:
         for port in ports:
             lock_byte(descriptor, port, release=release)
 
 
 @cache
-def _claims_file() -> int | None:
+def _open_port_claims_file() -> int | None:
     """Open the empty file that this user's processes share, such as the workers of a test run.
 
     A lock on byte N claims port N until the process ends. Returns None if the machine offers no

@@ -8,24 +8,26 @@ from __future__ import annotations
 
 from typing import Final
 
-NODE_DOWN: Final = "docs/operate/recovery.md#a-node-is-down"
-NODE_NOT_READY: Final = "docs/operate/recovery.md#a-node-is-not-ready"
-OVERLOADED: Final = "docs/operate/recovery.md#a-broker-is-overloaded"
-NO_LEADER: Final = "docs/operate/recovery.md#a-partition-has-no-leader"
-NOT_IN_SYNC: Final = "docs/operate/recovery.md#replicas-are-not-in-sync"
-SHARED_MACHINE_OR_RACK: Final = "docs/operate/recovery.md#replicas-share-a-machine-or-a-rack"
-DISK_FULL: Final = "docs/operate/recovery.md#a-disk-is-full"
-NO_CONTROLLER: Final = "docs/operate/recovery.md#no-controller-is-active"
-NO_ARCHIVE: Final = "docs/operate/recovery.md#a-broker-has-no-archive"
-CANNOT_CONNECT: Final = "docs/operate/troubleshooting.md#a-client-cannot-connect"
-STALLED_MEMBER: Final = "docs/operate/troubleshooting.md#a-member-that-does-not-fetch"
-UNCHECKED_PART: Final = "docs/operate/troubleshooting.md#a-part-of-the-cluster-could-not-be-checked"
-CHECKLIST: Final = "docs/operate/troubleshooting.md#the-cluster-is-not-ready-for-production"
+NODE_DOWN_LINK: Final = "docs/operate/recovery.md#a-node-is-down"
+NODE_NOT_READY_LINK: Final = "docs/operate/recovery.md#a-node-is-not-ready"
+OVERLOADED_LINK: Final = "docs/operate/recovery.md#a-broker-is-overloaded"
+NO_LEADER_LINK: Final = "docs/operate/recovery.md#a-partition-has-no-leader"
+NOT_IN_SYNC_LINK: Final = "docs/operate/recovery.md#replicas-are-not-in-sync"
+SHARED_MACHINE_OR_RACK_LINK: Final = "docs/operate/recovery.md#replicas-share-a-machine-or-a-rack"
+DISK_FULL_LINK: Final = "docs/operate/recovery.md#a-disk-is-full"
+NO_CONTROLLER_LINK: Final = "docs/operate/recovery.md#no-controller-is-active"
+NO_ARCHIVE_LINK: Final = "docs/operate/recovery.md#a-broker-has-no-archive"
+CANNOT_CONNECT_LINK: Final = "docs/operate/troubleshooting.md#a-client-cannot-connect"
+STALLED_MEMBER_LINK: Final = "docs/operate/troubleshooting.md#a-member-that-does-not-fetch"
+UNCHECKED_PART_LINK: Final = (
+    "docs/operate/troubleshooting.md#a-part-of-the-cluster-could-not-be-checked"
+)
+CHECKLIST_LINK: Final = "docs/operate/troubleshooting.md#the-cluster-is-not-ready-for-production"
 
-_BY_KIND: Final = {
-    "disk_full": DISK_FULL,
+_LINK_BY_PROBLEM_KIND: Final = {
+    "disk_full": DISK_FULL_LINK,
     "disk_low": "docs/operate/recovery.md#a-disk-is-filling-up",
-    "no_quorum": NO_CONTROLLER,
+    "no_quorum": NO_CONTROLLER_LINK,
     "memory_short": "docs/operate/recovery.md#memory-is-short",
     "out_of_descriptors": "docs/operate/recovery.md#too-many-open-files",
     "too_many_producers": "docs/operate/recovery.md#too-many-producers",
@@ -70,6 +72,6 @@ _BY_KIND: Final = {
 }
 
 
-def for_kind(kind: str) -> str | None:
+def link_for_problem_kind(kind: str) -> str | None:
     """Return the link for a value of `ProblemKind`, or None for a kind of a later release."""
-    return _BY_KIND.get(kind)
+    return _LINK_BY_PROBLEM_KIND.get(kind)

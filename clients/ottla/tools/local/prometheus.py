@@ -15,7 +15,7 @@ from ottla.tools.local.plan import CERTIFICATES, ClusterPlan
 
 PROMETHEUS_FILE: Final = "prometheus.yml"
 HEADER: Final = "# Written at every start of 'ottla up'. Delete this line to keep your changes.\n"
-ALERT_RULES: Final = Path(__file__).parents[4] / "deploy" / "prometheus" / "alerts.yml"
+ALERT_RULES_FILE: Final = Path(__file__).parents[4] / "deploy" / "prometheus" / "alerts.yml"
 """The file of alert rules. It exists in a checkout of the repository, but not in a wheel."""
 
 
@@ -46,7 +46,9 @@ def write_prometheus_config(directory: Path, plan: ClusterPlan) -> None:
         return
     temporary = directory / "cluster.prometheus.new"
     with open(temporary, "w", encoding="utf-8", opener=private) as file:
-        file.write(prometheus_config(plan, ALERT_RULES if ALERT_RULES.is_file() else None))
+        file.write(
+            prometheus_config(plan, ALERT_RULES_FILE if ALERT_RULES_FILE.is_file() else None)
+        )
     temporary.replace(path)
 
 

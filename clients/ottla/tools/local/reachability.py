@@ -15,7 +15,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from ottla.core.health.steps import Action, Step, manual_step
-from ottla.tools.local.findings import Finding, FindingKind, start_step
+from ottla.tools.local.findings import Finding, FindingKind, start_node_step
 
 
 class DialFailure(Enum):
@@ -111,14 +111,14 @@ def advertised_address_finding(
             return _unreachable_finding(
                 f"{subject}, an address of a private network that cannot be reached from here; it "
                 "may be inside a container's network",
-                start_step("broker", [broker_id]),
+                start_node_step("broker", [broker_id]),
                 advertise.only_if("if it runs"),
             )
         case DialFailure.REFUSED:
             publish = change("publish the port under the advertised number")
             return _unreachable_finding(
                 f"{subject}, where the port is closed",
-                start_step("broker", [broker_id]),
+                start_node_step("broker", [broker_id]),
                 publish.only_if("if it runs in a container"),
             )
         case DialFailure.CLOSED:

@@ -22,7 +22,7 @@ from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.problems import PROBLEMS_SETTING, ReportedProblem, decode_problems
-from ottla.core.health.unseen import Reason
+from ottla.core.health.unseen import UncheckedReason
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,
@@ -32,7 +32,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 
 ANSWER_SECONDS_MAX = 5.0
 """How long to wait for a node's response."""
-_BYTES_MAX = 1 << 20
+_RESPONSE_BYTES_MAX = 1 << 20
 _NO_RESPONSE = "it does not answer"
 
 
@@ -65,18 +65,18 @@ def problems_of_broker(
     address: str, broker_id: int, security: Security | None = None
 ) -> list[ReportedProblem]:
     """Return the problems that a broker reports to a client, or none if they are unknown."""
-    report = report_of_node(address, broker_id, security)
-    return [] if isinstance(report, Reason) else report
+    report = read_node_problems(address, broker_id, security)
+    return [] if isinstance(report, UncheckedReason) else report
 
 
-def report_of_node(
+def read_node_problems(
     address: str, node_id: int, security: Security | None
-) -> list[ReportedProblem] | Reason:
+) -> list[ReportedProblem] | UncheckedReason:
     """Return the problems of node `node_id`, which must be the broker at `address` or the active
     controller.
 
-    If the problems cannot be read, returns a `Reason` instead. The request goes directly to
-    `address`, since an isolated broker is not in its own metadata.
+    If the problems cannot be read, returns a `UncheckedReason` instead. The request goes directly
+    to `address`, since an isolated broker is not in its own metadata.
     """
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(node_id), [PROBLEMS_SETTING])
     options = ClientOptions.make(ANSWER_SECONDS_MAX, security=security)
@@ -91,11 +91,11 @@ def report_of_node(
         text = next(
             (entry.value for entry in result.configs if entry.name == PROBLEMS_SETTING), None
         )
-        return decode_problems(text, f"node {node_id}") if text else Reason.OLD_VERSION
+        return decode_problems(text, f"node {node_id}") if text else UncheckedReason.OLD_VERSION
     except OttlaError as error:
         return why_unseen(error)
     except (ValueError, KeyError, TypeError):
-        return Reason.NO_RESPONSE
+        return UncheckedReason.NO_RESPONSE
 
 
 def _request_readiness(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
@@ -104,7 +104,7 @@ def _request_readiness(http_address: str, timeout_seconds: float) -> tuple[int, 
     try:
         connection.request("GET", "/health/ready")
         response = connection.getresponse()
-        return response.status, response.read(_BYTES_MAX)
+        return response.status, response.read(_RESPONSE_BYTES_MAX)
     finally:
         connection.close()
 

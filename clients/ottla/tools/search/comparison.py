@@ -23,11 +23,11 @@ _ORDERING_OPERATORS: Final = {
     ">": operator.gt,
     ">=": operator.ge,
 }
-_DECIMAL: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?")
-_DIGITS: Final = re.compile(r"[-+]?[0-9]+(?:\.[0-9]+)?")
-_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_DATE_AND_TIME: Final = re.compile(_DATE.pattern + r"[T ][0-9]{2}:[0-9]{2}")
-_BELOW_MICROSECOND: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
+_DECIMAL_PATTERN: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?")
+_NUMERIC_STRING_PATTERN: Final = re.compile(r"[-+]?[0-9]+(?:\.[0-9]+)?")
+_DATE_PATTERN: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+_DATE_AND_TIME_PATTERN: Final = re.compile(_DATE_PATTERN.pattern + r"[T ][0-9]{2}:[0-9]{2}")
+_SUB_MICROSECOND_PATTERN: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
 
 
 class Comparison:
@@ -46,7 +46,7 @@ class Comparison:
         # `string` is the wanted value without quotes. `_time` and `_number` are None unless it can
         # be read as such.
         self._time = _as_time(self.string)
-        self.is_instant = bool(self._time and _DATE_AND_TIME.match(text))
+        self.is_instant = bool(self._time and _DATE_AND_TIME_PATTERN.match(text))
         """Whether the wanted value is an unquoted date and time.
 
         `=` then matches the same instant in any notation. A quoted time is compared as a string.
@@ -94,7 +94,7 @@ class Comparison:
             return _as_time(value) == self._time
         if kind == "Avro" and self._number is not None and isinstance(value, str):
             # Avro's decimals are shown as strings, with all digits of their scale.
-            return bool(_DECIMAL.fullmatch(value)) and Decimal(value) == self._number
+            return bool(_DECIMAL_PATTERN.fullmatch(value)) and Decimal(value) == self._number
         is_same_type = isinstance(value, bool) == isinstance(self._value, bool)
         return is_same_type and bool(value == self._value)
 
@@ -117,20 +117,20 @@ def _as_number(value: Any) -> Decimal | None:
     Strings of digits count, since decimals, headers and Protobuf's 64-bit integers are strings.
     """
     if isinstance(value, str):
-        return Decimal(value) if _DIGITS.fullmatch(value) else None
+        return Decimal(value) if _NUMERIC_STRING_PATTERN.fullmatch(value) else None
     number = Decimal(value) if type(value) in (int, float, Decimal) else None
     return None if number is None or number.is_nan() else number
 
 
 def _as_time(value: Any) -> tuple[datetime, str] | None:
     """Parse a time. Return it with the digits of its fraction that `datetime` drops, or None."""
-    if not isinstance(value, str) or not _DATE.match(value):
+    if not isinstance(value, str) or not _DATE_PATTERN.match(value):
         return None
     try:
         moment = datetime.fromisoformat(value.removesuffix(" UTC"))
     except ValueError:
         return None
-    extra_digits = _BELOW_MICROSECOND.search(value)
+    extra_digits = _SUB_MICROSECOND_PATTERN.search(value)
     return moment.replace(tzinfo=moment.tzinfo or UTC), extra_digits[1].rstrip(
         "0"
     ) if extra_digits else ""

@@ -27,7 +27,7 @@ from ottla.tools.search.json_text import NOT_JSON, PARSED_BYTES_MAX, parse, read
 from ottla.tools.search.shown import Shown
 from ottla.tools.search.sieve import Sieve, folded, hex_bytes
 
-_SPACING: Final = re.compile(r" (?=[][{},:])|(?<=[][{},:]) ")
+_JSON_SPACING_PATTERN: Final = re.compile(r" (?=[][{},:])|(?<=[][{},:]) ")
 _PATTERN_CHARACTERS_MAX: Final = 100
 """The most characters of a search that become a regular expression. Matching holds the GIL for a
 time proportional to the pattern's length times the text's length.
@@ -329,7 +329,7 @@ def _occurrences(wanted: str, text: str) -> Iterator[range]:
 
 def _strip_json_spacing(text: str) -> str:
     """Return `text` without the optional spacing of JSON."""
-    return _SPACING.sub("", " ".join(text.split()))
+    return _JSON_SPACING_PATTERN.sub("", " ".join(text.split()))
 
 
 def _is_unicode(text: str) -> bool:

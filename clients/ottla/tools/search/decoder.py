@@ -99,7 +99,7 @@ class Decoder:
                 raise ConfigError(str(error)) from None
 
     @property
-    def may_be_unframed(self) -> bool:
+    def may_lack_schema_id(self) -> bool:
         """Whether values may be in a binary format without a schema id, so that the raw bytes do
         not reveal their format.
         """
@@ -167,7 +167,7 @@ class Decoder:
             ):
                 return decoded
             return as_json or _show_text_or_hex(
-                data, "text", _size_note(data) or "the value is not JSON"
+                data, "text", _too_large_to_decode_note(data) or "the value is not JSON"
             )
         note = None
         if chosen_format == "avro" or self._explicit_schema is not None:
@@ -216,9 +216,13 @@ class Decoder:
             return shown
         has_prefix = len(framed.payload) < len(data)
         if kind == "JSON":
-            note = _size_note(data) or "the value names a JSON Schema, but is not JSON"
-        elif version is None and (not has_prefix or _is_likely_id(framed.schema)):
-            note = reason = lookup if isinstance(lookup, str) else self._why_unknown(framed.schema)
+            note = (
+                _too_large_to_decode_note(data) or "the value names a JSON Schema, but is not JSON"
+            )
+        elif version is None and (not has_prefix or _is_plausible_schema_id(framed.schema)):
+            note = reason = (
+                lookup if isinstance(lookup, str) else self._why_schema_unknown(framed.schema)
+            )
         is_int64 = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
         is_int64 = is_int64 and not self._is_topic_schema(framed.schema, is_key)
         if reason and (is_lacking or not is_int64) and self.warning is None:
@@ -229,7 +233,7 @@ class Decoder:
         is_prefix = has_prefix and (version is not None or data[0] == 0)
         return _show_text_or_hex(data, "hex", note) if is_prefix else _decode_unframed(data, note)
 
-    def _why_unknown(self, schema: int | str) -> str:
+    def _why_schema_unknown(self, schema: int | str) -> str:
         if self._is_incomplete:
             return f"schema {schema} is not among those that are loaded so far"
         reason = self._source.unknown(self._schemas, schema)
@@ -243,7 +247,7 @@ class Decoder:
         )
 
     def _decode(self, data: bytes, framed: Framed, version: Version) -> Shown:
-        if note := _size_note(data):
+        if note := _too_large_to_decode_note(data):
             raise FormatError(note)
         text = self._schemas.decoder(version)(framed.payload)
         return Shown(
@@ -257,7 +261,7 @@ class Decoder:
         """
         from ottla.tools.search.avro_format import decode
 
-        if note := _size_note(data):
+        if note := _too_large_to_decode_note(data):
             raise FormatError(note)
         if self._explicit_schema is not None:
             if framed is not None:
@@ -272,7 +276,7 @@ class Decoder:
         if isinstance(lookup, str):
             raise FormatError(lookup)
         if lookup is None and self._is_incomplete:
-            raise FormatError(self._why_unknown(framed.schema))
+            raise FormatError(self._why_schema_unknown(framed.schema))
         if lookup is None or lookup.content.kind != "AVRO":
             topic = self._schemas.topic
             raise FormatError(f"topic '{topic}' has no Avro schema with id {framed.schema}")
@@ -310,7 +314,7 @@ class Decoder:
         return lookup
 
 
-def _is_likely_id(schema: int | str) -> bool:
+def _is_plausible_schema_id(schema: int | str) -> bool:
     """Return whether a schema id is plausible. Other binary data can start like one by chance."""
     return isinstance(schema, int) and 0 < schema < 2**24
 
@@ -319,11 +323,11 @@ def _decode_unframed(data: bytes, note: str | None) -> Shown:
     is_likely = data[:64].removeprefix(_BYTE_ORDER_MARK).lstrip()[:1] in (b"{", b"[")
     as_json = _decode_json(data, data) if is_likely else None
     return as_json or _show_text_or_hex(
-        data, "auto", note or (is_likely and _size_note(data)) or None
+        data, "auto", note or (is_likely and _too_large_to_decode_note(data)) or None
     )
 
 
-def _size_note(data: bytes) -> str | None:
+def _too_large_to_decode_note(data: bytes) -> str | None:
     """Return the note for data that is too large to decode, or None."""
     is_large = len(data) > PARSED_BYTES_MAX
     return f"only values of up to {PARSED_BYTES_MAX:,} bytes are decoded" if is_large else None

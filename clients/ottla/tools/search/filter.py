@@ -82,7 +82,7 @@ class Filter:
     @cached_property
     def sieve(self) -> Sieve | None:
         """The test that rules out bytes without decoding, or None if all must be decoded."""
-        if not self or self.decoder.may_be_unframed:
+        if not self or self.decoder.may_lack_schema_id:
             return None
         self._schema_changes = self.decoder.schema_changes
         sieve = Sieve(self.decoder.versions())

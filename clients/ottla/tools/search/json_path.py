@@ -21,10 +21,10 @@ QUOTED_NAME: Final = r"""\["[^"]*"]|\['[^']*']"""
 
 Step = str | int | None
 
-_STEP: Final = re.compile(
+_PATH_STEP_PATTERN: Final = re.compile(
     r"""\[(-?[0-9]{1,9})\]|(\[\*?\]|\.\*)|\["([^"]*)"\]|\['([^']*)'\]|\.([^][.]+)"""
 )
-_SEPARATORS: Final = re.compile(r"[\s,:]*")
+_SEPARATORS_PATTERN: Final = re.compile(r"[\s,:]*")
 _SKIPPING_DECODER: Final = json.JSONDecoder(parse_float=len, parse_int=len, object_pairs_hook=len)
 """Finds where a value ends. It builds no numbers and objects, only their lengths."""
 
@@ -39,7 +39,7 @@ def parse_path(text: str) -> tuple[Step, ...]:
     rest = rest if rest[:1] in ("", ".", "[") else "." + rest
     steps: list[Step] = []
     while rest:
-        match = _STEP.match(rest)
+        match = _PATH_STEP_PATTERN.match(rest)
         if match is None or len(steps) == STEPS_MAX:
             raise ConfigError(f"'{text}' is no JSON path; write it like $.order.items[0].name")
         number, every, *names = match.groups()
@@ -93,7 +93,7 @@ def _member_ranges(text: str, start: int) -> dict[str, range] | list[range]:
     opening, stop = text[start : start + 1], start + 1
     places, names = [], []
     with contextlib.suppress(ValueError, RecursionError):  # the text is truncated, or is not JSON
-        while opening in ("{", "[") and (gap := _SEPARATORS.match(text, stop)):
+        while opening in ("{", "[") and (gap := _SEPARATORS_PATTERN.match(text, stop)):
             if text.startswith(("}", "]"), gap.end()):  # an error would be slow: it counts lines
                 break
             name, stop = _SKIPPING_DECODER.raw_decode(text, gap.end())

@@ -19,9 +19,13 @@ Parsing holds the GIL for up to 0.1 s.
 """
 NOT_JSON: Final = object()
 
-_TOKEN: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:"\s]+', re.S)
-_ESCAPE: Final = re.compile(r"\\(?:ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|u[0-9a-f]{4}|.)", re.I)
-_INVISIBLE: Final = ("Cc", "Cf", "Cs", "Zl", "Zp")
+_TOKEN_PATTERN: Final = re.compile(
+    r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:"\s]+', re.S
+)
+_ESCAPE_PATTERN: Final = re.compile(
+    r"\\(?:ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|u[0-9a-f]{4}|.)", re.I
+)
+_INVISIBLE_UNICODE_CATEGORIES: Final = ("Cc", "Cf", "Cs", "Zl", "Zp")
 _ZERO_WIDTH_JOINERS: Final = "\u200c\u200d"  # parts of words in Persian, and of emojis
 
 
@@ -59,7 +63,7 @@ def is_json(data: bytes) -> bool:
 def formatted(text: str, *, indent: bool) -> Iterator[str]:
     """Yield valid JSON in pieces, indented or on one line, with `readable` strings."""
     depth = 0
-    for match in _TOKEN.finditer(text):
+    for match in _TOKEN_PATTERN.finditer(text):
         token = match[0]
         if token in ("{", "["):
             depth += 1
@@ -77,12 +81,18 @@ def formatted(text: str, *, indent: bool) -> Iterator[str]:
 
 def readable(text: str) -> str:
     r"""Replace ``\u00fc`` by ``ü``. JSON stays valid, and invisible characters stay escaped."""
-    return _ESCAPE.sub(lambda match: _readable_escape(match[0]), text) if "\\" in text else text
+    return (
+        _ESCAPE_PATTERN.sub(lambda match: _readable_escape(match[0]), text)
+        if "\\" in text
+        else text
+    )
 
 
 def unescaped(text: str) -> str:
     """Replace every escape by its character."""
-    return _ESCAPE.sub(lambda match: _decode_escape(match[0]), text) if "\\" in text else text
+    return (
+        _ESCAPE_PATTERN.sub(lambda match: _decode_escape(match[0]), text) if "\\" in text else text
+    )
 
 
 @lru_cache(4_096)
@@ -98,6 +108,9 @@ def _readable_escape(escape: str) -> str:
     character = _decode_escape(escape)
     if character in ('"', "\\"):
         return "\\" + character
-    if unicodedata.category(character[0]) in _INVISIBLE and character not in _ZERO_WIDTH_JOINERS:
+    if (
+        unicodedata.category(character[0]) in _INVISIBLE_UNICODE_CATEGORIES
+        and character not in _ZERO_WIDTH_JOINERS
+    ):
         return escape
     return character

@@ -26,13 +26,17 @@ from ottla.tools.search.json_text import NOT_JSON, parse
 TERMS_MAX: Final = 100
 """The most conditions, negations and pairs of parentheses in one filter, inclusive."""
 
-_WORD_END: Final = r"""(?u:(?![^\s()"']))"""
-_NOT_KEYWORD_LOOKAHEAD: Final = rf"(?!(?:and|or){_WORD_END})"
+_WORD_END_PATTERN: Final = r"""(?u:(?![^\s()"']))"""
+_NOT_KEYWORD_LOOKAHEAD: Final = rf"(?!(?:and|or){_WORD_END_PATTERN})"
 _UNQUOTED_CHARACTER: Final = r"""(?u:[^\s()<>=!~&|,"'“”„\u2018])"""
-_PATH: Final = rf"{_NOT_KEYWORD_LOOKAHEAD}(?>{QUOTED_NAME}|{_UNQUOTED_CHARACTER})++"
-_VALUE: Final = rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NOT_KEYWORD_LOOKAHEAD}{_UNQUOTED_CHARACTER}++"""
-_COMPARISON_OPERATOR: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END}"
-_WHERE: Final = re.compile(rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*))?", re.S)
+_PATH_PATTERN: Final = rf"{_NOT_KEYWORD_LOOKAHEAD}(?>{QUOTED_NAME}|{_UNQUOTED_CHARACTER})++"
+_VALUE_PATTERN: Final = (
+    rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NOT_KEYWORD_LOOKAHEAD}{_UNQUOTED_CHARACTER}++"""
+)
+_COMPARISON_OPERATOR: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END_PATTERN}"
+_WHERE_OPTION_PATTERN: Final = re.compile(
+    rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*))?", re.S
+)
 
 
 def parse_filter(text: str) -> Condition:
@@ -51,7 +55,7 @@ def parse_where(text: str) -> Condition:
 
     Other text is parsed as a filter.
     """
-    match = _WHERE.fullmatch(text)
+    match = _WHERE_OPTION_PATTERN.fullmatch(text)
     if match is None or not match[1].strip():
         return parse_filter(text)
     comparison = Comparison() if match[2] is None else Comparison("=", match[2] or '""')
@@ -67,7 +71,7 @@ class _Parser:
     def joined(self, word: Literal["and", "or"]) -> Condition:
         """Parse conditions that `word` joins. The operands of "or" are joined by "and"."""
         conditions: list[Condition] = []
-        while not conditions or self._accept(word + _WORD_END):
+        while not conditions or self._accept(word + _WORD_END_PATTERN):
             conditions.append(self.joined("and") if word == "or" else self._parse_term())
         return Joined(word, conditions) if len(conditions) > 1 else conditions[0]
 
@@ -81,13 +85,13 @@ class _Parser:
         self._terms += 1
         if self._terms > TERMS_MAX:
             self.fail(f"at most {TERMS_MAX} conditions, negations and parentheses")
-        if self._accept("not" + _WORD_END):
+        if self._accept("not" + _WORD_END_PATTERN):
             return Not(self._parse_term())
         if self._accept(r"\("):
             inner = self.joined("or")
             self._expect(r"\)", "'and', 'or' or ')'")
             return inner
-        if self._accept("contains" + _WORD_END):
+        if self._accept("contains" + _WORD_END_PATTERN):
             return Contains(self._parse_compared_value("contains").string)
         if self._accept(r"key\(\s*\)"):
             return Key(self._parse_comparison())
@@ -95,7 +99,9 @@ class _Parser:
             name = self._parse_compared_value("=").string
             self._expect(r"\)", "')'")
             return Header(name, self._parse_comparison())
-        path = self._expect(_PATH, 'a condition, such as total > 100 or contains "some text"')
+        path = self._expect(
+            _PATH_PATTERN, 'a condition, such as total > 100 or contains "some text"'
+        )
         return Field(parse_path(path), self._parse_comparison())
 
     def _parse_comparison(self) -> Comparison:
@@ -104,7 +110,7 @@ class _Parser:
 
     def _parse_compared_value(self, sign: str) -> Comparison:
         before = self.rest
-        text = self._expect(_VALUE, 'a value, such as 42, paid or "New York"')
+        text = self._expect(_VALUE_PATTERN, 'a value, such as 42, paid or "New York"')
         if text[0] == "'":
             text = json.dumps(text[1:-1], ensure_ascii=False)
         elif text[0] == '"' and parse(text) is NOT_JSON:

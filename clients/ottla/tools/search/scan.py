@@ -79,7 +79,7 @@ class _PartitionScan:
     bytes_per_offset: float = 1_000.0
     """The estimate from which a backward scan computes how many offsets fill a window."""
     is_sampled: bool = False
-    """Whether `_decode_sample` has run for this partition."""
+    """Whether `_warn_if_sample_undecodable` has run for this partition."""
 
 
 class Scan:
@@ -201,9 +201,11 @@ class Scan:
 
     def _search(self, partition: _PartitionScan, limit: int, deadline: float) -> None:
         """Search one window, or the part of it for which there is time and memory."""
-        window, batches = (self._last_window if self._backwards else self._first_window)(partition)
+        window, batches = (
+            self._fetch_last_unread if self._backwards else self._fetch_first_unread
+        )(partition)
         if batches and not partition.is_sampled:
-            self._decode_sample(partition, batches[0])
+            self._warn_if_sample_undecodable(partition, batches[0])
         unread_before = partition.unread
         bytes_left = PENDING_BYTES // len(self._partitions)
         for group, payloads in self._unpack_in_groups(batches):
@@ -229,7 +231,7 @@ class Scan:
         self._mark_searched(partition, window.start, window.stop)
         partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
 
-    def _decode_sample(self, partition: _PartitionScan, batch: Batch) -> None:
+    def _warn_if_sample_undecodable(self, partition: _PartitionScan, batch: Batch) -> None:
         """Decode one value, so that an unknown schema causes a warning.
 
         The sieve drops records with an unknown schema silently.
@@ -249,11 +251,11 @@ class Scan:
         sieve = self._filter.sieve if self._filter else None
         return self._log.fetch(partition.index, offsets, bytes_max, sieve.passes if sieve else None)
 
-    def _first_window(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
+    def _fetch_first_unread(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
         fetched = self._fetch(partition, partition.unread, partition.window_bytes)
         return fetched.offsets, fetched.batches
 
-    def _last_window(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
+    def _fetch_last_unread(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
         """Fetch the last unread batches, and return their offsets and the batches in reverse.
 
         The window's width is a guess, because compaction leaves gaps of any length.
@@ -293,7 +295,7 @@ class Scan:
         bytes_max = GROUP_BYTES if self._filter else 0
         for start in range(0, len(batches), RUN_BATCHES):
             run = batches[start : start + RUN_BATCHES]
-            if self._is_ruled_out(run):
+            if self._prefilter_rejects_batches(run):
                 yield run, []
                 continue
             first = size_bytes = 0
@@ -306,7 +308,7 @@ class Scan:
                     yield run[first:end], payloads
                     first, size_bytes, payloads = end, 0, []
 
-    def _is_ruled_out(self, run: list[Batch]) -> bool:
+    def _prefilter_rejects_batches(self, run: list[Batch]) -> bool:
         """Return whether the sieve rejects all of these batches. Returns False if that is unknown.
 
         Each call of a decompressor costs about 10 µs, which dominates for small batches. The
@@ -317,7 +319,7 @@ class Scan:
             return False
         payloads = []
         for codec_number in {batch[_CODEC_POSITION] & COMPRESSION_MASK for batch in run}:
-            if codec_number not in _joinable_codecs():
+            if codec_number not in _multi_frame_codecs():
                 return False
             parts = [
                 b[HEADER_SIZE:]
@@ -358,7 +360,7 @@ class Scan:
 
 
 @cache
-def _joinable_codecs() -> set[Compression]:
+def _multi_frame_codecs() -> set[Compression]:
     """Return the codecs whose library reads several frames as one. Raw snappy has no frames."""
     codecs = set(Compression) - {Compression.SNAPPY}
     return {codec for codec in codecs if decompress(compress(b"a", codec) * 2, codec) == b"aa"}

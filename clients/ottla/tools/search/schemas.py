@@ -42,7 +42,7 @@ class LibraryNeeded(FormatError):
     """Decoding needs a library that is not installed."""
 
 
-class _NotLoaded(FormatError):
+class _SchemaCompileIncomplete(FormatError):
     """Compiling a schema did not finish.
 
     It is retried after a pause that is as long as the failed attempt took.
@@ -172,12 +172,14 @@ class Schemas:
                     raise FormatError(f"schema {version.id} cannot be used: {error}") from None
             key = (content.kind, content.text, self._referenced[content])
         codec = compiled.get(key)
-        if codec is None or (isinstance(codec, _NotLoaded) and time.monotonic() >= codec.retry_at):
+        if codec is None or (
+            isinstance(codec, _SchemaCompileIncomplete) and time.monotonic() >= codec.retry_at
+        ):
             began = time.monotonic()
             try:
                 codec = _compile(content, dict(key[2]))
             except formats.Undecided as error:
-                codec = _NotLoaded(str(error))
+                codec = _SchemaCompileIncomplete(str(error))
                 codec.retry_at = began + 2 * (time.monotonic() - began)
             except formats.InvalidSchema as error:
                 error_type = (

@@ -14,7 +14,9 @@ from ottla.tools.search.json_text import formatted
 Kind = Literal["null", "JSON", "Avro", "Protobuf", "Kafka", "number", "text", "hex"]
 
 _HEX_LINE_BYTES: Final = 16
-_PRINTABLE: Final = bytes(byte if 32 <= byte < 127 else ord(".") for byte in range(256))
+_HEX_DUMP_CHARACTER_TABLE: Final = bytes(
+    byte if 32 <= byte < 127 else ord(".") for byte in range(256)
+)
 
 
 class FormatError(Exception):
@@ -86,4 +88,4 @@ def _truncate(source: Iterable[str], characters_max: int) -> tuple[str, bool]:
 def _hex_lines(data: bytes) -> Iterator[str]:
     for start in range(0, len(data), _HEX_LINE_BYTES):
         line = data[start : start + _HEX_LINE_BYTES]
-        yield f"{start:06x}  {line.hex(' '):<47}  {line.translate(_PRINTABLE).decode()}\n"
+        yield f"{start:06x}  {line.hex(' '):<47}  {line.translate(_HEX_DUMP_CHARACTER_TABLE).decode()}\n"

@@ -38,13 +38,15 @@ WORD_CHARACTERS_MAX: Final = 24
 WORDS_MAX: Final = 8
 """The most words that are taken from one text. The longest words are used."""
 
-_SEPARATOR: Final = re.compile(r'\\(?:u[0-9a-f]{0,4}|x[0-9a-f]{0,2}|.)?|[][{},:"\s\0-\x1f]', re.I)
+_WORD_SEPARATOR_PATTERN: Final = re.compile(
+    r'\\(?:u[0-9a-f]{0,4}|x[0-9a-f]{0,2}|.)?|[][{},:"\s\0-\x1f]', re.I
+)
 _ASCII_OR_NON_ASCII_RUN: Final = re.compile(r"[\0-\x7f]+|[^\0-\x7f]+")
-_AVRO_SCALAR: Final = re.compile(r"[-+.0-9a-f]+")
+_AVRO_SCALAR_PATTERN: Final = re.compile(r"[-+.0-9a-f]+")
 _AVRO_CONSTANTS: Final = "null true false nan -infinity"
-_HEADER_NUMBER: Final = re.compile(r"[-.0-9]+|u?tc?|u|c")
+_HEADER_NUMBER_PATTERN: Final = re.compile(r"[-.0-9]+|u?tc?|u|c")
 _HEADER_NAMES: Final = (b"original-", b"kafka_deliveryattempt", b"kafka_replyp", b"retry_topic-")
-_EXPONENT: Final = re.compile(rb"e(?<=[0-9]e)[-+]?[0-9]+[\s,}\]]")
+_EXPONENT_PATTERN: Final = re.compile(rb"e(?<=[0-9]e)[-+]?[0-9]+[\s,}\]]")
 
 
 def folded(text: str) -> str:
@@ -141,9 +143,9 @@ class Sieve:
     def _may_match(self, data: bytes, lowered: bytes) -> bool:
         for text in self._texts:
             if not (
-                all(self._may_have(word, data, lowered) for word in text.words)
+                all(self._may_contain_word(word, data, lowered) for word in text.words)
                 or any(literal in data for literal in text.literals)
-                or (text.may_have_exponent and _EXPONENT.search(lowered))
+                or (text.may_have_exponent and _EXPONENT_PATTERN.search(lowered))
             ):
                 return False
         return all(
@@ -151,7 +153,7 @@ class Sieve:
             for alternatives in self._choices
         )
 
-    def _may_have(self, word: _Word, data: bytes, lowered: bytes) -> bool:
+    def _may_contain_word(self, word: _Word, data: bytes, lowered: bytes) -> bool:
         return bool(
             word.find_in(lowered)
             or (word.may_be_in_avro and self._has_avro_schema_id(data))
@@ -160,7 +162,9 @@ class Sieve:
 
     def _words(self, text: str, may_be_in_header: bool) -> list[_Word]:
         runs = [
-            run for part in _SEPARATOR.split(text) for run in _ASCII_OR_NON_ASCII_RUN.findall(part)
+            run
+            for part in _WORD_SEPARATOR_PATTERN.split(text)
+            for run in _ASCII_OR_NON_ASCII_RUN.findall(part)
         ]
         # ASCII is found fastest, and long words are the rarest.
         runs.sort(key=lambda run: (not run.isascii(), -len(run)))
@@ -168,11 +172,11 @@ class Sieve:
         for run in runs[:WORDS_MAX]:
             word = folded(run)
             may_be_in_avro = (
-                bool(_AVRO_SCALAR.fullmatch(word))
+                bool(_AVRO_SCALAR_PATTERN.fullmatch(word))
                 or word in _AVRO_CONSTANTS
                 or all(part in self._schema_words for part in word.split("."))  # a full name
             )
-            is_number = may_be_in_header and bool(_HEADER_NUMBER.fullmatch(word))
+            is_number = may_be_in_header and bool(_HEADER_NUMBER_PATTERN.fullmatch(word))
             words.append(_Word(_word_finder(run[-WORD_CHARACTERS_MAX:]), may_be_in_avro, is_number))
         return words
 

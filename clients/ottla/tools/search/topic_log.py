@@ -56,8 +56,8 @@ Passes: TypeAlias = Callable[[bytes], bool]
 _READ_BYTES: Final = 512 * 1024
 _WAIT_MS: Final = 500
 _SUBRANGE_COUNT: Final = 16
-_BATCH_PREFIX: Final = Struct(">8xi4xb4xh")  # length, magic, attributes
-_LENGTH_MIN: Final = HEADER_SIZE - LENGTH_OVERHEAD
+_BATCH_PREFIX_STRUCT: Final = Struct(">8xi4xb4xh")  # length, magic, attributes
+_BATCH_LENGTH_MIN: Final = HEADER_SIZE - LENGTH_OVERHEAD
 
 
 @dataclass(slots=True)
@@ -99,14 +99,14 @@ class TopicLog:
 
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
         """Return the offsets that can be read in each partition."""
-        starts = self._look_up(indexes, OffsetSpec.EARLIEST)
+        starts = self._list_offsets(indexes, OffsetSpec.EARLIEST)
         # Read the high watermarks before the last stable offsets. In the opposite order, records
         # that arrive in between would look like an open transaction.
-        ends = high_watermarks = self._look_up(
+        ends = high_watermarks = self._list_offsets(
             indexes, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED
         )
         if self.isolation is IsolationLevel.READ_COMMITTED:
-            ends = self._look_up(indexes, OffsetSpec.LATEST)
+            ends = self._list_offsets(indexes, OffsetSpec.LATEST)
         unstable_counts = {
             index: (high_watermarks[index] or 0) - (ends[index] or 0) for index in indexes
         }
@@ -134,7 +134,7 @@ class TopicLog:
                 for i, offsets in ranges.items()
             }
         elif position.moment is not None:
-            targets = self._look_up([*ranges], position.moment.timestamp_ms)
+            targets = self._list_offsets([*ranges], position.moment.timestamp_ms)
         else:
             targets = dict.fromkeys(ranges, 0 if position.kind == "earliest" else None)
         # An open transaction ends the range at the last stable offset. A position beyond that
@@ -171,7 +171,7 @@ class TopicLog:
         """
         data = self._request(index, offsets.start, bytes_max)
         if data.error_code:
-            start = self._look_up([index], OffsetSpec.EARLIEST)[index] or 0
+            start = self._list_offsets([index], OffsetSpec.EARLIEST)[index] or 0
             if start > offsets.start:  # the records were deleted meanwhile
                 return Fetched([], range(offsets.start, min(start, offsets.stop)), 0)
             check_code(data.error_code, partition_subject(self.topic, index))
@@ -246,7 +246,7 @@ class TopicLog:
             f"'{self.topic}': {error}; use a Kafka client for them"
         )
 
-    def _look_up(
+    def _list_offsets(
         self, indexes: Sequence[int], wanted: int, isolation: IsolationLevel | None = None
     ) -> dict[int, int | None]:
         """Return each partition's offset for `wanted`, which is a timestamp or an `OffsetSpec`."""
@@ -300,11 +300,11 @@ def split_batches(
     """
     # `bounds` collects the byte positions between batches, and `flags` the attribute bits of all
     # batches.
-    bounds, unpack = [0], _BATCH_PREFIX.unpack_from
+    bounds, unpack = [0], _BATCH_PREFIX_STRUCT.unpack_from
     position, flags, last_start = 0, 0, len(data) - HEADER_SIZE
     while position <= last_start:
         length, magic, attributes = unpack(data, position)
-        if magic != MAGIC or length < _LENGTH_MIN:
+        if magic != MAGIC or length < _BATCH_LENGTH_MIN:
             read_header(data, position)  # This call raises DecodeError.
         position += length + LENGTH_OVERHEAD
         bounds.append(position)

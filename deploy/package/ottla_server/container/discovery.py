@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from broker.ports.addresses import is_loopback
-from broker.server.settings.kafka.conversion import Conversion
+from broker.server.settings.kafka.conversion import ConversionResult
 from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import default_to_one_replica
@@ -34,13 +34,13 @@ _QUORUM_SETTINGS: Final = (
     "internal.listener",
 )
 
-Convert = Callable[[Mapping[str, str]], Conversion]
+Convert = Callable[[Mapping[str, str]], ConversionResult]
 """Converts Kafka's properties to a node's settings. Raises ConfigError for wrong settings."""
 
 
 def convert_with_quorum(
     properties: Mapping[str, str], folders: Mapping[str, str], convert: Convert, *, joins: bool
-) -> Conversion:
+) -> ConversionResult:
     """Convert `properties`. Without `joins`, neither ZooKeeper nor the folders are touched."""
     file = Path(folders["metadata.log.dir"]).with_name(FILE_NAME)
     saved, node_id = _load_member(file), _configured_node_id(properties)
@@ -100,7 +100,7 @@ def convert_with_quorum(
 
 def _convert(
     properties: Mapping[str, str], convert: Convert, member: Member, *, is_saved: bool
-) -> Conversion:
+) -> ConversionResult:
     identity = {"cluster.id": member.cluster_id, "node.id": str(member.node_id)}
     if not member.voters:
         return convert({**properties, **identity} if is_saved else properties)

@@ -14,7 +14,7 @@ from ottla.core.system.logs import JsonFormatter, TextFormatter
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.control.requests import NewTopic
-    from broker.node.roles.parts import NodeParts, RunningBroker
+    from broker.node.roles.parts import RunningBroker, SharedNodeComponents
     from broker.server.settings import NodeSettings
 
 logger = logging.getLogger(__name__)
@@ -26,7 +26,9 @@ _RETRIABLE_ERRORS: Final = (ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.LEAD
 _TOPICS_VARIABLE: Final = "KAFKA_CREATE_TOPICS"
 
 
-async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic]) -> None:
+async def announce_and_create_topics(
+    parts: SharedNodeComponents, topics: Sequence[NewTopic]
+) -> None:
     """Create `topics`, and announce the node's start after the first attempt to create them."""
     services: BrokerServices | None = None
 

@@ -13,11 +13,11 @@ from typing import Final
 
 from broker.main import EXIT_USAGE, main
 from broker.server.settings import NodeSettings
-from broker.server.settings.kafka.conversion import Conversion, convert
+from broker.server.settings.kafka.conversion import ConversionResult, convert
 from broker.server.settings.kafka.variables import (
-    BITNAMI_CERTIFICATES,
+    BITNAMI_CERTIFICATES_FOLDER,
     SECRETS_FOLDER,
-    properties_of,
+    properties_from_environment,
 )
 from broker.settings.declared import declared_settings
 from controller.generated.metadata_pb2 import ScramCredentialRecord
@@ -85,7 +85,7 @@ def start(arguments: Sequence[str]) -> None:
     )
 
 
-def notes_on_users(conversion: Conversion) -> list[str]:
+def notes_on_users(conversion: ConversionResult) -> list[str]:
     if not conversion.users:
         return []
     users = f"the users {', '.join(conversion.users)}"
@@ -113,7 +113,7 @@ def convert_environment(
     overrides: Sequence[str] = (),
     *,
     joins: bool = False,
-) -> Conversion:
+) -> ConversionResult:
     """Return the settings of the node. Raises a ConfigError that lists all problems.
 
     With `joins`, a broker that uses ZooKeeper looks for its cluster there, and stays registered.
@@ -121,7 +121,7 @@ def convert_environment(
     environment = with_command_results(environment)
     file = file or _find_mounted_file("server.properties")
     file_properties = parse_properties(read_text_file(file, "latin-1")) if file else {}
-    properties = properties_of(environment, file_properties) | parse_properties(
+    properties = properties_from_environment(environment, file_properties) | parse_properties(
         "\n".join(overrides)
     )
     _read_store_passwords(properties)
@@ -139,7 +139,7 @@ def convert_environment(
     except ConfigError as error:
         problems.append(str(error))
 
-    def checked(properties: Mapping[str, str]) -> Conversion:
+    def checked(properties: Mapping[str, str]) -> ConversionResult:
         conversion = convert(properties, hostname=hostname, defaults=_DEFAULTS, overrides=folders)
         if all_problems := dict.fromkeys([*problems, *conversion.problems]):
             raise ConfigError("\n- ".join([_ERROR_HEADING, *all_problems]))
@@ -172,7 +172,7 @@ def _find_bitnami_stores(properties: dict[str, str]) -> None:
     """
     for name, value in properties.items():
         mounted = value.removeprefix("/opt")
-        if value.startswith(BITNAMI_CERTIFICATES) and os.path.isfile(mounted):
+        if value.startswith(BITNAMI_CERTIFICATES_FOLDER) and os.path.isfile(mounted):
             properties[name] = mounted
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.tools.deploy.topic_defaults import loss_by_defaults
+from ottla.tools.deploy.topic_defaults import data_loss_from_new_defaults
 from ottla_server import add_to_path
 from ottla_server.kubernetes.api import Api
 from ottla_server.kubernetes.certificates import issue
@@ -87,7 +87,7 @@ def _check_retention(api: Api, release: Release, new: Mapping[str, str]) -> None
     stored = (api.secret(f"{release.name}-cluster") or {}).get("topic-defaults")
     if stored is None:
         return
-    if reason := loss_by_defaults(json.loads(stored), new):
+    if reason := data_loss_from_new_defaults(json.loads(stored), new):
         raise ConfigError(
             f"with these settings, {reason}; pass your earlier values, or upgrade once with "
             "--set allowDataLoss=true"

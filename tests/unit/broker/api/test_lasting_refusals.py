@@ -4,7 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.api.lasting_refusals import REFUSAL_ENDS_AFTER_MS, LastingRefusals, coordinator_key
+from broker.api.lasting_refusals import (
+    REFUSAL_ENDS_AFTER_MS,
+    PersistentErrorTracker,
+    coordinator_key,
+)
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
@@ -23,7 +27,7 @@ class Broker:
         self.metadata = SimpleNamespace(state=cluster.state)
         partition = cluster.state.topic_named("states").partitions[0]
         self.transactions = SimpleNamespace(partition_of=lambda _: partition)
-        self.errors, self.refusals = ErrorCounts(), LastingRefusals(self)
+        self.errors, self.refusals = ErrorCounts(), PersistentErrorTracker(self)
         self.errors.on_error = self.refusals.note
 
     def refuse(self, api_key, code, subject, seconds, pause_seconds=1):

@@ -7,8 +7,8 @@ import pytest
 from crc32c import crc32c
 
 from broker.archive.uploads import extent_copy
-from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
-from broker.replication.leader.cold_reads import ColdReads
+from broker.archive.uploads.extent_copy import UploadThrottle, VerifyingExtentCopier
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch
@@ -22,7 +22,7 @@ from tests.support.in_loop import in_loop
 from tests.support.storage.page_cache import FakePageCache
 
 
-class Segments(ColdReads):
+class Segments(ThreadedSliceReader):
     """Two files with five batches each, which begin at byte 3."""
 
     def __init__(self, folder, cache):
@@ -47,7 +47,9 @@ class Segments(ColdReads):
     async def copy(self, cached_bytes, check_leader=lambda: None):
         self.cache.cached = {(one.fileno(), n) for one in self.slices for n in range(cached_bytes)}
         target = memoryview(bytearray(len(self.data)))
-        copy = ExtentCopy(self.slices, target, self, UploadThrottle(ManualClock(), 0), check_leader)
+        copy = VerifyingExtentCopier(
+            self.slices, target, self, UploadThrottle(ManualClock(), 0), check_leader
+        )
         crc = await Work(copy.run)
         return bytes(target), crc, ExtentScanner(0).add(target, 0).end_offset
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from broker.archive.restore.from_kafka import convert
+from broker.archive.restore.from_kafka import write_point_from_kafka
 from controller.generated import metadata_pb2 as pb
 from ottla.core.hashing import coordinator_partition
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
@@ -46,7 +46,9 @@ class Converted:
         self.progress: list[tuple[int, int]] = []
         paths = [folder.path for folder in folders]
         result = asyncio.run(
-            convert(paths, self.store, on_progress=lambda *both: self.progress.append(both))
+            write_point_from_kafka(
+                paths, self.store, on_progress=lambda *both: self.progress.append(both)
+            )
         )
         key = result.manifest_key
         self.notes = "\n".join(result.notes)
@@ -60,7 +62,10 @@ class Converted:
         async def read() -> bytes:
             extents = manifests.extents_of(self.store, self.partition(topic, index))
             return b"".join(
-                [await manifests.read_location(self.store, one.location) async for one in extents]
+                [
+                    await manifests.read_bytes_at_location(self.store, one.location)
+                    async for one in extents
+                ]
             )
 
         data = asyncio.run(read())
@@ -282,7 +287,7 @@ def test_settings_come_from_the_snapshot_and_the_log_after_it(one: KafkaFolder) 
     assert "Settings of orders: of.a.vendor." in converted.notes
     assert "Settings of broker 1: ssl.key.password." in converted.notes
     data = asyncio.run(
-        manifests.read_location(converted.store, converted.manifest.cluster_settings)
+        manifests.read_bytes_at_location(converted.store, converted.manifest.cluster_settings)
     )
     (record,) = pb.Snapshot.FromString(data).records
     assert record.config.values == {"log.retention.ms": "7"}
@@ -369,6 +374,6 @@ def test_after_partitions_were_added_the_present_coordinator_counts(
 def test_a_second_conversion_follows_the_first_but_not_a_cluster_of_ottla(one: KafkaFolder) -> None:
     store = MemoryStore()
     assert [Converted(one, store=store).manifest.generation for _ in range(2)] == [1, 2]
-    store.objects = {layout.member_key(CLUSTER_ID): b""}
+    store.objects = {layout.cluster_member_key(CLUSTER_ID): b""}
     with pytest.raises(ArchiveError, match="an Ottla cluster with Kafka's id"):
         Converted(one, store=store)

@@ -8,12 +8,12 @@ from broker.archive import membership
 from broker.archive.manifests import retiring
 from broker.archive.manifests.repacking import Repacker
 from broker.archive.points.point_choice import choose_point
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from controller.metadata.state import ArchiveHead, ClusterState
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls.backup import RestoreRequest
 from storage.archive import layout
-from storage.archive.points import list_points
+from storage.archive.points import list_restore_points
 from storage.archive.store import DamagedObject
 from storage.generated.archive_pb2 import Deletions, Head, Location, Manifest, Policy
 from tests.support.archive.memory_store import MemoryStore
@@ -27,7 +27,7 @@ def key_of(generation, unique="a"):
 def archive(count, **fields):
     """Each manifest is a point, and adds an object."""
     store, manifest = MemoryStore(), Manifest(cluster_id="c", **fields)
-    store.objects[layout.member_key("c")] = b""
+    store.objects[layout.cluster_member_key("c")] = b""
     partition = manifest.topics.add(name="t", is_backed_up=True).partitions.add()
     for number in range(1, count + 1):
         manifest.generation, manifest.previous_key = number, key_of(number - 1)
@@ -46,7 +46,7 @@ def lose(store, part):
 
 
 def chosen(store, **fields):
-    return choose_point(ArchiveView(store, lambda: None), "", RestoreRequest(**fields))
+    return choose_point(CommittedManifestCache(store, lambda: None), "", RestoreRequest(**fields))
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def chosen(store, **fields):
         (None, "/heads/", membership.SharedClusterId),
         (ArchiveHead(2, key_of(2)), "nothing", membership.DivergedHistory),
         (ArchiveHead(3, key_of(3, "b")), "nothing", membership.DivergedHistory),
-        (ArchiveHead(9, key_of(9)), "nothing", membership.OlderArchive),
+        (ArchiveHead(9, key_of(9)), "nothing", membership.ArchiveBehindCluster),
     ],
 )
 @in_loop
@@ -97,7 +97,7 @@ async def test_a_retirement_uses_the_owners_settings_and_notices_its_return():
 @in_loop
 async def test_older_points_are_found_without_the_newest_manifest_or_the_heads(lost, newest):
     lose(store := archive(3), lost)
-    ((_, points),) = await list_points(store)
+    ((_, points),) = await list_restore_points(store)
     source = await chosen(store)
     assert source.point.generation == len(points) == newest
     assert "is missing" in source.notes[0]
@@ -139,7 +139,7 @@ async def test_an_object_that_cannot_be_read_stops_only_its_repacking():
 @in_loop
 async def test_a_check_that_began_before_the_metadata_arrived_proves_no_ownership():
     keys = [None]
-    view = ArchiveView(archive(3), lambda: keys[-1])
+    view = CommittedManifestCache(archive(3), lambda: keys[-1])
     view.is_owned = False
 
     async def check_owner():
@@ -185,7 +185,7 @@ async def test_a_restore_from_a_half_made_copy_warns(key):
     assert "Newer restore points may be lost" in (await chosen(store)).notes[0]
 
 
-@pytest.mark.parametrize("call", [chosen, list_points])
+@pytest.mark.parametrize("call", [chosen, list_restore_points])
 @in_loop
 async def test_a_copy_without_its_members_is_not_called_empty(call):
     lose(store := archive(3), "clusters/")

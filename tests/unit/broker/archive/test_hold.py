@@ -9,9 +9,9 @@ import pytest
 from broker.archive.uploads import planning
 from broker.replication.without_archive import NoRemoteTier
 from controller.metadata.rules import METADATA_VERSION_FEATURE
-from controller.metadata.state import Restore
+from controller.metadata.state import TopicRestore
 from storage.config import LogConfig
-from storage.log.retention import NO_ARCHIVE_HOLD
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write
 from tests.support.broker.partitions import TOPIC_ID, lead
 from tests.support.in_loop import in_loop
@@ -19,7 +19,7 @@ from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import batch, marker
 
 EXPIRING = {"retention.bytes": "0", "segment.bytes": "1000"}
-RESTORE = Restore(TOPIC_ID, "manifest", TOPIC_ID, is_download=True, is_finished=True)
+RESTORE = TopicRestore(TOPIC_ID, "manifest", TOPIC_ID, is_download=True, is_finished=True)
 
 
 @pytest.mark.parametrize("configs", [EXPIRING, TIERED])
@@ -252,7 +252,7 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
     def is_held(name: str, is_backed_up: bool) -> bool:
         topic_id = f"{is_backed_up}{name}".ljust(16)[:16].encode()
         log = logs.open_log(name, int(is_backed_up), topic_id, LogConfig(is_backed_up=is_backed_up))
-        return logs.hold(log) != NO_ARCHIVE_HOLD
+        return logs.hold(log) != NO_ARCHIVE_CONSTRAINT
 
     assert is_held("orders", True)
     assert not is_held("orders", False)
@@ -270,7 +270,7 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
 @in_loop
 async def test_a_broker_without_an_archive_keeps_tiered_and_restored_topics(is_restored) -> None:
     broker = TieredBroker()
-    broker.host.logs.set_hold_provider(NoRemoteTier(broker.fake_broker.metadata).hold)
+    broker.host.logs.set_archive_constraint_provider(NoRemoteTier(broker.fake_broker.metadata).hold)
     broker.state.restores = {TOPIC_ID: RESTORE} if is_restored else {}
     partition = broker.partition({**({} if is_restored else TIERED), **EXPIRING})
     write(partition, 10)

@@ -14,8 +14,13 @@ from broker.archive.uploads.planning import DAY_MS
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.archive import packing
-from storage.archive.manifests import extents_of, read_location
-from storage.archive.packing import ExtentScanner, Packer, extent_truncated_at, move_to_pages
+from storage.archive.manifests import extents_of, read_bytes_at_location
+from storage.archive.packing import (
+    ExtentScanner,
+    ObjectPacker,
+    extent_truncated_at,
+    move_extents_to_pages,
+)
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Partition
 from tests.support.archive.memory_store import MemoryStore
@@ -56,19 +61,21 @@ class Model:
 
     async def upload(self, batches_max: int = 40) -> None:
         position = LeaderOffsets(1, self.leader_epoch, 0, self.end, 0)
-        wanted = planning.next_range(self.partition, position, compacts=False, timestamp_ms=0)
+        wanted = planning.next_upload_range(
+            self.partition, position, compacts=False, timestamp_ms=0
+        )
         if wanted is None:
             return
         known = Partition.FromString(wanted.open_transactions).open_transactions
         scanner = ExtentScanner(wanted.from_offset, wanted.archived_offset, known)
-        packer = Packer(self.store, self.keys.__next__)
+        packer = ObjectPacker(self.store, self.keys.__next__)
         left = [data for base, data in self.batches.items() if base >= wanted.from_offset]
         while left:
             data, left = b"".join(left[:batches_max]), left[batches_max:]
             self.uploaded_bytes += len(data)
             scanner.add(data, 0).location.CopyFrom(await packer.add(data))
-        planning.add_uploaded(self.partition, wanted, scanner.partition, 0)
-        await move_to_pages(
+        planning.add_uploaded_extents(self.partition, wanted, scanner.partition, 0)
+        await move_extents_to_pages(
             self.partition, packer, planning.count_mergeable_extents(self.partition)
         )
         await packer.finish()
@@ -81,7 +88,7 @@ class Model:
             *(one.end_offset for one in extents[:-1]),
         ]
         assert partition.end_offset == extents[-1].end_offset == self.end
-        stored = [await read_location(self.store, extent.location) for extent in extents]
+        stored = [await read_bytes_at_location(self.store, extent.location) for extent in extents]
         assert b"".join(stored) == b"".join(self.batches.values())
         assert self.aborted == [
             (one.producer_id, one.first_offset, one.last_offset)
@@ -145,7 +152,7 @@ def test_after_an_unclean_election_the_archive_continues_with_the_new_log(seed: 
         offset = [*model.batches][55]
         tail = [Extent.FromString(one.SerializeToString()) for one in model.partition.extents[2:]]
         rest = extent_truncated_at(
-            tail[0], await read_location(model.store, tail[0].location), offset
+            tail[0], await read_bytes_at_location(model.store, tail[0].location), offset
         )
         planning.truncate(model.partition, tail, offset, rest)
         model.batches = {base: data for base, data in model.batches.items() if base < offset}
@@ -211,7 +218,9 @@ def test_a_compacted_log_is_uploaded_anew_when_it_has_shrunk() -> None:
 
     def is_whole(size: int, timestamp_ms: int) -> bool:
         position = LeaderOffsets(1, 0, 0, 11, size)
-        wanted = planning.next_range(partition, position, compacts=True, timestamp_ms=timestamp_ms)
+        wanted = planning.next_upload_range(
+            partition, position, compacts=True, timestamp_ms=timestamp_ms
+        )
         return wanted.is_whole
 
     assert [is_whole(size, 0) for size in (9_000_000, 1_000_000)] == [False, True]
@@ -221,7 +230,7 @@ def test_a_compacted_log_is_uploaded_anew_when_it_has_shrunk() -> None:
 def test_a_new_leader_compares_its_log_even_if_it_ends_where_the_archive_does() -> None:
     partition, position = extents(0), LeaderOffsets(1, 4, 0, 10, 0)
     partition.epochs.add(leader_epoch=3)
-    wanted = planning.next_range(partition, position, compacts=False, timestamp_ms=0)
+    wanted = planning.next_upload_range(partition, position, compacts=False, timestamp_ms=0)
     assert (wanted.archived_leader_epoch, planning.is_caught_up(partition, position)) == (3, False)
-    planning.add_uploaded(partition, wanted, Partition(start_offset=10, end_offset=10), 0)
-    assert planning.next_range(partition, position, compacts=False, timestamp_ms=0) is None
+    planning.add_uploaded_extents(partition, wanted, Partition(start_offset=10, end_offset=10), 0)
+    assert planning.next_upload_range(partition, position, compacts=False, timestamp_ms=0) is None

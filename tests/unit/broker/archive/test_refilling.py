@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from broker.archive.cuts import Cut, CutReader, LeaderOffsets
+from broker.archive.cuts import ConsistentCutReader, Cut, LeaderOffsets
 from broker.archive.manifests.draft import ManifestDraft
 from broker.archive.manifests.repairing import ManifestRepair
 from broker.archive.refill import refilling
 from broker.archive.refill.refill_copy import RefillCopy
-from broker.archive.refill.refilling import Refills
-from broker.archive.uploads.continuity import LogComparisons, first_difference
-from broker.archive.uploads.planning import DAY_MS, next_range
+from broker.archive.refill.refilling import ArchiveRefillManager
+from broker.archive.uploads.continuity import LogArchiveComparer, first_difference
+from broker.archive.uploads.planning import DAY_MS, next_upload_range
 from broker.archive.uploads.uploader import Uploader
 from broker.generated import archiving_pb2 as pb
 from broker.replication.interfaces import TransactionMarker
@@ -53,7 +53,9 @@ def offsets(partition: Partition) -> list[int]:
 
 
 @contextlib.asynccontextmanager
-async def refills_of(broker: TieredBroker, unfinished: tuple = ()) -> AsyncIterator[Refills]:
+async def refills_of(
+    broker: TieredBroker, unfinished: tuple = ()
+) -> AsyncIterator[ArchiveRefillManager]:
     """The end of the block waits until a leader has resumed."""
     resumed = asyncio.Event()
 
@@ -67,7 +69,7 @@ async def refills_of(broker: TieredBroker, unfinished: tuple = ()) -> AsyncItera
     broker.state.archive_head = broker.head
     broker.state.topic_named = lambda _: SimpleNamespace(partitions=[SimpleNamespace(leader_id=1)])
     broker.store.objects[broker.head] = b"manifest"
-    refills = Refills(broker.tier, READER, broker.host.clock, call, resume)
+    refills = ArchiveRefillManager(broker.tier, READER, broker.host.clock, call, resume)
     running = asyncio.create_task(refills.run())
     yield refills
     waiting = asyncio.create_task(resumed.wait())
@@ -76,7 +78,7 @@ async def refills_of(broker: TieredBroker, unfinished: tuple = ()) -> AsyncItera
     assert resumed.is_set(), [*refills.problems()]
 
 
-def elect(refills: Refills, partition: Partition, leader_epoch: int = 5) -> None:
+def elect(refills: ArchiveRefillManager, partition: Partition, leader_epoch: int = 5) -> None:
     info = PartitionMetadata(TOPIC_ID, 0, (1,), (1,), 1, leader_epoch, leader_epoch)
     assert refills.must_wait(partition, info)
     partition.suspend()
@@ -99,7 +101,7 @@ async def upload_next(
     state.features[METADATA_VERSION_FEATURE] = level
     info = PartitionMetadata(TOPIC_ID, 0, (1,), (1,), 1, partition.leader_epoch, 0)
     topics = [TopicMetadata("topic", TOPIC_ID, (info,), False)]
-    cutter = CutReader(
+    cutter = ConsistentCutReader(
         call=lambda _id, request, _ms: uploader.serve(request),
         state=lambda: state,
         catch_up=lambda _: asyncio.sleep(0),
@@ -387,7 +389,7 @@ async def test_a_log_with_a_lost_start_does_not_replace_a_compacted_archive() ->
     await broker.upload(partition)
     lose_start(partition.usable_log, 4)
     position = LeaderOffsets(1, 0, 4, 6, size=0, unexplained_missing_offset_count=4)
-    wanted = next_range(broker.archived(), position, compacts=True, timestamp_ms=2 * DAY_MS)
+    wanted = next_upload_range(broker.archived(), position, compacts=True, timestamp_ms=2 * DAY_MS)
     assert wanted is None or not wanted.is_whole
     whole = pb.Range(topic_id=TOPIC_ID, to_offset=6, archived_offset=6, is_whole=True)
     uploaded = await uploader_of(broker, partition).upload(pb.Upload(ranges=[whole]))
@@ -418,7 +420,7 @@ async def test_retention_waits_until_the_bytes_are_compared() -> None:
     write(twin, 10, timestamp_ms=5)
     await broker.upload(partition)
     broker.state.partition = lambda *_: SimpleNamespace(leader_epoch=2)
-    broker.tier._comparisons = comparisons = LogComparisons(broker.store, READER)
+    broker.tier._comparisons = comparisons = LogArchiveComparer(broker.store, READER)
     running = asyncio.create_task(comparisons.run())
     assert [broker.tier.hold(one.log).end_offset for one in (twin, partition)] == [0, 0]
     async with asyncio.timeout(30):

@@ -13,8 +13,8 @@ from broker.api.handlers import delete_records
 from broker.archive.uploads import planning
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.without_archive import NoRemoteTier
-from broker.shares.state.interfaces import DeadLetterCause, ShareKey
-from controller.metadata.state import GROUP, ConfigsChanged, Restore
+from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
+from controller.metadata.state import GROUP, ConfigsChanged, TopicRestore
 from ottla.core.backoff import Backoff
 from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -248,7 +248,7 @@ async def test_gaps_of_earlier_compaction_are_skipped() -> None:
     log, offsets = partition.usable_log, [0, 5, 6, 20, 21, 40, 41]
     for offset in offsets:
         log.append_as_follower(replicated(batch(timestamp_ms=offset), base_offset=offset))
-    partition.run(partition.machine.on_leader_state(42, 42))
+    partition.run(partition.machine.on_leader_high_watermark(42, 42))
     await broker.upload(partition)
     log.advance_log_start(30)
     for offset in range(42):
@@ -332,7 +332,7 @@ async def test_a_transaction_without_a_marker_in_the_archive_is_not_served_as_co
     lead(partition, 1, 1)
     end(partition, 7, commit=False)
     if is_restored:
-        broker.state.restores[TOPIC_ID] = Restore(TOPIC_ID, "manifest", TOPIC_ID, False)
+        broker.state.restores[TOPIC_ID] = TopicRestore(TOPIC_ID, "manifest", TOPIC_ID, False)
     else:
         assert bytes_of(await broker.fetch(0))
         assert (await broker.fetch(0, isolation_level=1, max_wait_ms=0)).error_code == RETRY
@@ -343,7 +343,7 @@ async def test_a_transaction_without_a_marker_in_the_archive_is_not_served_as_co
 @in_loop
 async def test_a_restored_topic_has_no_start_until_the_manifest_has_it() -> None:
     broker = TieredBroker()
-    broker.state.restores[TOPIC_ID] = Restore(TOPIC_ID, "manifest", TOPIC_ID, False)
+    broker.state.restores[TOPIC_ID] = TopicRestore(TOPIC_ID, "manifest", TOPIC_ID, False)
     partition = broker.partition(leader_id=2, replicas=(1,))
     FollowedPartition(partition, Backoff(0, 0)).reset(50)
     lead(partition, 1, 1)
@@ -473,7 +473,7 @@ async def test_dead_letters_have_copies_of_records_from_both_tiers() -> None:
             write(partition, 1, size=size)
         await broker.upload(partition)
         partition.usable_log.advance_log_start(7)
-        key = ShareKey("workers", id_of("tiered"), 0)
+        key = SharePartitionKey("workers", id_of("tiered"), 0)
         await settled(brokers.one.letters.write(key, 0, 8, 1, DeadLetterCause.REJECTED))
         found = replicas.partition("dlq.jobs", 0).usable_log.read(0, 1 << 20, end_offset=9)
         assert found is not None

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from broker.archive.restore import reservations
-from broker.archive.restore.empty_topics import remove_empty
+from broker.archive.restore.empty_topics import delete_topics_if_all_empty
 from broker.archive.restore.reservations import (
     RESERVE_AFTER_JOIN_MS,
     RESERVE_ALL_AFTER_START_MS,
-    Reservations,
+    RestoreReservations,
 )
-from broker.control.producer_ranges import estimate_issued_id_bound
+from broker.control.producer_ranges import estimate_producer_id_bound
 from controller.metadata.state import TOPIC, ArchiveHead, ConfigsChanged
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -37,12 +37,12 @@ class EmptyCluster:
         manifest, key = Manifest(next_producer_id=5), layout.manifest_key("old", 1, "x")
         manifest.topics.add(name="orders", topic_id=b"o" * 16, is_backed_up=True)
         self.store.objects = {
-            layout.member_key("old"): b"",
+            layout.cluster_member_key("old"): b"",
             key: layout.encode(manifest),
             layout.head_key("old", 1): layout.encode(Head(manifest_key=key)),
             layout.head_key("old", 2): b"damaged",
         }
-        self.reserved = Reservations(self.store, self, self, self.clock)
+        self.reserved = RestoreReservations(self.store, self, self, self.clock)
 
     def subscribe(self, listener):
         self.notify = listener
@@ -59,7 +59,7 @@ async def test_names_and_producer_ids_are_reserved_until_the_cluster_has_a_backu
     new = EmptyCluster()
     await new.reserved.run()
     (next_producer_id,) = new.changes
-    assert next_producer_id >= estimate_issued_id_bound(5)
+    assert next_producer_id >= estimate_producer_id_bound(5)
     assert not [*new.reserved.problems()]
     new.clock.advance(10 * RESERVE_ALL_AFTER_START_MS)
     assert await new.reserved.names_among(NAMES) == {"orders"}
@@ -95,5 +95,5 @@ async def test_a_topic_that_gets_a_record_at_the_last_moment_stays_as_it_was():
         raise ProtocolError(ErrorCode.INVALID_REQUEST)
 
     with pytest.raises(ProtocolError):
-        await remove_empty([topic], new.state, new, check_empty)
+        await delete_topics_if_all_empty([topic], new.state, new, check_empty)
     assert new.changes == ["0", "77"]

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.points import cluster_settings
 from broker.archive.points.point_choice import SEARCHED_POINTS_MAX, choose_point
 from broker.archive.restore.restore_plan import plan_topic
-from broker.archive.view import ArchiveView
+from broker.archive.view import CommittedManifestCache
 from controller.metadata.state import (
     BROKER,
     GROUP,
@@ -70,7 +70,7 @@ def test_a_snapshot_has_what_belongs_to_no_single_cluster_whatever_the_order() -
         ConfigsChanged(BROKER, "", {"log.retention.ms": "5", "min.insync.replicas": "2"}),
         ConfigsChanged(GROUP, "g", {"share.isolation.level": "read_committed"}),
     ]
-    data = cluster_settings.snapshot(
+    data = cluster_settings.encode_current_settings(
         state_of(
             *kept,
             ConfigsChanged(BROKER, "1", {"ottla.broker.demoted": "true"}),
@@ -79,7 +79,7 @@ def test_a_snapshot_has_what_belongs_to_no_single_cluster_whatever_the_order() -
         )
     )
     assert cluster_settings.decode("key", data) == state_of(*kept)
-    assert cluster_settings.snapshot(state_of(*reversed(kept))) == data
+    assert cluster_settings.encode_current_settings(state_of(*reversed(kept))) == data
     with pytest.raises(DamagedObject, match="key"):
         cluster_settings.decode("key", data[:-1])
 
@@ -98,7 +98,7 @@ def test_restored_settings_replace_nothing_and_fit_the_brokers() -> None:
         user("alice", b"a"),  # from an attempt that was interrupted
         ConfigsChanged(BROKER, "", {"log.retention.ms": "9"}),
     )
-    notes = Notes()
+    notes = OperatorNotes()
     assert cluster_settings.missing_settings(old, own, 2, notes) == state_of(
         user("alice", b"a", SHA_512), ConfigsChanged(BROKER, "", {"min.insync.replicas": "2"})
     )
@@ -107,7 +107,7 @@ def test_restored_settings_replace_nothing_and_fit_the_brokers() -> None:
 
 def test_rights_that_would_lock_the_operator_out_are_refused() -> None:
     rules = partial(AccessRules, super_users=frozenset({"User:root"}), allow_if_no_acl=True)
-    check = partial(cluster_settings.check_access, rules=rules)
+    check = partial(cluster_settings.check_no_operator_lockout, rules=rules)
     others, own = [may_alter("User:old")], [may_alter("User:me")]
     check([], others, "User:root")
     check(own, others, "User:me")
@@ -119,7 +119,7 @@ def test_rights_that_would_lock_the_operator_out_are_refused() -> None:
 def planned(settings: dict[str, str], **fields: Any) -> tuple[Any, str]:
     partitions = [Partition(extents=[Extent()])]
     source = Topic(settings=settings, partitions=partitions, replication_factor=3, **fields)
-    notes = Notes()
+    notes = OperatorNotes()
     topic = plan_topic(
         source,
         name="t",
@@ -156,7 +156,7 @@ def test_a_topic_that_was_compacted_by_default_stays_so_and_is_downloaded() -> N
 
 def add_cluster(store: MemoryStore, cluster_id: str, count: int, has_t: Container[int]) -> None:
     """Point n has the time n, and point 2 has a name."""
-    store.objects[layout.member_key(cluster_id)] = b""
+    store.objects[layout.cluster_member_key(cluster_id)] = b""
     manifest = Manifest(cluster_id=cluster_id)
     for number in range(1, count + 1):
         key = layout.manifest_key(cluster_id, number, "x")
@@ -171,7 +171,7 @@ def add_cluster(store: MemoryStore, cluster_id: str, count: int, has_t: Containe
 
 def chosen(store: MemoryStore, **fields: Any) -> tuple[str, int]:
     source = asyncio.run(
-        choose_point(ArchiveView(store, lambda: None), "own", RestoreRequest(**fields))
+        choose_point(CommittedManifestCache(store, lambda: None), "own", RestoreRequest(**fields))
     )
     return source.manifest.cluster_id, source.point.generation
 

@@ -19,9 +19,9 @@ from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from controller.metadata.state import (
     PartitionMetadata,
     PartitionsChanged,
-    Restore,
     TopicCreated,
     TopicMetadata,
+    TopicRestore,
 )
 from ottla.core.clock import ManualClock
 from ottla.record.batch import patch_offset_and_epoch, read_header
@@ -31,7 +31,7 @@ from storage.archive import layout
 from storage.archive.seeding import SeededLogBuilder
 from storage.checkpoints import cache as checkpoints
 from storage.config import LogConfig
-from storage.errors import NoFolder
+from storage.errors import LogFolderMissing
 from storage.generated.archive_pb2 import Location, Manifest, Partition
 from storage.log.log import Log
 from storage.manager.manager import LogManager
@@ -103,7 +103,7 @@ class Broker:
         indexes = range(len(self.source.partitions))
         if not self.metadata.offset:
             infos = tuple(PartitionMetadata(TOPIC_ID, i, (1,), (1,), 1, 9, 0) for i in indexes)
-            restore = Restore(TOPIC_ID, "old/manifest", SOURCE_ID, is_download)
+            restore = TopicRestore(TOPIC_ID, "old/manifest", SOURCE_ID, is_download)
             topic = TopicCreated("t", TOPIC_ID, False), PartitionsChanged(TOPIC_ID, infos)
             self.metadata.apply([restore, *topic], 1, 1)
         tasks = [asyncio.create_task(one.run()) for one in (self.replicas, self.seeder)]
@@ -232,7 +232,7 @@ def test_a_damaged_object_is_named_and_stalls_only_its_partition(is_uploaded_so:
     broker = Broker()
     whole = of_producer(0)
     damaged = whole.replace(b"value", b"va1ue")
-    for _ in range(seeding.CONCURRENT_SEEDS_MAX + 1):
+    for _ in range(seeding.CONCURRENT_LOG_DOWNLOADS_MAX + 1):
         key = broker.archive(damaged if is_uploaded_so else whole).extents[0].location.key
         broker.store.objects[key] = damaged
     broker.archive(batch(0))
@@ -241,7 +241,7 @@ def test_a_damaged_object_is_named_and_stalls_only_its_partition(is_uploaded_so:
         async with broker.restoring():
             await async_wait_until(lambda: broker.opened and "5 restored" in broker.causes())
             assert "old/data/0 of the archive has a" in broker.causes()
-            assert [*broker.opened] == [seeding.CONCURRENT_SEEDS_MAX + 1]
+            assert [*broker.opened] == [seeding.CONCURRENT_LOG_DOWNLOADS_MAX + 1]
             if not is_uploaded_so:
                 broker.store.objects["old/data/0"] = whole
                 await async_wait_until(lambda: 0 in broker.opened)
@@ -260,7 +260,7 @@ def test_a_download_continues_where_it_was_when_the_store_returns() -> None:
             await async_wait_until(broker.causes)
             assert not broker.opened
             assert broker.replicas.waiting
-            assert not broker.replicas.has_queued
+            assert not broker.replicas.has_logs_queued_to_open
             assert broker.reported == {(TOPIC_ID, 0): ReplicaState.FULL}  # so that another leads
             broker.store.heal()
             del broker.store.objects["old/data/0"]
@@ -343,7 +343,7 @@ def test_after_a_power_cut_at_any_step_the_log_is_whole_or_is_built_again() -> N
         broker.start()
         try:
             log = broker.logs.open_log("t", 0, TOPIC_ID, CONFIG, may_create=False)
-        except NoFolder:
+        except LogFolderMissing:
             assert not is_installed
             log = broker.restore()
         assert (log.log_start_offset, broker.logs.high_watermark(log)) == (1, 6)

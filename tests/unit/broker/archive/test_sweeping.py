@@ -4,11 +4,16 @@ import random
 
 import pytest
 
-from broker.archive.manifests.sweeping import GRACE_GENERATIONS, Sweeper
+from broker.archive.manifests.sweeping import DELETE_GRACE_GENERATIONS, Sweeper
 from broker.archive.membership import pin
 from storage.archive import layout
-from storage.archive.manifests import extents_of, read_location, read_message, write_message
-from storage.archive.packing import Packer, move_to_pages
+from storage.archive.manifests import (
+    extents_of,
+    read_bytes_at_location,
+    read_message,
+    write_message,
+)
+from storage.archive.packing import ObjectPacker, move_extents_to_pages
 from storage.archive.store import DamagedObject, StoreError
 from storage.generated.archive_pb2 import Manifest
 from tests.support.archive.memory_store import MemoryStore
@@ -31,11 +36,13 @@ class History:
         manifest.deletions.settled_generation = generation
         for number, topic in enumerate(manifest.topics):
             partition = topic.partitions[0]
-            packer = Packer(self.store, lambda n=number: layout.data_key("c", generation, f"t{n}"))
+            packer = ObjectPacker(
+                self.store, lambda n=number: layout.data_key("c", generation, f"t{n}")
+            )
             del partition.extents[:dropped]
             for _ in range(added):
                 partition.extents.add(end_offset=1, location=await packer.add(b"records"))
-            await move_to_pages(partition, packer)
+            await move_extents_to_pages(partition, packer)
             await packer.finish()
         self.key = layout.manifest_key("c", generation, "m")
         manifest.points.add(generation=generation, manifest_key=self.key)
@@ -55,7 +62,7 @@ class History:
             if topic.is_backed_up or key == self.key:
                 keys |= {entry.location.key for entry in topic.partitions[0].extents}
                 async for extent in extents_of(self.store, topic.partitions[0]):
-                    await read_location(self.store, extent.location)
+                    await read_bytes_at_location(self.store, extent.location)
                     keys.add(extent.location.key)
         return keys
 
@@ -75,7 +82,7 @@ async def test_a_sweep_keeps_exactly_what_the_manifest_and_its_points_name(seed:
         if chance.random() < 0.3:
             await history.sweep()
             assert history.sweeper.missing == []
-    for _ in range(GRACE_GENERATIONS + 1):
+    for _ in range(DELETE_GRACE_GENERATIONS + 1):
         await history.commit(added=0, points=lambda _: True)
     await history.sweep()
     needed = set()

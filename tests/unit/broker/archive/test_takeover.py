@@ -8,13 +8,13 @@ import pytest
 from broker.archive import membership
 from broker.archive.cuts import Cut, LeaderOffsets
 from broker.archive.manifests import ancestry
-from broker.archive.manifests.ancestry import Ancestry, shared_generation
-from broker.archive.manifests.takeover import plan_inheritance
+from broker.archive.manifests.ancestry import CoordinatorTermHistory, last_shared_generation
+from broker.archive.manifests.takeover import plan_inherited_tiered_records
 from broker.archive.uploads import planning
-from controller.metadata.state import ArchiveHead, ClusterState, Restore, TopicMetadata
+from controller.metadata.state import ArchiveHead, ClusterState, TopicMetadata, TopicRestore
 from ottla.core.errors import ProtocolError
 from storage.archive import layout
-from storage.archive.packing import Packer, move_to_pages
+from storage.archive.packing import ObjectPacker, move_extents_to_pages
 from storage.generated.archive_pb2 import Location, Manifest
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop
@@ -28,7 +28,7 @@ def after(head, *lengths, process=None):
     """The key and the manifest after terms of these lengths."""
     key, manifest = head
     for length in lengths:
-        writer = process or Ancestry()
+        writer = process or CoordinatorTermHistory()
         for _ in range(length):
             manifest = planning.next_manifest(manifest)
             unique = writer.extend(manifest, key, f"2147483647-{next(NUMBERS):016x}")
@@ -37,7 +37,7 @@ def after(head, *lengths, process=None):
 
 
 def shared(own, other):
-    return shared_generation(own[0], Manifest(), *other)
+    return last_shared_generation(own[0], Manifest(), *other)
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_no_more_is_proven_than_is_true(monkeypatch):
     chance = random.Random(1)
     for count in range(30):
         before, ours, theirs = (chance.choices((1, 2, 9), k=count) for _ in range(3))
-        copied = after(after(EMPTY, *before), 2, process=(running := Ancestry()))
+        copied = after(after(EMPTY, *before), 2, process=(running := CoordinatorTermHistory()))
         own, other = after(after(copied, 3, process=running), *ours), after(copied, 1, *theirs)
         proven = {shared(own, other), shared(other, own)}
         assert max(proven) <= copied[1].generation
@@ -66,7 +66,7 @@ def test_a_manifest_without_terms_is_proven_only_by_its_successors():
 
 def test_the_longest_pin_has_a_valid_file_name():
     key, _ = after(("", Manifest(generation=10**11)), *[1] * 20)
-    pin = membership.pin_key(key, f"{'c' * 22}.12345678", membership.SEEDING_PIN_SUFFIX)
+    pin = membership.pin_key(key, f"{'c' * 22}.12345678", membership.UNFINISHED_RESTORE_PIN_SUFFIX)
     assert len(pin.rpartition("/")[2]) <= 255
 
 
@@ -84,11 +84,13 @@ async def inherited(own, other, cut, *, repacked=(), truncated_generation=0, res
         name = layout.data_key("c", last if offset in repacked else offset + 1, "a")
         store.objects[name], location = b"x", Location(key=name, size=1)
         partition.extents.add(base_offset=offset, end_offset=offset + 1, location=location)
-    packer = Packer(store, lambda: layout.data_key("c", last, "pages"))
-    await move_to_pages(partition, packer, kept=0)
+    packer = ObjectPacker(store, lambda: layout.data_key("c", last, "pages"))
+    await move_extents_to_pages(partition, packer, kept=0)
     await packer.finish()
     assert partition.extents[0].is_page
-    found = await plan_inheritance(store, state, [topic], cut, Manifest(), {key: manifest})
+    found = await plan_inherited_tiered_records(
+        store, state, [topic], cut, Manifest(), {key: manifest}
+    )
     return [one.partitions[0].end_offset for one in found.topics], " ".join(found.sentences)
 
 
@@ -122,5 +124,5 @@ async def test_a_partition_without_any_leader_is_not_given_up():
 
 @in_loop
 async def test_a_topic_that_is_being_restored_needs_no_leader():
-    own, restore = after(EMPTY, 10), Restore(TOPIC_ID, "source", TOPIC_ID, False)
+    own, restore = after(EMPTY, 10), TopicRestore(TOPIC_ID, "source", TOPIC_ID, False)
     assert await inherited(own, after(own, 60), Cut(0), restore=restore) == ([], "")

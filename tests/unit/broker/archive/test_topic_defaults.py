@@ -2,14 +2,14 @@
 
 import pytest
 
-from broker.archive.notes import Notes
+from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS, restored_topic_settings
 from ottla.core.configs.topic_configs import topic_configs_fault
 from storage.generated.archive_pb2 import Topic
 
 
 def kept(old, new, **fields):
-    notes = Notes()
+    notes = OperatorNotes()
     configs = restored_topic_settings(
         Topic(**fields), name="t", old=old, new=new, has_all_replicas=True, notes=notes
     )

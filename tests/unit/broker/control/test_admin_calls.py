@@ -3,7 +3,12 @@ import asyncio
 import pytest
 
 from broker.control import commands
-from broker.control.commands import WAIT_MS_MAX, await_controller, bounded_timeout, duplicate_names
+from broker.control.commands import (
+    CLIENT_TIMEOUT_MS_MAX,
+    await_controller,
+    clamp_client_timeout_ms,
+    duplicate_names,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -12,10 +17,10 @@ def test_names_that_occur_more_than_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "given"), [(-1, 0), (0, 0), (5_000, 5_000), (2**31 - 1, WAIT_MS_MAX)]
+    ("asked", "given"), [(-1, 0), (0, 0), (5_000, 5_000), (2**31 - 1, CLIENT_TIMEOUT_MS_MAX)]
 )
 def test_the_wait_is_bounded(asked: int, given: int) -> None:
-    assert bounded_timeout(asked) == given
+    assert clamp_client_timeout_ms(asked) == given
 
 
 def test_an_answer_passes_and_silence_is_a_time_out(monkeypatch: pytest.MonkeyPatch) -> None:

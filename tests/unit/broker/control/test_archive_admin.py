@@ -7,7 +7,7 @@ import pytest
 from broker.control import archive_admin
 from broker.control.archive_admin import ArchiveAdmin
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.control.requests import RestoredTopic
+from broker.control.requests import TopicToRestore
 from controller.metadata.state import TOPIC, ArchiveHead, RestoreReleased
 from ottla.core.errors import ProtocolError
 from tests.support.broker.deciding_controller import DecidingController
@@ -15,8 +15,8 @@ from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.archive_states import ID, restore
 
 
-def topic(name: str) -> RestoredTopic:
-    return RestoredTopic(name, name.encode() * 16, 2, 1, {}, 3, "m", ID, is_download=False)
+def topic(name: str) -> TopicToRestore:
+    return TopicToRestore(name, name.encode() * 16, 2, 1, {}, 3, "m", ID, is_download=False)
 
 
 def test_every_call_bears_a_lost_response() -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.control.client import BrokerIdentity, ControllerClient, DirectoryReport
+from broker.control.client import BrokerIdentity, ControllerClient, DirectoryStopReport
 from broker.control.metadata_cache import MetadataCache
 from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
@@ -32,7 +32,7 @@ IDENTITY = BrokerIdentity(
     19092,
     "rack",
     tuple(
-        DirectoryReport(bytes([number] * 16), state, 70 + number)
+        DirectoryStopReport(bytes([number] * 16), state, 70 + number)
         for number, state in enumerate(StopState)
     ),
 )

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.control.directory_reports import DirectoryReports
+from broker.control.directory_reports import ReplicaDirectoryReporter
 from broker.control.disk_reports import measure_disks
 from broker.control.metadata_cache import MetadataCache
 from broker.replication import log_moves
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from ottla.core.clock import ManualClock
@@ -19,7 +19,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager.manager import LogManager
-from storage.manager.placement import NewCopy
+from storage.manager.placement import NewReplicaPlacement
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -44,7 +44,7 @@ class Broker:
         self.cluster.start(1, directories=[self.a.directory_id, self.b.directory_id])
         self.cluster.start(2)
         self.topic_id = self.cluster.topic("t", [1], [2]).topic_id
-        self.reports = DirectoryReports(1, self.logs, self.cache, self._send)
+        self.reports = ReplicaDirectoryReporter(1, self.logs, self.cache, self._send)
         self.is_cut_off = False
         self.refusal_count = 0
         self.apply()
@@ -62,9 +62,9 @@ class Broker:
         self.apply()
 
     def open(self, index):
-        copy = self.reports.new_copy(self.topic_id, index)
+        copy = self.reports.placement_for_new_log(self.topic_id, index)
         log = self.logs.open_log("t", index, self.topic_id, LogConfig(), copy=copy)
-        self.logs.notify_placement()
+        self.logs.notify_placement_changed()
         return log
 
     def receive(self, directory):
@@ -96,7 +96,9 @@ async def test_a_log_changes_its_directory_only_after_the_controller_knows_of_th
     monkeypatch.setattr(log_moves, "SWAP_RETRY_MS", 1)
     broker, replica = Broker(), SimpleNamespace(topic="t", index=0, flush_due=False)
     replica.on_written, replica.use_log = lambda: None, lambda log: setattr(replica, "log", log)
-    moves = log_moves.LogMoves(broker.logs, lambda _: replica, Throttle(UNLIMITED), ManualClock())
+    moves = log_moves.LogDirectoryMover(
+        broker.logs, lambda _: replica, Throttle(UNLIMITED_RATE), ManualClock()
+    )
     async with running(broker.reports.run(), moves.run()):
         replica.log = replica.usable_log = broker.open(0)
         await async_wait_until(lambda: broker.stored() == [broker.a.directory_id])
@@ -119,10 +121,10 @@ def test_a_new_replica_is_created_in_the_planned_directory(name):
 def test_only_a_replica_that_has_never_had_a_log_is_created_beside_a_failed_directory():
     broker = Broker()
     broker.receive(broker.a)
-    assert broker.reports.new_copy(broker.topic_id, 1).is_first
+    assert broker.reports.placement_for_new_log(broker.topic_id, 1).is_first
     broker.cluster.start(1, directories=[broker.b.directory_id])
     broker.apply()
-    assert not broker.reports.new_copy(broker.topic_id, 1).is_first
+    assert not broker.reports.placement_for_new_log(broker.topic_id, 1).is_first
 
 
 def test_copies_without_a_plan_follow_the_free_space():
@@ -130,7 +132,8 @@ def test_copies_without_a_plan_follow_the_free_space():
     broker.a.free_space.note(20)
     broker.b.free_space.note(90)
     chosen = [
-        broker.logs.opener.choose_directory("t", n, NewCopy(None, True)).path for n in range(5)
+        broker.logs.opener.choose_directory("t", n, NewReplicaPlacement(None, True)).path
+        for n in range(5)
     ]
     assert chosen == ["/b", "/b", "/b", "/b", "/a"]
 

@@ -21,10 +21,10 @@ from controller.metadata.state import (
     Record,
     partition_records,
 )
-from controller.state_machine import Applied, MetadataStateMachine, Restored
+from controller.state_machine import CommandApplied, MetadataStateMachine, SnapshotRestored
 from ottla.core.errors import ProtocolError
 from ottla.core.security.acls import AclPermission
-from storage.process.slicing import Steps, run_all_steps
+from storage.process.slicing import Steps, run_steps_without_pausing
 from tests.support.broker.large_metadata import (
     CREATED,
     Path,
@@ -68,11 +68,13 @@ def test_the_garbage_collector_visits_no_partition_and_no_right() -> None:
 @in_loop
 async def test_a_snapshot_is_of_one_moment_although_the_image_changes() -> None:
     path = Path()
-    path.image.receive(Restored(1, tuple(AclAdded(acl(str(number))) for number in range(900))))
-    await path.image.wait_index(1)
+    path.image.receive(
+        SnapshotRestored(1, tuple(AclAdded(acl(str(number))) for number in range(900)))
+    )
+    await path.image.wait_for_log_index(1)
     sending = asyncio.create_task(path.send())
     await asyncio.sleep(0)
-    path.image.receive(Applied(2, (AclRemoved(acl("899")),)))
+    path.image.receive(CommandApplied(2, (AclRemoved(acl("899")),)))
     await sending
     assert (path.cache.offset, len(path.cache.state.acls)) == (1, 900)
     await path.send()
@@ -82,10 +84,10 @@ async def test_a_snapshot_is_of_one_moment_although_the_image_changes() -> None:
 @in_loop
 async def test_a_small_change_waits_for_the_large_one_before_it() -> None:
     image = MetadataImage()
-    image.receive(Applied(1, (CREATED, *partitions(5_000, 1))))
-    image.receive(Applied(2, tuple(partitions(1, 2))))
+    image.receive(CommandApplied(1, (CREATED, *partitions(5_000, 1))))
+    image.receive(CommandApplied(2, tuple(partitions(1, 2))))
     assert image.offset == 0
-    await image.wait_index(2)
+    await image.wait_for_log_index(2)
     assert [one.leader_id for one in image.state.topics[TOPIC_ID].partitions[:2]] == [2, 1]
 
 
@@ -101,7 +103,7 @@ async def test_an_offset_is_reached_only_when_every_listener_is_done() -> None:
     assert (cache.offset, cache.applied_offset) == (7, 0)
     with pytest.raises(ProtocolError):
         await cache.wait_offset(7, 0)
-    run_all_steps(steps)
+    run_steps_without_pausing(steps)
     await cache.wait_offset(7, 0)
 
 
@@ -151,8 +153,8 @@ async def test_a_snapshot_never_combines_a_new_isr_with_old_settings() -> None:
         for record in partition_records(TOPIC_ID, alone):
             state.replay(record)
         state.replay(ConfigsChanged("topic", "topic", {"min.insync.replicas": "2"}))
-        steps = node.metadata.install_in_steps(state, 9, 1)
+        steps = node.metadata.install_snapshot_in_steps(state, 9, 1)
         next(steps)
         await async_wait_until(lambda: not node.manager._assigned._has_queued_updates.is_set())
         assert {one.machine.min_insync_replicas for one in node.manager.partitions} == {2}
-        run_all_steps(steps)
+        run_steps_without_pausing(steps)

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from broker.control import locator as module
-from broker.control.locator import ControllerLocator, open_channel
+from broker.control.locator import ControllerLocator, make_channel_opener
 from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
 from ottla.core.errors import ConfigError
@@ -185,7 +185,7 @@ def test_real_channels_are_made_on_demand() -> None:
         import grpc
 
         for credentials in (None, grpc.ssl_channel_credentials()):
-            channel = open_channel(credentials)("127.0.0.1:1")
+            channel = make_channel_opener(credentials)("127.0.0.1:1")
             assert channel.get_state(try_to_connect=False) is grpc.ChannelConnectivity.IDLE
             await channel.close()
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 import pytest
 
 from broker.control import log_end_reports
-from broker.control.log_end_reports import LogEndReports, PartitionId
+from broker.control.log_end_reports import LogEndReporter, PartitionId
 from broker.control.metadata_cache import MetadataCache
-from broker.control.requests import LogPosition
+from broker.control.requests import LogEndPosition
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -29,10 +29,10 @@ class Harness:
         self.open = True
         self.failures = 0
         self.sent: list[pb.ReportLogEnds] = []
-        self.reports = LogEndReports(1, self.cache, self.positions, self.send)
+        self.reports = LogEndReporter(1, self.cache, self.positions, self.send)
 
-    def positions(self, wanted: Sequence[PartitionId]) -> list[LogPosition]:
-        return [LogPosition(topic, index, 3, 44) for topic, index in wanted] if self.open else []
+    def positions(self, wanted: Sequence[PartitionId]) -> list[LogEndPosition]:
+        return [LogEndPosition(topic, index, 3, 44) for topic, index in wanted] if self.open else []
 
     async def send(self, report: pb.ReportLogEnds) -> None:
         if self.failures:
@@ -63,10 +63,10 @@ def test_below_level_27_a_new_directory_reports_no_empty_log_before_another_memb
         harness.cluster.state.features["metadata.version"] = 26
         topic_id = harness.cluster.partition().topic_id
         harness.cache = MetadataCache()
-        harness.reports = LogEndReports(
+        harness.reports = LogEndReporter(
             1,
             harness.cache,
-            lambda wanted: [LogPosition(topic_id, 0, -1, 0)],
+            lambda wanted: [LogEndPosition(topic_id, 0, -1, 0)],
             harness.send,
             has_new_directory=True,
         )
@@ -144,7 +144,7 @@ def test_an_unclean_election_is_advised_only_for_the_partitions_that_lost_a_disk
     t, u = (cluster.state.topic_ids[name] for name in "tu")
 
     def scopes(*keys: PartitionId) -> list[str]:
-        steps = log_end_reports._unclean_elections(cluster.state, {*keys})
+        steps = log_end_reports._unclean_election_commands(cluster.state, {*keys})
         assert all(step.loses_records for step in steps)
         return [" ".join(step.command[4:]) for step in steps]
 

@@ -7,12 +7,12 @@ from typing import Any, cast
 import pytest
 
 from broker.control.metadata_cache import MetadataDelta
-from broker.control.move_rates import MoveRates
+from broker.control.move_rates import ReassignmentThrottles
 from broker.replication.throttle import effective_throttled_replicas
 from controller.metadata.goals import Goal, GoalKind
 from controller.metadata.state import TopicRemoved
 from ottla.core.configs.config_spec import LONG_MAX
-from storage.process.slicing import run_all_steps
+from storage.process.slicing import run_steps_without_pausing
 from tests.support.controller.healing_cluster import HealingCluster
 
 
@@ -20,14 +20,16 @@ from tests.support.controller.healing_cluster import HealingCluster
 def test_the_rate_of_healing_applies_during_its_moves_unless_a_user_has_set_one(end: str) -> None:
     cluster, listeners, changed = HealingCluster(5), list[Any](), list[int]()
     cache = cast(Any, SimpleNamespace(state=cluster.state, subscribe=listeners.append))
-    receiver = MoveRates(4, cache, lambda: changed.append(4))
-    other = MoveRates(5, cache, lambda: changed.append(5))
+    receiver = ReassignmentThrottles(4, cache, lambda: changed.append(4))
+    other = ReassignmentThrottles(5, cache, lambda: changed.append(5))
 
     deleted = {}
 
     def rates() -> tuple[int, ...]:
         for listener in listeners:
-            run_all_steps(listener(MetadataDelta(partitions=cluster.partitions(), deleted=deleted)))
+            run_steps_without_pausing(
+                listener(MetadataDelta(partitions=cluster.partitions(), deleted=deleted))
+            )
         return receiver.rate_in(LONG_MAX, 50), receiver.rate_in(70, 50), other.rate_in(LONG_MAX, 50)
 
     cluster.add("t", [1, 2, 3])
@@ -62,11 +64,11 @@ def test_a_rate_lasts_while_a_move_copies_whatever_the_others_do() -> None:
     """As in Cruise Control's issue 1511, where the first move's end removed the throttle."""
     cluster, listeners = HealingCluster(3, heals=False), list[Any]()
     cache = cast(Any, SimpleNamespace(subscribe=listeners.append))
-    leader, receiver = (MoveRates(node_id, cache, lambda: None) for node_id in (1, 3))
+    leader, receiver = (ReassignmentThrottles(node_id, cache, lambda: None) for node_id in (1, 3))
 
     def rates(own: int = LONG_MAX) -> tuple[int, int]:
         for listener in listeners:
-            run_all_steps(listener(MetadataDelta(partitions=cluster.partitions())))
+            run_steps_without_pausing(listener(MetadataDelta(partitions=cluster.partitions())))
         return leader.rate_out(own, 5), receiver.rate_in(own, 5)
 
     cluster.add("t", [1, 2], [1, 2])

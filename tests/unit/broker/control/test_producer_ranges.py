@@ -10,12 +10,12 @@ from broker.control.client import BrokerIdentity, ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from broker.control.producer_ranges import (
     RANDOM_RANGE_ID_MIN,
-    estimate_issued_id_bound,
+    estimate_producer_id_bound,
     random_range_start,
     range_start_after_restore,
 )
 from broker.control.settings import ControlSettings
-from broker.coordinators.transactions.transaction_coordinator import ProducerIds
+from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import FeatureChanged, ProducerIdsAllocated
 from ottla.core.clock import SystemClock
@@ -42,7 +42,7 @@ def started_broker(cluster, seed):
     settings = ControlSettings(("controller",))
     client = ControllerClient(identity, cache, settings, SystemClock(), rng=Random(seed))
     client.commands, client.broker_epoch = SimpleNamespace(execute=execute), cluster.epoch(1)
-    ids = ProducerIds(client.needs_new_producer_id_range)
+    ids = ProducerIdBlock(client.needs_new_producer_id_range)
     return lambda: ids.take(client.allocate_producer_ids)
 
 
@@ -86,7 +86,7 @@ def test_restores_continue_apart_and_above_the_later_starts_of_the_old_cluster()
     for _ in range(15):
         counter = random_range_start(counter, rng)
     first, second = sorted(range_start_after_restore(0) for _ in range(2))
-    assert counter < estimate_issued_id_bound(0) <= first < second
+    assert counter < estimate_producer_id_bound(0) <= first < second
 
 
 def test_daily_restarts_of_ten_brokers_for_thirty_years_stay_below_the_mirrored_ids():

@@ -7,7 +7,7 @@ import pytest
 
 from broker.control import replica_reports
 from broker.control.metadata_cache import MetadataCache
-from broker.control.replica_reports import PartitionId, ReplicaReports
+from broker.control.replica_reports import PartitionId, ReplicaStateReporter
 from broker.control.requests import ReplicaState
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
@@ -32,7 +32,9 @@ class Harness:
         self.ahead = 0
         self.sent: list[dict[int, int]] = []
         """Each report: state by index."""
-        self.reports = ReplicaReports(1, self.cache, lambda: self.states, self.changed, self.send)
+        self.reports = ReplicaStateReporter(
+            1, self.cache, lambda: self.states, self.changed, self.send
+        )
         self.tell()
 
     async def send(self, report: pb.ReportReplicas) -> control_pb2.ExecuteResponse:

@@ -16,11 +16,11 @@ from controller.generated import control_pb2_grpc
 from controller.image import MetadataImage
 from controller.metadata.codec import record_message
 from controller.metadata.state import ProducerIdsAllocated
-from controller.state_machine import Applied
+from controller.state_machine import CommandApplied
 from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
-from storage.process.slicing import run_all_steps
+from storage.process.slicing import run_steps_without_pausing
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
 from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time
@@ -40,9 +40,9 @@ def test_changes_are_applied_as_a_whole() -> None:
     receiver = MetadataReceiver(cache)
     half = ids(4)
     half.more = True
-    assert not run_all_steps(receiver.receive(half))
+    assert not run_steps_without_pausing(receiver.receive(half))
     assert cache.offset == 0
-    assert run_all_steps(receiver.receive(ids(4)))
+    assert run_steps_without_pausing(receiver.receive(ids(4)))
     assert (cache.offset, cache.state.next_producer_id) == (4, 4)
 
 
@@ -51,10 +51,10 @@ def test_a_snapshot_replaces_the_state_when_its_last_chunk_came() -> None:
     cluster.topic("t", [1, 2])
     cache = MetadataCache()
     receiver = MetadataReceiver(cache)
-    run_all_steps(receiver.receive(ids(4)))
+    run_steps_without_pausing(receiver.receive(ids(4)))
     left_over = ids(5)
     left_over.more = True
-    run_all_steps(receiver.receive(left_over))
+    run_steps_without_pausing(receiver.receive(left_over))
     records = [record_message(record) for record in cluster.state.to_records()]
     for position, record in enumerate(records):
         last = position == len(records) - 1
@@ -68,7 +68,7 @@ def test_a_snapshot_replaces_the_state_when_its_last_chunk_came() -> None:
                 more=not last,
             )
         )
-        done = run_all_steps(steps)
+        done = run_steps_without_pausing(steps)
         assert done is last
     assert cache.state == cluster.state
     assert (cache.offset, cache.controller_epoch) == (9, 2)
@@ -77,12 +77,14 @@ def test_a_snapshot_replaces_the_state_when_its_last_chunk_came() -> None:
 def test_what_is_older_is_refused() -> None:
     cache = MetadataCache()
     receiver = MetadataReceiver(cache)
-    run_all_steps(receiver.receive(ids(4)))
+    run_steps_without_pausing(receiver.receive(ids(4)))
     for message in (ids(3), pb.SessionResponse(controller_epoch=0, offset=4)):
         with pytest.raises(ProtocolError) as error:
-            run_all_steps(receiver.receive(message))
+            run_steps_without_pausing(receiver.receive(message))
         assert error.value.code == ErrorCode.STALE_CONTROLLER_EPOCH
-    assert not run_all_steps(receiver.receive(pb.SessionResponse(controller_epoch=1, offset=4)))
+    assert not run_steps_without_pausing(
+        receiver.receive(pb.SessionResponse(controller_epoch=1, offset=4))
+    )
 
 
 class Harness:
@@ -279,7 +281,7 @@ def test_a_long_change_may_outlast_the_silence_of_its_controller() -> None:
     cluster = Cluster(2)
     cluster.topic("wide", *[[1, 2]] * 500)
     image = MetadataImage()
-    run_all_steps(image.apply(Applied(4, tuple(cluster.state.to_records()))))
+    run_steps_without_pausing(image.apply(CommandApplied(4, tuple(cluster.state.to_records()))))
     messages = [*BrokerSession(5, 6, 0).next_messages(image, 1)]
     bytes_per_second = 2_000
     assert max(one.ByteSize() for one in messages) > 3 * bytes_per_second

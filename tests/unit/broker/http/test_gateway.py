@@ -46,7 +46,7 @@ def test_a_user_who_is_cut_off_gets_no_response_and_starts_no_request():
     def dispatch(*_):
         dispatched.append(True)
         route, reply = (
-            SimpleNamespace(api_entry=SimpleNamespace(is_command=False)),
+            SimpleNamespace(api_entry=SimpleNamespace(needs_controller=False)),
             wait_for_records(),
         )
         return SimpleNamespace(route=route, has_response=False, reply=reply, throttle_ms=0)

@@ -1,6 +1,6 @@
 import logging
 
-from broker.http.readiness import LOG_REPEAT_MS, ProblemLog, Readiness
+from broker.http.readiness import PROBLEM_LOG_REPEAT_MS, ProblemLog, Readiness
 from ottla.core.health.problems import Problem, ProblemKind
 
 FULL = Problem(ProblemKind.DISK_FULL, "the disk is full", "free it")
@@ -13,8 +13,8 @@ def test_a_problem_is_logged_when_it_begins_lasts_and_ends(caplog):
     for problems, now_ms in [
         ([FULL], 0),
         ([FULL], 1),
-        ([FULL], LOG_REPEAT_MS),
-        ([], LOG_REPEAT_MS + 1),
+        ([FULL], PROBLEM_LOG_REPEAT_MS),
+        ([], PROBLEM_LOG_REPEAT_MS + 1),
     ]:
         log.update(problems, now_ms)
     line = "disk_full: the disk is full; free it"
@@ -24,7 +24,7 @@ def test_a_problem_is_logged_when_it_begins_lasts_and_ends(caplog):
 def test_a_warning_alone_leaves_the_node_ready():
     readiness, problems = Readiness(), [WARNING]
     readiness.stage = None
-    readiness.add_problems(lambda: iter(problems))
+    readiness.add_problem_source(lambda: iter(problems))
     assert readiness.reasons() == []
     problems.append(FULL)
     assert readiness.reasons() == [str(WARNING), str(FULL)]

@@ -3,10 +3,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from broker.http.readiness import (
-    REPLICAS_NAMED_MAX,
-    Flag,
+    REPLICAS_IN_REASONS_MAX,
     ProblemLog,
     Readiness,
+    ReadOnlyEvent,
     broker_not_ready_reasons,
     controller_not_ready_reasons,
 )
@@ -31,8 +31,8 @@ class IsSet:
 
 @dataclass
 class Broker:
-    registered: Flag = field(default_factory=IsSet)
-    unfenced: Flag = field(default_factory=IsSet)
+    registered: ReadOnlyEvent = field(default_factory=IsSet)
+    unfenced: ReadOnlyEvent = field(default_factory=IsSet)
     caught_up: bool = True
 
 
@@ -83,8 +83,10 @@ def test_the_receiver_of_a_move_is_ready() -> None:
 
 
 def test_of_many_replicas_the_first_are_named() -> None:
-    reasons = list(broker_not_ready_reasons(Broker(), state(*[(1,)] * (REPLICAS_NAMED_MAX + 5)), 2))
-    assert len(reasons) == REPLICAS_NAMED_MAX + 1
+    reasons = list(
+        broker_not_ready_reasons(Broker(), state(*[(1,)] * (REPLICAS_IN_REASONS_MAX + 5)), 2)
+    )
+    assert len(reasons) == REPLICAS_IN_REASONS_MAX + 1
     assert reasons[-1] == "5 more replicas are not in their ISR"
 
 

@@ -5,12 +5,12 @@ import pytest
 from broker.mirror.copying.batches import (
     APPEND_BATCHES_MAX,
     CannotCopy,
+    build_gap_batches,
     convert_batches,
-    fill_gap,
     renumber_producer_id,
 )
 from broker.mirror.copying.comparison import Comparison, compare
-from broker.mirror.copying.lag import INITIAL_COPY_GRACE_MS, Lag
+from broker.mirror.copying.lag import INITIAL_COPY_GRACE_MS, TimeLagTracker
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, iter_headers, read_header
 from ottla.record.build import build_batch, empty_batch, pack_batch
@@ -121,7 +121,7 @@ def test_only_an_empty_batch_may_straddle_the_log_end():
 
 def test_an_absurd_gap_is_refused():
     with pytest.raises(CannotCopy, match="skips from offset 0"):
-        fill_gap(0, 1 << 60, 0)
+        build_gap_batches(0, 1 << 60, 0)
 
 
 def test_a_comparison_ignores_what_a_mirror_changes_and_ends_with_the_shorter_side():
@@ -150,16 +150,16 @@ def test_only_compaction_explains_a_missing_record(other, strictly, if_compacted
 
 
 def test_the_lag_of_a_copy_that_never_catches_up_is_close_and_never_too_low():
-    lag = Lag(0)
+    lag = TimeLagTracker(0)
     for now_ms in range(3_000):
         lag.note(position=now_ms - 500, source_end=now_ms, now_ms=now_ms)
         assert now_ms < 500 or 500 <= now_ms - lag.last_caught_up_ms < 600
 
 
 def test_a_new_copy_has_time_for_its_first_pass_only():
-    lag = Lag(0)
-    lag.begin_first_pass(0)
-    assert not lag.may_miss_deletions(0, INITIAL_COPY_GRACE_MS)
-    assert lag.may_miss_deletions(0, INITIAL_COPY_GRACE_MS + 1)
+    lag = TimeLagTracker(0)
+    lag.begin_initial_copy(0)
+    assert not lag.may_have_missed_tombstones(0, INITIAL_COPY_GRACE_MS)
+    assert lag.may_have_missed_tombstones(0, INITIAL_COPY_GRACE_MS + 1)
     lag.note(position=1, source_end=1, now_ms=10)
-    assert lag.may_miss_deletions(100, 111)
+    assert lag.may_have_missed_tombstones(100, 111)

@@ -10,8 +10,8 @@ import pytest
 from broker.mirror.copying.batches import renumber_producer_id
 from broker.mirror.copying.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
 from broker.mirror.copying.partition_copy import (
+    IDLE_FETCH_WAIT_MS_MAX,
     PARTITION_FETCH_BYTES_MAX,
-    POLL_MS_MAX,
     UNCOMMITTED_BYTES_MAX,
 )
 from controller.metadata.mirror_state import MirrorState
@@ -406,7 +406,7 @@ async def test_many_idle_partitions_are_polled_longer_and_show_no_lag():
     async with mirroring(*(ModelLog() for _ in range(300))) as target:
         await target.wait(1)
         assert target.source.requests[-1].max_wait_ms > WAIT_MS_MAX
-        target.clock.advance(POLL_MS_MAX)
+        target.clock.advance(IDLE_FETCH_WAIT_MS_MAX)
         assert target.report().lag_ms == 0
 
 

@@ -9,8 +9,8 @@ import pytest
 from broker.mirror.differences import Differences
 from broker.mirror.syncing import rights_plan as rights
 from broker.mirror.syncing.link_notes import notes_for_digests
-from broker.mirror.syncing.scope import LinkScope
-from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
+from broker.mirror.syncing.scope import LinkTopicScope
+from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 from ottla.core.errors import ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.security.authorization import AccessRules
@@ -21,19 +21,19 @@ class Mirror:
     def __init__(self, *own: str, others=(), **link) -> None:
         self.link = MirrorLink("l", ("source:9092",), "id", **link)
         self.acls = entries(*own)
-        self.scope = LinkScope(mirrored=["a1", "a2", "b"], others=others, served=others)
+        self.scope = LinkTopicScope(mirrored=["a1", "a2", "b"], others=others, served=others)
 
     def sync(self, *texts: str):
         for is_repeated in (False, True):
             found = Differences("rights")
-            plan = rights.plan_rights(self.link, entries(*texts), self.acls, self.scope, found)
+            plan = rights.plan_acl_changes(self.link, entries(*texts), self.acls, self.scope, found)
             assert not (is_repeated and [*plan.steps()])
             self.acls = self.acls.union(plan.added).difference(plan.removed)
         self.report = " ".join(map(str, found))
         return self.acls
 
     def promote_a1(self):
-        self.scope = LinkScope(
+        self.scope = LinkTopicScope(
             mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted_topics=True
         )
 
@@ -67,7 +67,7 @@ def test_a_link_leaves_what_another_link_may_have_copied() -> None:
 
 
 def test_the_links_user_is_never_narrowed_or_made_a_writer() -> None:
-    mirror, read = Mirror(security=MirrorSecurity(user="link")), "allow link read topic *"
+    mirror, read = Mirror(security=MirrorSourceCredentials(user="link")), "allow link read topic *"
     assert mirror.sync(read, "allow link write topic *") == entries(read)
     mirror.scope = replace(mirror.scope, others=["c"])
     assert mirror.sync("deny link read topic b") == entries(read)
@@ -152,7 +152,7 @@ def test_no_step_allows_what_neither_the_source_nor_this_cluster_allowed() -> No
         mirror = Mirror(*chance.sample(texts, 3), others=others)
         theirs, acls, found = entries(*chance.sample(texts, 3)), mirror.acls, Differences("rights")
         before, due = allowed(acls), allowed(theirs)
-        for adds, some in rights.plan_rights(
+        for adds, some in rights.plan_acl_changes(
             mirror.link, theirs, acls, mirror.scope, found
         ).steps():
             acls = acls.union(some) if adds else acls.difference(some)
@@ -179,18 +179,21 @@ def test_a_reversal_keeps_split_patterns_but_allows_no_more_than_the_promoted_cl
         east, standby = chance.sample(texts, 3), Mirror(others=["a3"])
         west = standby.sync(*east)
         found = Differences("rights")
-        plan = rights.plan_rights(standby.link, entries(*east), west, standby.scope, found)
+        plan = rights.plan_acl_changes(standby.link, entries(*east), west, standby.scope, found)
         west -= {*chance.sample(sorted(west, key=str), min(len(west), chance.randrange(2)))}
         west |= entries(f"allow {chance.choice(['ann', 'bob'])} write topic a3")
         link = replace(
             standby.link, notes=notes_for_digests("rights", declined=(), kept=plan.declined)
         )
-        scope = LinkScope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
-        plan, acls = rights.plan_rights(link, west, entries(*east), scope, found), entries(*east)
+        scope = LinkTopicScope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
+        plan, acls = (
+            rights.plan_acl_changes(link, west, entries(*east), scope, found),
+            entries(*east),
+        )
         acls = acls.union(plan.added).difference(plan.removed)
         assert allowed(acls) <= allowed(west)
         # Only a denial that stays can make this cluster stricter.
         assert allowed(acls) == allowed(west) or "DENY" in str(entries(*east) & acls - west)
-        assert not [*rights.plan_rights(link, west, acls, scope, found).steps()]
+        assert not [*rights.plan_acl_changes(link, west, acls, scope, found).steps()]
         kept_count += len(plan.kept)
     assert kept_count > 100

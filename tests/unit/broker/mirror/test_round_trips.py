@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from broker.mirror import long_calls
-from broker.mirror.syncing.clients import find_groups
+from broker.mirror.syncing.clients import find_consuming_groups
 from broker.mirror.syncing.source_groups import read_groups
 from broker.mirror.syncing.topics import read_settings
 from ottla.client.connections.cluster import Cluster
@@ -27,7 +27,7 @@ def test_500_groups_and_topics_need_as_many_round_trips_as_one(is_old, monkeypat
         kafka.committed, started_ms = {("t", 0): 1}, kafka.clock.now_ms()
         with Cluster(kafka.bootstrap, kafka.options()) as cluster:
             assert len(read_groups(cluster, bool).offsets) == count
-            find_groups(cluster, ["t"])
+            find_consuming_groups(cluster, ["t"])
             read_settings(cluster, names)
         round_trips.append(kafka.clock.now_ms() - started_ms)  # each takes 1 ms
     assert round_trips[0] == round_trips[1]

@@ -9,15 +9,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceTopics
 from broker.mirror.syncing import runner
 from broker.mirror.syncing.client_settings import SourceGroupSettings
 from broker.mirror.syncing.groups import FULL_ROUND_INTERVAL_MS
-from broker.mirror.syncing.source_groups import SourceGroups
-from broker.mirror.syncing.source_members import read_members
-from broker.mirror.syncing.topics import SourceSettings, TopicSync
+from broker.mirror.syncing.source_groups import SourceGroupOffsets
+from broker.mirror.syncing.source_members import read_active_groups
+from broker.mirror.syncing.topics import SourceTopicSettings, TopicSync
 from controller.metadata.state import TOPIC
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -43,9 +43,9 @@ class Source:
     async def call(self, function, *args, **kwargs):
         await asyncio.sleep(self.delays.get(function.__name__, 0))
         return {
-            "read_settings": {"t": SourceSettings(self.settings)},
+            "read_settings": {"t": SourceTopicSettings(self.settings)},
             "read_group_settings": SourceGroupSettings(is_complete=True),
-            "read_groups": SourceGroups({"g": {("t", 0): (self.offset, "")}}),
+            "read_groups": SourceGroupOffsets({"g": {("t", 0): (self.offset, "")}}),
         }.get(function.__name__, ())
 
 
@@ -73,7 +73,7 @@ class Context:
         if name != "groups.store":
             return [{}, []] if name == "groups.count" else []
         [(_, _, [row])] = json.loads(arguments[1])
-        self.stored.append(OffsetCopy(*row).capped_offset(None))
+        self.stored.append(MirroredOffsetUpdate(*row).capped_offset(None))
         return {"kept": [], "faults": []}
 
 
@@ -96,7 +96,7 @@ async def running(part):
 @on_virtual_time
 async def test_idle_offsets_are_sent_rarely_and_changed_ones_at_once(source):
     context = Context()
-    async with running(runner.Runners(context)):
+    async with running(runner.LinkRunnerRegistry(context)):
         await asyncio.sleep(FULL_ROUND_INTERVAL_MS / 1000 + 3)
         assert context.stored == [5, 5]
         source.offset = 20
@@ -111,7 +111,7 @@ async def test_idle_offsets_are_sent_rarely_and_changed_ones_at_once(source):
 @on_virtual_time
 async def test_a_link_is_syncing_until_its_first_rounds_have_ended(source, slow):
     source.delays[slow] = 5
-    async with running(runner.Runners(Context())) as runners:
+    async with running(runner.LinkRunnerRegistry(Context())) as runners:
         assert runners.of("old").is_syncing
         await asyncio.sleep(5)
         assert not runners.of("old").is_syncing
@@ -119,7 +119,7 @@ async def test_a_link_is_syncing_until_its_first_rounds_have_ended(source, slow)
 
 @on_virtual_time
 async def test_an_old_list_of_clients_is_not_shown(source):
-    async with running(runner.Runners(Context())) as runners:
+    async with running(runner.LinkRunnerRegistry(Context())) as runners:
         assert await runners.of("old").clients() == ()
         source.delays["find_clients"] = 5
         await asyncio.sleep(60)
@@ -129,7 +129,7 @@ async def test_an_old_list_of_clients_is_not_shown(source):
 @on_virtual_time
 async def test_a_link_whose_runner_has_failed_has_a_problem_and_no_lag(source):
     context = Context()
-    runners = runner.Runners(context)
+    runners = runner.LinkRunnerRegistry(context)
     async with running(Monitor(context, None, runners, Mock(problems=lambda _: ()))) as monitor:
         async with running(runners):
             await asyncio.sleep(4)
@@ -151,7 +151,7 @@ def test_a_group_whose_coordinator_moves_does_not_count_as_inactive():
     group = Mock(group_id="g", error_code=ErrorCode.NOT_COORDINATOR)
     connection = Mock(request_all=Mock(return_value=[Mock(groups=[group])]))
     with pytest.raises(ProtocolError, match="NOT_COORDINATOR"):
-        read_members(connection, [group])
+        read_active_groups(connection, [group])
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ async def test_only_a_setting_that_deletes_more_waits(source, change, rounds):
     context = Context()
     present = context.state.configs[TOPIC, "t"] = {"cleanup.policy": "delete", "retention.ms": "5"}
     source.settings = present | change
-    async with running(runner.Runners(context)):
+    async with running(runner.LinkRunnerRegistry(context)):
         await asyncio.sleep(10)
     sent = [bool(one.args[0]) for one in context.admin.follow.call_args_list]
     assert sent.index(True) == rounds

@@ -12,13 +12,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import groups
-from broker.mirror.syncing.clients import ACTIVE_MS_MAX, ChangeTracker, find_clients
+from broker.mirror.syncing.clients import RECENT_ACTIVITY_WINDOW_MS, ChangeTracker, find_clients
 from broker.mirror.syncing.source_groups import read_groups
 from broker.mirror.syncing.topics import read_settings, unreadable_topics
-from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
+from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 from ottla.client import network
 from ottla.client.administration.group_admin import committed_offsets
 from ottla.client.network import SocketNetwork, SocketTransport
@@ -116,9 +116,12 @@ async def test_nothing_is_changed_or_created_at_the_source(kafka, source) -> Non
     ("change", "text"),
     [
         ({"source_cluster_id": "former"}, "belongs to cluster fake"),
-        ({"security": MirrorSecurity(is_tls=True, ca_pem="secret")}, "authority"),
-        ({"security": MirrorSecurity(is_tls=True, certificate_pem="secret")}, "certificate"),
-        ({"security": MirrorSecurity(password="secret")}, "user"),
+        ({"security": MirrorSourceCredentials(is_tls=True, ca_pem="secret")}, "authority"),
+        (
+            {"security": MirrorSourceCredentials(is_tls=True, certificate_pem="secret")},
+            "certificate",
+        ),
+        ({"security": MirrorSourceCredentials(password="secret")}, "user"),
     ],
 )
 @in_loop
@@ -222,15 +225,18 @@ def test_a_value_counts_as_moving_for_a_while_after_its_change() -> None:
     movements = ChangeTracker()
     for now_ms, value in enumerate((1, 2, 2)):
         movements.note({"moved": value, "idle": 1}, now_ms)
-    assert (movements.recent(5), movements.recent(1 + ACTIVE_MS_MAX)) == ({"moved": 4}, {})
+    assert (movements.recent(5), movements.recent(1 + RECENT_ACTIVITY_WINDOW_MS)) == (
+        {"moved": 4},
+        {},
+    )
 
 
 @pytest.mark.parametrize(("count", "size", "length"), [(120, 1, 0), (3, 700, 0), (3, 9, 30_000)])
 def test_calls_to_coordinators_are_bounded_and_complete(count, size, length) -> None:
-    offsets = [OffsetCopy("t", index, 1, 1, "m" * length, 1) for index in range(size)]
+    offsets = [MirroredOffsetUpdate("t", index, 1, 1, "m" * length, 1) for index in range(size)]
     sent = []
     for part in groups.split_into_calls(
-        [groups.GroupCopy(str(n), False, offsets) for n in range(count)]
+        [groups.GroupOffsetsToCopy(str(n), False, offsets) for n in range(count)]
     ):
         rows = [(group.group_id, one.partition) for group in part for one in group.offsets]
         assert len(part) <= groups.GROUPS_PER_CALL

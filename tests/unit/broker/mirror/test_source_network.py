@@ -11,8 +11,8 @@ from broker.mirror import source_network
 from broker.mirror.source import Source
 from broker.mirror.source_network import (
     BUSY_NETWORK_WAIT_MS_MAX,
+    InterruptibleSockets,
     ReadOnlyNetwork,
-    Sockets,
     slow_response_bytes,
 )
 from controller.metadata.mirror_state import MirrorLink
@@ -128,7 +128,7 @@ def line(monkeypatch):
 
 
 def test_the_size_of_responses_follows_the_line(line):
-    sockets = Sockets("link")
+    sockets = InterruptibleSockets("link")
     line.deliver(sockets, 8 << 20)
     line.deliver(sockets, 50)
     assert sockets.response_bytes == pytest.approx(MEGABIT, rel=0.1)
@@ -143,9 +143,9 @@ def test_the_size_of_responses_follows_the_line(line):
     ("busy_link", "waited_ms"), [("link", BUSY_NETWORK_WAIT_MS_MAX), ("other", 10_000)]
 )
 def test_a_call_waits_longer_behind_a_slow_response_of_its_link(line, busy_link, waited_ms):
-    line.on_silence = lambda: line.deliver(Sockets(busy_link), 10 * MEGABIT)
+    line.on_silence = lambda: line.deliver(InterruptibleSockets(busy_link), 10 * MEGABIT)
     with pytest.raises(TimeoutError):
-        connected(Sockets("link")).receive(10_000)
+        connected(InterruptibleSockets("link")).receive(10_000)
     assert round(line.seconds) * 1000 == waited_ms
 
 
@@ -155,9 +155,9 @@ def test_a_connection_opens_behind_a_slow_response(line, monkeypatch):
             raise TimeoutError
         return SocketTransport(line)
 
-    line.deliver(Sockets("link"), 2 * MEGABIT)
+    line.deliver(InterruptibleSockets("link"), 2 * MEGABIT)
     monkeypatch.setattr(SocketNetwork, "connect", connect)
-    connected(Sockets("link"))
+    connected(InterruptibleSockets("link"))
     line.seconds += 5
     with pytest.raises(TimeoutError):
-        connected(Sockets("link"))
+        connected(InterruptibleSockets("link"))

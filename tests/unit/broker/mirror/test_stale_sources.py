@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.mirror.copying.routing import Router
+from broker.mirror.copying.routing import SourceLeaderRouter
 from broker.mirror.source import Source, SourceError, _SourceCluster
 from broker.mirror.switches.standstill import sample_source
 from controller.metadata.mirror_state import MirrorLink
@@ -48,13 +48,13 @@ class Copy:
         pass
 
 
-def router_of(kafka) -> Router:
-    router = Router(lambda: Source(kafka.link), kafka.clock)
+def router_of(kafka) -> SourceLeaderRouter:
+    router = SourceLeaderRouter(lambda: Source(kafka.link), kafka.clock)
     router.assign({Copy(): b""})
     return router
 
 
-def leaders_of(router: Router) -> list[int]:
+def leaders_of(router: SourceLeaderRouter) -> list[int]:
     return [broker_id for broker_id, fetcher in router._fetchers.items() if fetcher.routes]
 
 

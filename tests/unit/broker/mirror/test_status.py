@@ -50,7 +50,7 @@ async def test_an_unknown_lag_is_never_zero():
         assert [*status.link_problems(found, None, True)] == []
         doubts = [
             seen(target, replace(STORED, partition_count=2)),
-            seen(target, contact_age_ms=60_000),
+            seen(target, source_contact_age_ms=60_000),
             seen(target, is_verified=False),
             seen(target, source_end=2),
         ]
@@ -92,10 +92,10 @@ def test_a_link_without_topics_has_not_caught_up():
 )
 def test_a_status_names_nothing_that_its_user_may_not_see(part):
     whole = LinkStatus(link=LINK, problems=("secret fails",), notes=("secret",), **part)
-    assert status.visible_status(AdminCall(None), whole) == whole
+    assert status.status_visible_to_caller(AdminCall(None), whole) == whole
     call = AdminCall(None, may_see_topic="secret".__ne__, may_see_group="secret".__ne__)
-    assert "secret" not in repr(status.visible_status(call, whole))
-    assert status.visible_status(call, whole).has_failed
+    assert "secret" not in repr(status.status_visible_to_caller(call, whole))
+    assert status.status_visible_to_caller(call, whole).has_failed
 
 
 class Reader:

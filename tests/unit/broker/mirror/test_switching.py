@@ -11,14 +11,14 @@ import pytest
 from broker.mirror.admin import MirrorAdmin, NewMirroredTopic
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
-from broker.mirror.links import Links
+from broker.mirror.links import LinkAdminHandlers
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceError
 from broker.mirror.switches import reversal, switching, tails
-from broker.mirror.switches.late_writes import LateWriteWatcher, late_records, read_promotion
-from broker.mirror.switches.tails import LogTailReader
+from broker.mirror.switches.late_writes import LateWriteWatcher, late_records, query_link_promotion
+from broker.mirror.switches.tails import LogEndStateReader
 from broker.mirror.syncing.clients import find_clients
-from broker.mirror.syncing.findings import skipped_topics
+from broker.mirror.syncing.findings import skipped_topic_differences
 from controller.decisions.commands import apply
 from controller.metadata.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
 from controller.metadata.state import FeatureChanged
@@ -78,14 +78,14 @@ class Broker(MirrorContext):
         return set()
 
     def differences(self, **options):
-        return [*skipped_topics(self.link("link"), self, "_schemas")]
+        return [*skipped_topic_differences(self.link("link"), self, "_schemas")]
 
     async def offsets(self, partitions, spec=OffsetSpec.LATEST, isolation=None):
         bound = "end" if spec is OffsetSpec.LATEST else "start"
         return {key: getattr(self.logs[key[1]], bound) for key in partitions}
 
     async def read(self, function, *arguments, **options):
-        if function in (find_clients, read_promotion):
+        if function in (find_clients, query_link_promotion):
             return self.promotion or ()
         raise SourceError(ErrorCode.NETWORK_EXCEPTION, "the source is unreachable")
 
@@ -137,7 +137,7 @@ async def running(settings=None):
         runners = SimpleNamespace(of=lambda _: broker, running={"link": broker})
         parts = broker, target.copier, runners, LateWriteWatcher(broker)
         served = switching.SwitchService(*parts, Monitor(*parts).differences)
-        Links(broker, LogTailReader(broker, target.copier))
+        LinkAdminHandlers(broker, LogEndStateReader(broker, target.copier))
         tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(switching, "Source", lambda link: source)

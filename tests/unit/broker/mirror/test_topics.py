@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from broker.archive.notes import Notes
-from broker.mirror.syncing.topics import SourceSettings, is_recreated, plan_mirrored_topic
+from broker.archive.notes import OperatorNotes
+from broker.mirror.syncing.topics import SourceTopicSettings, is_recreated, plan_mirrored_topic
 from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.configs.topic_configs import effective_topic_configs, topic_configs_fault
@@ -20,10 +20,10 @@ def topic(topic_id: bytes = b"1" * 16) -> TopicDescription:
 def planned(values, own=(), *, factor=3, here=DEFAULTS, notes=None):
     return plan_mirrored_topic(
         topic(),
-        SourceSettings(values, own),
+        SourceTopicSettings(values, own),
         replication_factor=factor,
         defaults=here,
-        notes=notes or Notes(),
+        notes=notes or OperatorNotes(),
     )
 
 
@@ -48,7 +48,7 @@ def test_an_unknown_policy_is_not_replaced_by_the_default() -> None:
 
 
 def test_unknown_settings_throttles_and_tiering_are_left_out() -> None:
-    kept, notes = {"segment.ms": "5", "flush.messages": "1"}, Notes()
+    kept, notes = {"segment.ms": "5", "flush.messages": "1"}, OperatorNotes()
     own = kept | {
         "message.format.version": "2.1",
         "leader.replication.throttled.replicas": "*",

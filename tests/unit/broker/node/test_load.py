@@ -8,12 +8,12 @@ from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from broker.api.network.client_times import CLIENTS_MAX, LoopTimeByClient
-from broker.http.metrics.families import Registry
+from broker.http.metrics.families import FixedFamiliesCollector
 from broker.http.metrics.load import load_families
-from broker.node.load import REPORTED_CLIENTS_MAX, CpuReader, CpuSample, LoadWatch
+from broker.node.load import REPORTED_CLIENTS_MAX, BrokerLoadMonitor, CpuReader, CpuSample
 from ottla.core.health.load import BrokerLoad, ClientLoad
 from ottla.tools.local.doctor import ClusterFacts, diagnose
-from storage.process.measures import LoopLag
+from storage.process.measures import LoopLagMonitor
 from storage.process.memory_use import Cgroup
 
 HOSTILE = '"} 1\n\x1b[2J\\[red]\u202e'
@@ -26,7 +26,7 @@ def session(client_id, user="alice"):
 
 
 def watch_of(times, *readings):
-    return LoadWatch(iter(readings).__next__, times)
+    return BrokerLoadMonitor(iter(readings).__next__, times)
 
 
 def test_the_time_of_open_and_closed_sessions_counts_once():
@@ -53,7 +53,7 @@ def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():
 
 def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
     times, now = LoopTimeByClient(), 0
-    watch = LoadWatch(lambda: CpuSample(now, running=min(now, 6)), times)
+    watch = BrokerLoadMonitor(lambda: CpuSample(now, running=min(now, 6)), times)
     times.add(session("burst"), 6)
     reports = []
     while (now := now + 10) <= 70:
@@ -77,7 +77,9 @@ def test_utilization_includes_waits_and_the_quota_and_never_exceeds_one(first, l
 
 @pytest.mark.parametrize(("version", "unlimited"), [(1, "-1"), (2, "max")])
 def test_the_quota_of_a_container_is_read_anew(tmp_path, version, unlimited):
-    reader = CpuReader(LoopLag(), [Cgroup(tmp_path / "absent", version), Cgroup(tmp_path, version)])
+    reader = CpuReader(
+        LoopLagMonitor(), [Cgroup(tmp_path / "absent", version), Cgroup(tmp_path, version)]
+    )
     (tmp_path / "cpu.stat").write_text("usage_usec 3000000\nuser_usec 1\n")
     (tmp_path / "cpuacct.usage").write_text("3000000000\n")
     (tmp_path / "cpu.cfs_period_us").write_text("100000\n")
@@ -92,7 +94,9 @@ def test_the_quota_of_a_container_is_read_anew(tmp_path, version, unlimited):
     [(True, False, [HOSTILE, "shop"]), (False, True, ["shop"]), (False, False, [])],
 )
 def test_metrics_name_users_only_behind_a_token(has_token, is_open, named):
-    page = generate_latest(Registry(*load_families(BUSY, has_token=has_token, is_open=is_open)))
+    page = generate_latest(
+        FixedFamiliesCollector(*load_families(BUSY, has_token=has_token, is_open=is_open))
+    )
     *_, clients = text_string_to_metric_families(page.decode())
     assert [one.labels["client_id"] for one in clients.samples] == [*named, ""]
     assert sum(one.value for one in clients.samples) == pytest.approx(0.9)

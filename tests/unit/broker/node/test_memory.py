@@ -4,15 +4,15 @@ import weakref
 
 import pytest
 
-from broker.node.memory import FULL_GC_INTERVAL_MS, LIMIT_REFRESH_MS, MemoryWatch
+from broker.node.memory import FULL_GC_INTERVAL_MS, LIMIT_REFRESH_MS, MemoryMonitor
 from broker.server.settings.loading import load_node_settings
-from broker.server.settings.memory import fit_to_memory
+from broker.server.settings.memory import fit_buffer_defaults_to_memory
 from broker.settings.declared import values
 from broker.settings.node import MemorySettings
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError
 from storage.process import memory_use
-from storage.process.memory import MIB, SHORTAGE_REPORT_MS, MemoryBudget
+from storage.process.memory import MIB, SHORTAGE_REPORT_DURATION_MS, MemoryBudget
 from tests.support.in_loop import in_loop
 
 WEB, SMALL = 1 << 23, 1 << 24  # above all real process ids
@@ -32,7 +32,7 @@ class Machine:
         monkeypatch.setattr(os, "kill", lambda pid, _: self.children.pop(pid))
         self.budget, self.clock = MemoryBudget(), ManualClock()
         self.budget.register_cache(self.empty_cache)
-        self.watch = MemoryWatch(MemorySettings(**settings), self.budget, self.clock)
+        self.watch = MemoryMonitor(MemorySettings(**settings), self.budget, self.clock)
         self.watch.clients = self
 
     def used_bytes(self):
@@ -41,7 +41,7 @@ class Machine:
     def empty_cache(self):
         self.cache = 0
 
-    def fit_to_memory(self):
+    def fit_buffer_limits_to_memory(self):
         pass
 
     async def shed(self, wanted_bytes):
@@ -97,7 +97,7 @@ async def test_a_shortage_ends_well_below_its_start_and_is_reported_a_while_long
     assert [await node.is_short(own=own) for own in (990, 1010, 990)] == [False, True, True]
     assert not await node.is_short(own=940)
     assert "uses 940 of 1200 MiB" in str(*node.watch.problems())
-    node.clock.advance(SHORTAGE_REPORT_MS)
+    node.clock.advance(SHORTAGE_REPORT_DURATION_MS)
     assert not [*node.watch.problems()]
 
 
@@ -119,7 +119,9 @@ async def test_the_setting_counts_children_and_does_not_hide_a_full_container(mo
 
 def fitted(container_mib, nodes=1, **variables):
     loaded = load_node_settings("", {"OTTLA_NODE_ID": "1", "OTTLA_CLUSTER_ID": "x", **variables})
-    return fit_to_memory(loaded, container_mib and container_mib * MIB, nodes).settings
+    return fit_buffer_defaults_to_memory(
+        loaded, container_mib and container_mib * MIB, nodes
+    ).settings
 
 
 def test_a_limit_lowers_defaults_and_raises_none():

@@ -22,7 +22,7 @@ def test_requests_share_decisions_but_never_get_an_old_one(monkeypatch: pytest.M
         return voters
 
     async def story() -> None:
-        route = ok_to_stop.OkToStop(1, Readiness())
+        route = ok_to_stop.OkToStopCheck(1, Readiness())
         route.voters = ask
         responses = await asyncio.gather(*(route.respond(REQUEST) for _ in range(20)))
         assert ({one.status for one in responses}, len(calls)) == ({200}, 2)
@@ -38,6 +38,6 @@ def test_without_a_quorum_only_a_broker_that_serves_must_wait(
 ) -> None:
     readiness = Readiness()
     readiness.stage = stage
-    route = ok_to_stop.OkToStop(1, readiness)
+    route = ok_to_stop.OkToStopCheck(1, readiness)
     route.metadata = lambda: None
     assert asyncio.run(route.respond(REQUEST)).status == status

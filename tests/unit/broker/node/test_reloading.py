@@ -1,7 +1,7 @@
 """A reload that fails keeps the old settings, and is a warning until one succeeds."""
 
 from broker.node.reloading import reload_settings
-from broker.node.roles.parts import NodeParts
+from broker.node.roles.parts import SharedNodeComponents
 from ottla.core.errors import ConfigError
 from tests.support.broker.node_settings import node_settings
 
@@ -11,7 +11,7 @@ def test_a_failed_reload_is_a_warning_that_quotes_no_setting():
         raise ConfigError("cannot parse 'secret'")
 
     settings = node_settings()
-    parts = NodeParts(settings)
+    parts = SharedNodeComponents(settings)
     parts.reload(reload_settings(settings, read))
     (problem,) = parts.readiness.problems()
     assert (problem.is_warning, parts.settings) == (True, settings)

@@ -2,7 +2,7 @@ import pytest
 
 from broker.ports.addresses import (
     Address,
-    host_fault,
+    invalid_host_reason,
     is_loopback,
     is_wildcard,
     parse_address,
@@ -27,7 +27,7 @@ from ottla.core.errors import ConfigError
     ],
 )
 def test_what_can_be_a_host_is_taken(host: str) -> None:
-    assert host_fault(host) is None
+    assert invalid_host_reason(host) is None
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_a_placeholder_is_called_one(host: str) -> None:
     ],
 )
 def test_what_no_machine_is_called_is_refused(host: str, fault: str) -> None:
-    assert fault in (host_fault(host) or "")
+    assert fault in (invalid_host_reason(host) or "")
 
 
 def test_an_ipv6_address_needs_no_brackets_as_in_kafka() -> None:

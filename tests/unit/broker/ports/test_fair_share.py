@@ -3,11 +3,16 @@ from collections import Counter
 
 import pytest
 
-from broker.ports.fair_share import EVICTION_MARGIN_ITEMS, FairShareBudget, ItemsByOwner, owner_of
+from broker.ports.fair_share import (
+    EVICTION_MARGIN_ITEMS,
+    FairShareBudget,
+    ItemsByOwner,
+    fair_share_owner,
+)
 
 
 def test_a_client_without_a_login_counts_for_its_address():
-    owners = [owner_of(one, "10.0.0.7") for one in (None, "User:ANONYMOUS", "User:alice")]
+    owners = [fair_share_owner(one, "10.0.0.7") for one in (None, "User:ANONYMOUS", "User:alice")]
     assert owners == ["10.0.0.7", "10.0.0.7", "User:alice"]
 
 

@@ -13,7 +13,11 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
 from broker.api.security.authorizer import AllowAll
 from broker.http.server import HttpServer
-from broker.ports.listening import ACCEPTS_PER_TURN_MAX, bind_fault, hosts_of_listener
+from broker.ports.listening import (
+    ACCEPTS_PER_LOOP_ITERATION_MAX,
+    bind_failure_message,
+    hosts_of_listener,
+)
 from broker.rpc.accepting import Acceptor
 from ottla.core.errors import ConfigError
 from storage.process.measures import ErrorCounts
@@ -35,7 +39,7 @@ def test_waiting_callers_are_accepted_in_a_few_turns_of_the_loop() -> None:
             for _ in range(20):
                 before = len(accepted)
                 await asyncio.sleep(0)
-                assert len(accepted) - before <= ACCEPTS_PER_TURN_MAX
+                assert len(accepted) - before <= ACCEPTS_PER_LOOP_ITERATION_MAX
         await acceptor.close()
 
     uvloop.run(test())
@@ -123,8 +127,10 @@ def test_an_address_that_the_machine_lacks_is_refused() -> None:
     ],
 )
 def test_the_sentence_says_what_helps(error: OSError, sentence: str) -> None:
-    assert bind_fault("a", 1, error, "listeners").startswith(sentence)
+    assert bind_failure_message("a", 1, error, "listeners").startswith(sentence)
 
 
 def test_an_empty_host_is_every_interface() -> None:
-    assert "*:1 is taken" in bind_fault("", 1, OSError(errno.EADDRINUSE, "x"), "http.listener")
+    assert "*:1 is taken" in bind_failure_message(
+        "", 1, OSError(errno.EADDRINUSE, "x"), "http.listener"
+    )

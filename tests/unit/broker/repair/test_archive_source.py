@@ -2,7 +2,7 @@
 
 from broker.generated.repair_pb2 import DAMAGED, INTACT, MISSING, UNAVAILABLE, Read
 from broker.repair.archive_source import read_archived
-from controller.metadata.state import Restore
+from controller.metadata.state import TopicRestore
 from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
 from storage.archive.manifests import write_message
@@ -54,5 +54,5 @@ async def test_a_restored_topic_has_its_restore_point_with_the_new_producer_ids(
     broker.commit()
     await write_message(broker.store, "point", broker.manifest)
     assert (await ask(broker, log, 4)).outcome == MISSING
-    copy = await ask(broker, log, 4, restore=Restore(log.topic_id, "point", b"s" * 16, True))
+    copy = await ask(broker, log, 4, restore=TopicRestore(log.topic_id, "point", b"s" * 16, True))
     assert [header.producer_id for _, header in iter_headers(copy.batches)] == [7 | DERIVED_ID_MIN]

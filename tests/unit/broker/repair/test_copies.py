@@ -7,11 +7,11 @@ from broker.repair.copies import (
     common_history_end,
     epoch_ends,
     extract_copy,
-    find_originals,
+    find_batches_of_damaged_range,
     is_compaction_gap,
 )
 from ottla.record.build import build_batch, empty_batch
-from storage.segments.placeholders import build_placeholder, given_up
+from storage.segments.placeholders import build_damage_placeholder, given_up
 
 
 def one(offset, value=b"value"):
@@ -56,15 +56,21 @@ def test_a_batch_is_recognised_after_any_flipped_bit_but_another_one_is_not():
     for position in range(len(one(0))):
         damaged = bytearray(one(0))
         damaged[position] ^= 4
-        assert find_originals(one(0) + one(1, b"other"), damaged) == one(0)
-        assert not find_originals(one(0, b"other"), damaged)
+        assert find_batches_of_damaged_range(one(0) + one(1, b"other"), damaged) == one(0)
+        assert not find_batches_of_damaged_range(one(0, b"other"), damaged)
 
 
 def test_damaged_bytes_show_the_gaps_beside_their_batches():
     rotten = one(2)[:-1] + b"x"
-    for damaged in (rotten, build_placeholder(3, 5, 0, len(rotten)) + rotten):
+    for damaged in (rotten, build_damage_placeholder(3, 5, 0, len(rotten)) + rotten):
         assert is_compaction_gap(damaged, 3, 5, range(2, 8), range(10))
         assert not is_compaction_gap(damaged, 2, 5, range(2, 8), range(10))
     with_wrong_offset = one(7)
-    for damaged in (b"", bytes(80), rotten[:-1], with_wrong_offset, build_placeholder(3, 5, 0)):
+    for damaged in (
+        b"",
+        bytes(80),
+        rotten[:-1],
+        with_wrong_offset,
+        build_damage_placeholder(3, 5, 0),
+    ):
         assert not is_compaction_gap(damaged, 3, 5, range(2, 8), range(10))

@@ -81,5 +81,5 @@ async def test_a_lost_marker_keeps_its_outcome_on_a_new_replica(tmp_path, monkey
         await brokers.repaired(1, 2)
         assert brokers.content(1) == brokers.content(2)
         for log in (brokers.log(1), brokers.log(2)):
-            assert log.producers.first_open_offset() is None
+            assert log.producers.first_open_txn_offset() is None
             assert len(log.aborted_transactions(0, 6)) == (not is_commit)

@@ -83,13 +83,13 @@ def test_an_open_transaction_that_stops_the_compaction_of_the_copy_does_not_stop
     content = logs.content(0)
     lose_a_page(logs, 0)
     check_repaired(logs, 0, content)
-    assert logs.logs[0].producers.first_open_offset() == 30
+    assert logs.logs[0].producers.first_open_txn_offset() == 30
 
 
 def test_replicas_with_different_damage_in_the_same_block_repair_each_other():
     logs = compacted_and_copied()
     content = logs.content(0)
-    assert logs.logs[0].segments[0].checksums.blocks.floor_offset(6).position == 0
+    assert logs.logs[0].segments[0].checksums.blocks.floor_by_offset(6).position == 0
     overwrite(logs.disks[0], *place_of(logs.logs[0], 3, 15), b"\xff" * 60)
     overwrite(logs.disks[1], *place_of(logs.logs[1], 9, 15), b"\xff" * 60)
     for log in logs.logs:
@@ -136,7 +136,7 @@ def test_a_copy_with_other_batches_is_refused_and_waiting_for_it_ends_with_compa
         logs.set_policy(policy)
         failure = logs.repair(0)
         assert "compacted differently" in str(failure)
-        assert failure.lacking[0].are_permanently_unacceptable(logs.logs[0]) is needs_new_log
+        assert failure.lacking[0].are_copies_never_usable(logs.logs[0]) is needs_new_log
         assert ranges(logs.logs[0]) == damaged
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from broker.control.requests import ReplicaState
 from broker.replication.leader import subscription, uncommitted_damage
-from broker.replication.leader.uncommitted_damage import Action, decide_at_damage
+from broker.replication.leader.uncommitted_damage import Action, decide_damaged_range_action
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -17,7 +17,7 @@ from storage.damage import log_damage
 from storage.losses import REPORT_DURATION_MS
 from storage.producers.replayer import UnreplayedRange
 from storage.producers.state import DERIVED_ID_MIN
-from storage.segments.cut_files import CutFileWriter
+from storage.segments.cut_files import RemovedBytesSaver
 from tests.support.broker.replication_harness import TOPIC_ID, produce, wait_written
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
@@ -141,7 +141,7 @@ async def test_a_copy_that_fails_does_not_keep_the_replica_from_following(
         if cause == "no room":
             brokers.log(1).directory.free_space.left = 10
         else:
-            monkeypatch.setattr(CutFileWriter, "copy", fail)
+            monkeypatch.setattr(RemovedBytesSaver, "copy", fail)
         brokers.cluster.nodes[2].metadata.hear()
         await fail_over(brokers)
         assert not kept(brokers)
@@ -205,18 +205,20 @@ async def test_a_leader_resigns_only_if_an_eligible_replica_lacks_the_records(
         cluster.change(replace(known, isr=isr, elr=elr))
         (follower,) = leader.feed.subscriptions
         follower.position, follower.in_flight_bytes = position, 1
-        assert decide_at_damage(leader, found, cluster.state) is not Action.RESIGN
+        assert decide_damaged_range_action(leader, found, cluster.state) is not Action.RESIGN
         follower.in_flight_bytes = 0
-        assert decide_at_damage(leader, found, cluster.state) is action
+        assert decide_damaged_range_action(leader, found, cluster.state) is action
         committed = replace(found, base_offset=2, end_offset=4)
-        assert decide_at_damage(leader, committed, cluster.state) is Action.SEND_PLACEHOLDER
+        assert (
+            decide_damaged_range_action(leader, committed, cluster.state) is Action.SEND_PLACEHOLDER
+        )
         broker = cluster.state.brokers[2]
         for other in (replace(broker, fenced=True), replace(broker, broker_epoch=99)):
             cluster.publish(other)
-            assert decide_at_damage(leader, found, cluster.state) is not Action.RESIGN
+            assert decide_damaged_range_action(leader, found, cluster.state) is not Action.RESIGN
         cluster.publish(broker)
         brokers.change()  # the leader has not applied this one
-        assert decide_at_damage(leader, found, cluster.state) is Action.WAIT
+        assert decide_damaged_range_action(leader, found, cluster.state) is Action.WAIT
 
 
 @in_loop
@@ -293,7 +295,7 @@ async def test_a_batch_that_may_be_the_unread_one_waits_for_a_limited_time(tmp_p
         clock = brokers.log(1).damage.clock = ManualClock()
         clock.advance(NEVER_MS)  # the other replica may have been down for long
 
-        for wait_ms in (log_damage.RETRY_WAIT_MS - 1, 1):
+        for wait_ms in (log_damage.OLD_BATCH_REPAIR_WAIT_MS - 1, 1):
             with pytest.raises(ProtocolError, match="being repaired"):
                 send(leader, sequence)
             assert all(send(leader, earlier).duplicate for earlier in range(sequence))

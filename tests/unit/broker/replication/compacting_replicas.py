@@ -91,7 +91,9 @@ class Replicas:
         session.on_tick(self.hosts[node].clock.now_ms())
         at_leader.on_tick(self.leader.host.clock.now_ms())
         has_sent = round_trip(session, at_leader)
-        if (change := self.leader.machine.pending_change) and len(change.isr) > len(self.view.isr):
+        if (change := self.leader.machine.pending_isr_change) and len(change.isr) > len(
+            self.view.isr
+        ):
             self.change(isr=tuple(member for member, _ in change.isr))
         return has_sent
 
@@ -122,11 +124,11 @@ class Replicas:
         log = partition.log
         if seals and log.active_segment.size:
             log.seal(log.active_segment)
-        log.flush_sealed()
+        log.flush_sealed_segments()
         host.logs.note_high_watermark(TOPIC_ID, 0, partition.high_watermark)
         limits, run_job = partition.compaction.exchange, runs_here(host.vfs)
         compactor = Compactor(host.logs, host.vfs, host.clock, run_job=run_job, limits=limits)
-        has_run = asyncio.run(compactor.compact_one())
+        has_run = asyncio.run(compactor.compact_most_urgent_log())
         assert not compactor.counts.compaction_failures
         return has_run
 
@@ -145,12 +147,12 @@ class Replicas:
         return [n for n in NODES if any(value is None for *_, value in records_of(self.of[n].log))]
 
     def copies(self):
-        return sum(host.compaction.outdated_count for host in self.hosts.values())
+        return sum(host.compaction.recopied_log_count for host in self.hosts.values())
 
     def table(self, node):
         """What a reader of committed records finds."""
         log, table, offset = self.of[node].log, {}, 0
-        assert log.producers.first_open_offset() is None
+        assert log.producers.first_open_txn_offset() is None
         aborted = log.aborted_transactions(0, log.log_end_offset)
         while found := log.read(offset, 1 << 20, end_offset=log.log_end_offset):
             for position, header in iter_headers(data := found.read()):

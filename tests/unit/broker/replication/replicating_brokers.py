@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.state.progress import PartitionView
 from tests.support.broker.partitions import (
     Host,
@@ -39,11 +39,11 @@ class Brokers:
             for session, at_leader in self.streams.values():
                 round_trip(session, at_leader)
 
-    def measure(self, delay: DiskDelay, *nodes: int) -> None:
+    def measure(self, delay: DiskWriteLatency, *nodes: int) -> None:
         for node in nodes:
             self.hosts[node].delay = delay
             if node != 1:
-                self.streams[node][0].note_disk_delay(self.of[node])
+                self.streams[node][0].report_disk_delay(self.of[node])
         self.wait(0)
 
     def wait(self, milliseconds: int) -> None:

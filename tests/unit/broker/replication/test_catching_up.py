@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from broker.replication.leader import subscription
-from broker.replication.leader.batch_source import COLD_READS_MAX
+from broker.replication.leader.batch_source import CONCURRENT_DISK_READS_MAX
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.stream import frames
 from broker.replication.stream.frames import Subscribe
@@ -178,20 +178,22 @@ def test_who_catches_up_keeps_nothing_in_the_tail() -> None:
     partition = host.partition(isr=(1, 3))
     fill(partition, *[RECORD] * 40)
     ask(leader_session(host, partition, catch_up=True, partition_credit_bytes=800))
-    free = host.tail_budget.free_bytes
+    free = host.batch_cache_budget.free_bytes
     fill(partition, RECORD)
-    assert host.tail_budget.free_bytes == free
+    assert host.batch_cache_budget.free_bytes == free
     in_sync = leader_session(host, partition, follower_id=3)
     ask(in_sync, end=41)
     fill(partition, RECORD)
-    assert host.tail_budget.free_bytes < free
+    assert host.batch_cache_budget.free_bytes < free
     told(in_sync)
-    assert host.tail_budget.free_bytes == free
+    assert host.batch_cache_budget.free_bytes == free
 
 
 def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
     host, reads = Host(), Reads(cold=True)
-    partitions = [host.partition(index, isr=(1, 3)) for index in range(COLD_READS_MAX + 1)]
+    partitions = [
+        host.partition(index, isr=(1, 3)) for index in range(CONCURRENT_DISK_READS_MAX + 1)
+    ]
     for partition in partitions:
         fill(partition, *[RECORD] * 40)
     wakes = []
@@ -202,7 +204,7 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
         subscribe = Subscribe(TOPIC_ID, index, 0, 20, 0, None, 0)
         session.receive(frames.encode_subscribe(index + 1, subscribe))
     assert {kind for kind, _, _ in told(session)} == {frames.SUBSCRIBED}
-    assert len(reads.waiting) == COLD_READS_MAX
+    assert len(reads.waiting) == CONCURRENT_DISK_READS_MAX
     fill(partitions[0], RECORD)
     wakes.clear()
     assert told(session) == []
@@ -211,7 +213,7 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
     assert wakes
     sent = [frame for frame in told(session) if frame[0] == frames.DATA]
     assert [(kind, number) for kind, number, _ in sent] == [
-        (frames.DATA, number) for number in range(1, COLD_READS_MAX + 1)
+        (frames.DATA, number) for number in range(1, CONCURRENT_DISK_READS_MAX + 1)
     ]
     assert all(frames.DATA_PREFIX.unpack_from(body)[0] == 0 for _, _, body in sent)
     while reads.waiting:
@@ -286,7 +288,7 @@ def test_a_cold_read_that_fails_takes_the_directory_offline_and_is_told() -> Non
     reads.complete()
     ((kind, _, body),) = told(session)
     assert kind == frames.CANCELLED
-    assert frames.CODE_BODY.unpack(body) == (ErrorCode.KAFKA_STORAGE_ERROR,)
+    assert frames.ERROR_CODE_BODY.unpack(body) == (ErrorCode.KAFKA_STORAGE_ERROR,)
     assert partition.log is not None
     assert partition.log.directory.failure is not None
     assert host.failed == [partition]

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from storage.manifest.marker_files import STATE_FILE
+from storage.manifest.marker_files import COMPACTION_STATE_FILE
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import keyed, records_of
 from tests.support.storage.disk import marker, read_all
@@ -35,7 +35,7 @@ def test_a_tombstone_waits_for_an_absent_replica_and_goes_after_its_return(level
     replicas = deleted_while_3_is_away(level)
     replicas.age(step_ms)
     assert replicas.with_tombstone() == [1, 2]
-    assert replicas.leader.compaction.awaited_replicas() == (3,)
+    assert replicas.leader.compaction.followers_blocking_removal() == (3,)
     replicas.check_all_have(KEPT)
     replicas.age(EXPIRY_MS)
     assert (replicas.with_tombstone(), replicas.copies()) == ([], 0)
@@ -66,7 +66,9 @@ def test_after_the_bound_the_absent_replica_is_copied_anew(event):
     assert replicas.with_tombstone() == []
     log = replicas.of[2].log
     if event == "rot":
-        replicas.hosts[2].vfs.open(f"{log.folder}/{STATE_FILE}", OpenMode.WRITE).pwrite(b"\0", 11)
+        replicas.hosts[2].vfs.open(f"{log.folder}/{COMPACTION_STATE_FILE}", OpenMode.WRITE).pwrite(
+            b"\0", 11
+        )
     if event in ("restart", "rot", "new disk"):
         replicas.disconnect(2)
         replicas.restart_without_checkpoints(2, loses_disk=event == "new disk")

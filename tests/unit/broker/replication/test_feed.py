@@ -53,12 +53,12 @@ def test_read_from_the_tail_and_from_the_log_is_the_same() -> None:
 def test_nothing_is_kept_without_followers() -> None:
     host = Host()
     partition = host.partition()
-    free_bytes = host.tail_budget.free_bytes
+    free_bytes = host.batch_cache_budget.free_bytes
     fill(partition, b"one")
-    assert host.tail_budget.free_bytes == free_bytes
+    assert host.batch_cache_budget.free_bytes == free_bytes
     subscription = Subscription(leader_session(host, partition), 1, partition, 2, 1)
     partition.feed.add(subscription)
     fill(partition, b"two")
-    assert host.tail_budget.free_bytes < free_bytes
+    assert host.batch_cache_budget.free_bytes < free_bytes
     partition.feed.cancel_all(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    assert host.tail_budget.free_bytes == free_bytes
+    assert host.batch_cache_budget.free_bytes == free_bytes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from broker.replication.interfaces import TransactionMarker
-from broker.replication.replica.consumer_view import UNREAD_APPENDS_MAX
+from broker.replication.replica.consumer_view import APPENDS_WITHOUT_FETCH_MAX
 from broker.replication.state.progress import PartitionView
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ProtocolError
@@ -39,7 +39,7 @@ def test_the_extra_messages_end_after_the_readers_have_left() -> None:
     brokers.of[2].consumer_view.remove_waiter(reader)  # as between two fetches
     write(brokers)
     assert brokers.of[2].high_watermark == 1
-    for _ in range(UNREAD_APPENDS_MAX):
+    for _ in range(APPENDS_WITHOUT_FETCH_MAX):
         write(brokers)
     assert brokers.of[2].high_watermark == brokers.leader.high_watermark - 1
 

@@ -9,8 +9,8 @@ from broker.replication.leader.send_queue import (
     LATE_ACK_BYTES_MIN,
     LATE_ACK_THRESHOLD_MS,
     LINGER_BYTES,
+    LINGER_BYTES_WITHOUT_ACKS_ALL,
     LINGER_MS_MAX,
-    UNAWAITED_LINGER_BYTES,
 )
 from broker.replication.partition import Partition
 from broker.replication.stream import frames
@@ -75,7 +75,7 @@ def test_one_record_after_the_other_never_waits() -> None:
         arrive(session, partition)
 
 
-@pytest.mark.parametrize(("acks", "size"), [(-1, LINGER_BYTES), (1, UNAWAITED_LINGER_BYTES)])
+@pytest.mark.parametrize(("acks", "size"), [(-1, LINGER_BYTES), (1, LINGER_BYTES_WITHOUT_ACKS_ALL)])
 def test_much_goes_whatever_is_on_its_way(acks, size) -> None:
     host = Host()
     partition = host.partition()

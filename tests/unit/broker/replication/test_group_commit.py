@@ -5,7 +5,7 @@ import errno
 
 import pytest
 
-from broker.replication.group_commit import GroupCommit
+from broker.replication.group_commit import FsyncBatcher
 from broker.replication.partition import Partition
 from storage.work_counts import WorkCounts
 from tests.support.broker.partitions import Host, fill
@@ -25,7 +25,7 @@ def test_appends_of_one_moment_share_a_sync() -> None:
             synced.append(partition.log.recovery_point)
             done.set()
 
-        group_commit = GroupCommit(host.logs.directories, flushed, WorkCounts(), host.clock)
+        group_commit = FsyncBatcher(host.logs.directories, flushed, WorkCounts(), host.clock)
         task = asyncio.create_task(group_commit.run())
         fill(partition, b"one", b"two", b"three")
         for _ in range(3):
@@ -50,7 +50,7 @@ def test_more_messages_than_one_gather_again_after_a_sync() -> None:
             points.append(log.recovery_point)
             told.set()
 
-        group_commit = GroupCommit(host.logs.directories, flushed, WorkCounts(), host.clock)
+        group_commit = FsyncBatcher(host.logs.directories, flushed, WorkCounts(), host.clock)
         task = asyncio.create_task(group_commit.run())
 
         async def ask() -> None:
@@ -92,7 +92,7 @@ def test_a_failed_sync_is_told_and_not_tried_again() -> None:
             flushed.append(partition)
             done.set()
 
-        group_commit = GroupCommit(host.logs.directories, note, WorkCounts(), host.clock)
+        group_commit = FsyncBatcher(host.logs.directories, note, WorkCounts(), host.clock)
         task = asyncio.create_task(group_commit.run())
         group_commit.request(bad)
         group_commit.request(good)
@@ -110,7 +110,7 @@ def test_a_flush_that_found_no_descriptor_is_retried(monkeypatch: pytest.MonkeyP
         host = Host()
         partition = host.partition(replicas=(1,), configs={"flush.messages": "1"})
         done = asyncio.Event()
-        group_commit = GroupCommit(
+        group_commit = FsyncBatcher(
             host.logs.directories, lambda _: done.set(), WorkCounts(), host.clock
         )
         task = asyncio.create_task(group_commit.run())
@@ -141,7 +141,7 @@ async def test_a_request_during_a_round_of_syncs_gets_another_round() -> None:
         if len(synced) == 1:
             append()
 
-    group_commit = GroupCommit(host.logs.directories, flushed, WorkCounts(), host.clock)
+    group_commit = FsyncBatcher(host.logs.directories, flushed, WorkCounts(), host.clock)
     task = asyncio.create_task(group_commit.run())
     append()
     await async_wait_until(lambda: synced == [1, 2])

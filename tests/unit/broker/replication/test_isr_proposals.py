@@ -49,7 +49,7 @@ def test_an_answer_settles() -> None:
     run(controller, partition, change)
     assert controller.proposals == [IsrProposal(TOPIC_ID, 0, 0, 0, ((1, 10),))]
     assert partition.isr == (1,)
-    assert partition.machine.pending_change is None
+    assert partition.machine.pending_isr_change is None
 
 
 def test_a_time_out_settles_nothing_and_is_repeated() -> None:
@@ -64,7 +64,7 @@ def test_a_time_out_settles_nothing_and_is_repeated() -> None:
 def test_a_refusal_rolls_back() -> None:
     partition, change = shrinking()
     run(IsrController([ProtocolError(ErrorCode.INELIGIBLE_REPLICA)]), partition, change)
-    assert partition.machine.pending_change is None
+    assert partition.machine.pending_isr_change is None
     assert partition.isr == (1, 2, 3)
 
 

@@ -8,10 +8,10 @@ import time
 import pytest
 
 from broker.replication import log_moves
-from broker.replication.throttle import UNLIMITED
+from broker.replication.throttle import UNLIMITED_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage import log_damage as damage
-from storage.manager.moving import promote_copy
+from storage.manager.moving import prepare_copy_to_replace_log
 from storage.manifest.trust import LogTrust
 from tests.support.broker.damaged_replica import DamagedBatchOf
 from tests.support.broker.partitions import lose_start
@@ -292,7 +292,7 @@ def test_a_copy_is_not_taken_for_the_log_while_that_may_be_elsewhere() -> None:
     broker.log.flush()
     copy = broker.manager.moving.begin(broker.log, broker.manager.directories[1])
     broker.manager.moving.add(copy)
-    broker.manager.moving.note_complete(copy)
+    broker.manager.moving.mark_copy_complete(copy)
     broker.vfs.process_crash()
     broker.vfs.fail("listdir", 5, path=ONE, times=1_000)
     broker.vfs.fail("open", 5, path=ONE, times=1_000)
@@ -319,10 +319,10 @@ def test_what_the_copy_calls_synced_outlives_a_power_cut(seed: int) -> None:
     while (piece := log.read(copy.log_end_offset, 10_000, end_offset=20)) is not None:
         copy.append_as_follower(memoryview(piece.read()))
     copy.flush()
-    manager.moving.note_complete(copy)
+    manager.moving.mark_copy_complete(copy)
     assert log.recovery_point < copy.recovery_point == 20
     manager.replace(log, copy)
-    promote_copy(copy, log)
+    prepare_copy_to_replace_log(copy, log)
     broker.partitions[KEY].log = copy
     assert copy.recovery_point == log.recovery_point
     broker.fill(5)
@@ -347,7 +347,7 @@ def test_without_its_log_only_a_complete_copy_counts(is_complete: bool) -> None:
     copy.append_as_follower(memoryview(piece.read()))
     copy.flush()
     if is_complete:
-        broker.manager.moving.note_complete(copy)
+        broker.manager.moving.mark_copy_complete(copy)
     broker.vfs.process_crash()
     broker.start(TWO)
     log = broker.open()
@@ -411,7 +411,9 @@ def move_at_one_byte_per_second(change):
 
 
 def test_a_higher_rate_ends_the_wait_of_a_move():
-    assert move_at_one_byte_per_second(lambda it: it.moves._throttle.set_rate(UNLIMITED)) == TWO
+    assert (
+        move_at_one_byte_per_second(lambda it: it.moves._throttle.set_rate(UNLIMITED_RATE)) == TWO
+    )
 
 
 def test_a_cancelled_move_that_waited_does_not_delay_the_next_one():

@@ -87,7 +87,7 @@ def test_every_partition_has_its_turn_to_shrink_its_isr(monkeypatch: pytest.Monk
 
 
 def test_a_refused_change_does_not_wait_for_its_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(isr_proposals, "REFUSAL_PAUSE_MS", 1)
+    monkeypatch.setattr(isr_proposals, "ISR_REFUSAL_BACKOFF_MS", 1)
     monkeypatch.setattr(periodic_checks.PeriodicChecks, "run", mock.AsyncMock())
 
     async def story() -> None:

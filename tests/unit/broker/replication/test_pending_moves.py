@@ -6,16 +6,16 @@ import errno
 import pytest
 
 from broker.replication import log_moves
-from broker.replication.throttle import UNLIMITED
+from broker.replication.throttle import UNLIMITED_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage import names
 from storage.manager import pending_moves
-from storage.manager.placement import NewCopy
+from storage.manager.placement import NewReplicaPlacement
 from storage.vfs import OpenMode
 from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
 from tests.support.storage.disk import SMALL, TOPIC_ID
 
-FILE = f"{ONE}/{names.PENDING_MOVES}"
+FILE = f"{ONE}/{names.PENDING_MOVES_FILE}"
 
 
 @pytest.fixture(autouse=True)
@@ -203,7 +203,7 @@ def test_a_throttle_of_zero_pauses_moves_and_reports_that():
     assert broker.folders() == [f"{ONE}/t-0"]
     (problem,) = broker.moves.problems(1)
     assert "(t-0) is paused, because replica.alter.log.dirs.io" in problem.cause
-    broker.moves.set_rate(UNLIMITED)
+    broker.moves.set_rate(UNLIMITED_RATE)
     broker.move()
     assert broker.where() == TWO
 
@@ -225,7 +225,7 @@ def test_a_new_log_avoids_cordoned_directories_unless_all_are():
     logs, first = broker.manager, broker.manager.directories[0]
     logs.opener.prefer("t", 0, first)
     logs.cordon({ONE})
-    planned = NewCopy(first.directory_id, is_first=True)
+    planned = NewReplicaPlacement(first.directory_id, is_first=True)
     for index, copy in enumerate((None, None, planned)):
         assert logs.open_log("t", index, TOPIC_ID, SMALL, copy=copy).directory.path == TWO
     logs.cordon({ONE, TWO})

@@ -98,7 +98,7 @@ async def test_a_deletion_below_the_start_of_both_logs_is_saved_and_completes() 
     for replica in (pair.leader, pair.partition):
         lose_start(replica.log, 5)
         replica.log_start_saved(5)
-    pair.session.note_log_start(pair.partition)
+    pair.session.report_saved_log_start(pair.partition)
     done = delete_before(pair.leader, 4)
     tell_state(pair)
     assert (pair.partition.deleted_below, pair.host.log_starts) == (4, [pair.partition])

@@ -156,9 +156,9 @@ async def test_a_leader_that_is_gone_leaves_what_it_told_and_a_deleted_topic_not
 @in_loop
 async def test_what_is_asked_for_has_a_bound() -> None:
     async with nodes() as made:
-        for index in range(remote_ends.PARTITIONS_MAX + 10):
+        for index in range(remote_ends.QUERIED_PARTITIONS_MAX + 10):
             made.ends.bounds("none", index)
-        assert len(made.ends._looked_up) == remote_ends.PARTITIONS_MAX
+        assert len(made.ends._looked_up) == remote_ends.QUERIED_PARTITIONS_MAX
 
 
 @in_loop

@@ -6,7 +6,7 @@ import pytest
 
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.replica.consumer_view import ConsumerView
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.state.partition_machine import PartitionMachine
 from ottla.core.errors import InvariantError
 from tests.support.broker.partitions import Host, fill, read_recent
@@ -32,7 +32,7 @@ def test_stale_offsets_for_readers_are_found(monkeypatch) -> None:
 def test_a_subscription_in_a_stale_group_is_found(monkeypatch) -> None:
     brokers = Brokers()
     monkeypatch.setattr(SendQueue, "regroup", lambda *_: None)
-    brokers.measure(DiskDelay(800, 800), 2)
+    brokers.measure(DiskWriteLatency(800, 800), 2)
     fill(brokers.leader, b"a")
     with pytest.raises(InvariantError, match="stale state"):
         brokers.talk()

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from broker.api.network.limits import NetworkLimits
 from broker.replication import feed
-from broker.replication.feed import BatchCacheBudget, TailCache
+from broker.replication.feed import BatchCacheBudget, FollowerBatchCache
 
 
 def budget_of(free_bytes: int) -> BatchCacheBudget:
@@ -11,8 +11,8 @@ def budget_of(free_bytes: int) -> BatchCacheBudget:
     return budget
 
 
-def filled(budget: BatchCacheBudget, count: int = 3, size: int = 10) -> TailCache:
-    kept = TailCache(budget)
+def filled(budget: BatchCacheBudget, count: int = 3, size: int = 10) -> FollowerBatchCache:
+    kept = FollowerBatchCache(budget)
     for number in range(count):
         kept.append(2 * number, 2 * number + 2, memoryview(bytes([number]) * size))
     return kept

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from broker.replication.throttle import BURST_MS, UNLIMITED, Throttle
+from broker.replication.throttle import BURST_MS, UNLIMITED_RATE, Throttle
 
 
 def test_a_burst_goes_at_once_and_what_is_more_is_waited_for() -> None:
@@ -33,7 +33,7 @@ def test_what_was_not_used_is_saved_for_one_burst() -> None:
 
 
 def test_kafkas_default_is_no_limit() -> None:
-    throttle = Throttle(UNLIMITED)
+    throttle = Throttle(UNLIMITED_RATE)
     for _ in range(1_000):
         throttle.take(1 << 40, 0)
     assert throttle.wait_ms(0) == 0

@@ -9,7 +9,7 @@ from broker.replication.follower.follower_session import PartitionKey
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from tests.support.broker.partitions import (
     Host,
     Reads,
@@ -80,8 +80,8 @@ class Pair:
         isr: tuple[int, ...] = (1, 3),
         records: int = 40,
         partitions: int = 1,
-        rate_out: int = UNLIMITED,
-        rate_in: int = UNLIMITED,
+        rate_out: int = UNLIMITED_RATE,
+        rate_in: int = UNLIMITED_RATE,
         credit_bytes: int = 1 << 20,
         message_bytes: int = 1 << 20,
     ) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from broker.rpc import connection as module
 from broker.rpc.connection import Http2Connection
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT
 from broker.rpc.status import trailers
 from broker.rpc.stream import Http2Stream, StreamClosed
 from tests.support.broker.http2_ends import (
@@ -215,7 +215,7 @@ async def test_a_large_message_is_read_to_where_it_stays() -> None:
     caller, called = await ends.call()
     ends.far.held = True  # a response to a receipt would land inside the handmade frame
     ends.near.write(FRAME.pack(300_005 >> 8, 300_005 & 255, DATA, 0, caller.stream_id))
-    ends.near.write(GRPC_MESSAGE_PREFIX.pack(0, 300_000) + bytes(100_000))
+    ends.near.write(GRPC_MESSAGE_PREFIX_STRUCT.pack(0, 300_000) + bytes(100_000))
     await turns()
     assert len(ends.server.get_buffer(-1)) == 200_000
     ends.near.write(bytes(150_000))
@@ -231,7 +231,7 @@ async def test_the_rest_of_a_frame_whose_call_is_over_is_dropped() -> None:
     caller, called = await ends.call()
     ends.far.held = True  # a response to a receipt would land inside the handmade frame
     ends.near.write(FRAME.pack(300_005 >> 8, 300_005 & 255, DATA, 0, caller.stream_id))
-    ends.near.write(GRPC_MESSAGE_PREFIX.pack(0, 300_000) + bytes(100_000))
+    ends.near.write(GRPC_MESSAGE_PREFIX_STRUCT.pack(0, 300_000) + bytes(100_000))
     await turns()
     ends.server.get_buffer(-1)  # a read that found nothing after all
     called.cancel()
@@ -350,7 +350,7 @@ async def test_noise_never_raises(seed: int) -> None:
 async def test_data_beyond_the_window_ends_the_call() -> None:
     ends = Ends(window_bytes=1_000, message_bytes_max=10_000)
     caller, called = await ends.call()
-    message = GRPC_MESSAGE_PREFIX.pack(0, 300) + bytes(300)
+    message = GRPC_MESSAGE_PREFIX_STRUCT.pack(0, 300) + bytes(300)
     ends.near.write(frame(DATA, 0, caller.stream_id, message * 4))
     await turns()
     assert called.is_over
@@ -364,7 +364,9 @@ async def test_data_for_calls_that_are_over_is_dropped() -> None:
     caller, called = await ends.call()
     called.cancel()
     for _ in range(3):
-        ends.near.write(frame(DATA, 0, caller.stream_id, GRPC_MESSAGE_PREFIX.pack(0, 3) + b"abc"))
+        ends.near.write(
+            frame(DATA, 0, caller.stream_id, GRPC_MESSAGE_PREFIX_STRUCT.pack(0, 3) + b"abc")
+        )
     await turns()
     other, called = await ends.call()
     await other.write(b"still here")

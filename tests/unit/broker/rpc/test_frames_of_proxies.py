@@ -8,7 +8,7 @@ import functools
 import hpack
 import pytest
 
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT
 from broker.rpc.stream import StreamClosed
 from tests.support.broker.http2_ends import DATA, HEADERS, Ends, frame
 from tests.support.in_loop import turns
@@ -33,7 +33,7 @@ def in_limited_time(test):
 
 
 def message(body: bytes) -> bytes:
-    return GRPC_MESSAGE_PREFIX.pack(0, len(body)) + body
+    return GRPC_MESSAGE_PREFIX_STRUCT.pack(0, len(body)) + body
 
 
 def padded(payload: bytes, count: int) -> bytes:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from broker.control.metadata_cache import MetadataCache
-from broker.rpc.link_service import CALLS_MAX, LinkService
+from broker.rpc.link_service import CONCURRENT_CALLS_PER_LINK_MAX, InterBrokerCallService
 from broker.rpc.links import BrokerLinks
 from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration
@@ -33,7 +33,7 @@ async def linked(
 ) -> AsyncIterator[BrokerLinks]:
     """The links of broker 1. The arguments describe the node at the address of broker 2."""
     server = GrpcServer(message_bytes_max=2**24)
-    LinkService("Test", node_id, cluster_id, serve).add_to_server(server)
+    InterBrokerCallService("Test", node_id, cluster_id, serve).add_to_server(server)
     await server.start("127.0.0.1", 0)
     metadata = metadata or MetadataCache()
     two = BrokerRegistration(2, 1, bytes(16), (), "127.0.0.1", server.port, None, False, False, ())
@@ -51,7 +51,10 @@ async def linked(
 async def test_each_call_gets_its_own_response_while_another_waits() -> None:
     async with linked() as links:
         waiting = asyncio.create_task(links.call(2, b"wait"))
-        requests = [b"x" * 3_000_000, *(b"call %d" % n for n in range(3 * CALLS_MAX))]
+        requests = [
+            b"x" * 3_000_000,
+            *(b"call %d" % n for n in range(3 * CONCURRENT_CALLS_PER_LINK_MAX)),
+        ]
         responses = await asyncio.gather(*(links.call(2, one) for one in requests))
         assert responses == [one.upper() for one in requests]
         with pytest.raises(ProtocolError, match="NOT_COORDINATOR: try another"):

@@ -6,14 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX, Message, MessageError, MessageReader
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT, Message, MessageError, MessageReader
 
 CONTENTS = st.lists(st.binary(max_size=40), max_size=8)
 CUTS = st.lists(st.integers(1, 60), max_size=60)
 
 
 def framed(messages: list[bytes]) -> bytes:
-    return b"".join(GRPC_MESSAGE_PREFIX.pack(0, len(message)) + message for message in messages)
+    return b"".join(
+        GRPC_MESSAGE_PREFIX_STRUCT.pack(0, len(message)) + message for message in messages
+    )
 
 
 def pieces(data: bytes, cuts: list[int]) -> list[bytes]:
@@ -59,9 +61,9 @@ def test_what_is_too_long_is_refused_by_its_length_alone() -> None:
     reader = MessageReader(100)
     assert reader.feed(memoryview(framed([bytes(100)]))) == [bytes(100)]
     with pytest.raises(MessageError, match="101 bytes; the limit is 100"):
-        reader.feed(memoryview(GRPC_MESSAGE_PREFIX.pack(0, 101)))
+        reader.feed(memoryview(GRPC_MESSAGE_PREFIX_STRUCT.pack(0, 101)))
 
 
 def test_compressed_messages_are_refused() -> None:
     with pytest.raises(MessageError, match="compressed"):
-        MessageReader(100).feed(memoryview(GRPC_MESSAGE_PREFIX.pack(1, 1) + b"x"))
+        MessageReader(100).feed(memoryview(GRPC_MESSAGE_PREFIX_STRUCT.pack(1, 1) + b"x"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.rpc.proof import CallerAuthenticator, PeerCertificate, names_in
+from broker.rpc.proof import CallerAuthenticator, PeerCertificate, certificate_dns_names
 from controller.decisions.commands import decide
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState, FeatureChanged
@@ -23,9 +23,9 @@ def certificate(*names: str) -> PeerCertificate:
 def test_only_dns_names_count_and_the_common_name_without_them() -> None:
     subject = ((("organizationName", "node-1"),), (("commonName", "node-2"),))
     other = (("URI", "node-3"), ("IP Address", "10.0.0.1"), ("DNS", "broker-1"))
-    assert names_in({"subject": subject}) == {"node-2"}
-    assert names_in({"subject": subject, "subjectAltName": other}) == {"broker-1"}
-    assert names_in({}) == frozenset()
+    assert certificate_dns_names({"subject": subject}) == {"node-2"}
+    assert certificate_dns_names({"subject": subject, "subjectAltName": other}) == {"broker-1"}
+    assert certificate_dns_names({}) == frozenset()
 
 
 def test_a_caller_acts_as_the_node_of_its_certificate(caplog: pytest.LogCaptureFixture) -> None:

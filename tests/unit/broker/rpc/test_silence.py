@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from broker.rpc import silence
-from broker.rpc.silence import SilenceWatch
+from broker.rpc.silence import KeepaliveMonitor
 from controller.channels import KEEPALIVE_MS, PING_TIMEOUT_MS
 
 
@@ -40,7 +40,7 @@ class Watched:
         self.timers = Timers()
         monkeypatch.setattr(silence.asyncio, "get_running_loop", lambda: self.timers)
         self.events: list[tuple[int, str]] = []
-        self.watch = SilenceWatch(lambda: self._note("ping"), lambda: self._note("given up"))
+        self.watch = KeepaliveMonitor(lambda: self._note("ping"), lambda: self._note("given up"))
         self.watch.start()
 
     def _note(self, what: str) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from broker.rpc.connection import Http2Connection
-from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX_STRUCT, FlowControlError
 from broker.rpc.stream import Http2Stream, StreamClosed
 from tests.support.in_loop import in_loop, turns
 
@@ -53,7 +53,7 @@ def stream_on(carrier: Carrier, send_window: int = 1 << 20) -> Http2Stream:
 
 
 def framed(message: bytes) -> memoryview:
-    return memoryview(GRPC_MESSAGE_PREFIX.pack(0, len(message)) + message)
+    return memoryview(GRPC_MESSAGE_PREFIX_STRUCT.pack(0, len(message)) + message)
 
 
 def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:
@@ -94,13 +94,13 @@ async def test_a_message_larger_than_windows_and_frames_goes_out_as_they_open() 
     assert [len(part) for part in carrier.sent] == [400, 100]
     carrier.send_window = 50
     stream.send_window += 200
-    stream.window_opened()
+    stream.on_send_window_opened()
     await turns()
     assert [len(part) for part in carrier.sent] == [400, 100, 50]
     assert not writing.done()
     carrier.send_window = 1 << 20
     stream.send_window += 10_000
-    stream.window_opened()
+    stream.on_send_window_opened()
     await writing
     assert b"".join(carrier.sent) == bytes(framed(message))
 
@@ -114,7 +114,7 @@ async def test_a_window_may_fall_below_zero_and_is_waited_for() -> None:
     await turns()
     assert carrier.sent == []
     stream.send_window += 200
-    stream.window_opened()
+    stream.on_send_window_opened()
     await writing
     assert carrier.sent == [bytes(framed(b"x"))]
 
@@ -170,7 +170,7 @@ async def test_a_message_larger_than_the_window_is_received() -> None:
             stream.received(data[:size])
         else:
             body_buffer[:size] = data[:size]
-            stream.received_into_body(size)
+            stream.on_read_into_body_buffer(size)
         data = data[size:]
         granted += sum(carrier.grants) - size
         carrier.grants.clear()
@@ -183,7 +183,7 @@ async def test_what_came_before_the_end_is_read_first() -> None:
     ends = []
     stream.on_end = lambda: ends.append(1)
     stream.received(framed(b"last"))
-    stream.end_incoming("no more")
+    stream.on_peer_half_close("no more")
     assert not stream.is_over
     assert await stream.read() == b"last"
     with pytest.raises(StreamClosed, match="no more"):
@@ -226,7 +226,7 @@ async def test_a_waiting_reader_gets_messages_at_once_and_none_after_its_error()
             raise ValueError(message)
 
     stream.received(framed(b"early"))
-    reader = asyncio.create_task(stream.read_each(receive))
+    reader = asyncio.create_task(stream.read_with_callback(receive))
     await turns()
     stream.received(memoryview(b"".join(map(framed, (b"good", b"bad", b"late")))))
     assert received == [b"early", b"good", b"bad"]
@@ -251,7 +251,7 @@ def test_a_message_that_would_have_to_wait_is_not_begun() -> None:
 @in_loop
 async def test_a_cancelled_reader_gets_no_message() -> None:
     stream, received = stream_on(Carrier()), []
-    reader = asyncio.create_task(stream.read_each(received.append))
+    reader = asyncio.create_task(stream.read_with_callback(received.append))
     await turns()
     reader.cancel()
     stream.received(framed(b"late"))

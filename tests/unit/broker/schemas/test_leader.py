@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest
-from broker.schemas.leader import SchemasLeader
+from broker.schemas.leader import SchemasTopicLeader
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import patch_offset_and_epoch, read_header
 from storage.config import LogConfig
@@ -24,7 +24,7 @@ class Partition:
         self.batches, self.replicates, self.now_ms = [], asyncio.Event(), 0
         self.replicates.set()
         clock = SimpleNamespace(timestamp_ms=lambda: self.now_ms)
-        self.leader = SchemasLeader(clock, lambda _: asyncio.sleep(0))
+        self.leader = SchemasTopicLeader(clock, lambda _: asyncio.sleep(0))
 
     def append(self, batch, **_):
         patch_offset_and_epoch(batch, 0, base_offset=self.log_end_offset, leader_epoch=0)

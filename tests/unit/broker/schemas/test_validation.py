@@ -8,9 +8,9 @@ from functools import partial
 
 import pytest
 
-from broker.api.security.session import client_text
+from broker.api.security.session import client_log_label
 from broker.schemas import validation_records, validation_worker
-from broker.schemas.refusal_log import PERIOD_MS, WARNINGS_PER_PERIOD_MAX, RefusalLog
+from broker.schemas.refusal_log import WARNING_PERIOD_MS, WARNINGS_PER_PERIOD_MAX, RefusalLog
 from broker.schemas.validation import SchemaValidator
 from broker.schemas.validation_pattern import compile_same_id_pattern, match_schema_ids
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -332,7 +332,7 @@ def test_the_full_check_uses_what_a_reference_means_at_present(registry, validat
 
 def test_the_log_of_refusals_is_bounded_and_escaped(caplog):
     def client(client_id, port=1):
-        return client_text(client_id, "10.0.0.7", 50_000 + port)
+        return client_log_label(client_id, "10.0.0.7", 50_000 + port)
 
     log = RefusalLog()
     for port in range(100):
@@ -342,9 +342,9 @@ def test_the_log_of_refusals_is_bounded_and_escaped(caplog):
     assert len(line) < 2_000
     assert "at 10.0.0.7:50000: bad\\n\\x1b[2J" in line
     for number in range(100):
-        log.note("orders", client(str(number)), "bad", NOW + PERIOD_MS - 1)
+        log.note("orders", client(str(number)), "bad", NOW + WARNING_PERIOD_MS - 1)
     assert len(caplog.messages) == len(log._logged) == WARNINGS_PER_PERIOD_MAX
-    log.note("orders", client("0"), "bad", NOW + PERIOD_MS)
+    log.note("orders", client("0"), "bad", NOW + WARNING_PERIOD_MS)
     assert len(caplog.messages) == WARNINGS_PER_PERIOD_MAX + 1
 
 

@@ -10,7 +10,7 @@ from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from broker.settings.declared import declared_settings
-from broker.settings.kafka import explain_kafka_setting
+from broker.settings.kafka import explain_missing_kafka_setting
 from ottla.core.errors import ConfigError
 
 SERVER_PROPERTIES = """\
@@ -107,7 +107,9 @@ def test_a_value_for_one_mechanism_of_a_listener_is_explained(tmp_path: Path) ->
 
 
 def test_no_setting_of_ottla_is_explained_away() -> None:
-    assert [name for name in declared_settings(NodeSettings) if explain_kafka_setting(name)] == []
+    assert [
+        name for name in declared_settings(NodeSettings) if explain_missing_kafka_setting(name)
+    ] == []
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ import pytest
 from broker.api.network.settings import ClientTlsSettings
 from broker.api.network.tls import server_context
 from broker.rpc.settings import NodeTlsSettings
-from broker.rpc.tls import node_tls, quorum_tls
+from broker.rpc.tls import load_node_tls, quorum_tls
 from broker.tls import certificates
-from broker.tls.certificates import Reloadable, expiry_timestamp, file_fingerprint
+from broker.tls.certificates import ReloadingPemValue, expiry_timestamp, file_fingerprint
 from ottla.core.errors import ConfigError
 from tests.support.security.certificates import Authority, Signed
 
@@ -27,7 +27,7 @@ class Files:
         self.marks = {"certificate": 1, "key": 1}
         self.reads = 0
         self.on_read: Callable[[], None] = lambda: None
-        self.renewed = Reloadable("clients", tuple(self.marks), self.load, self.mark_of)
+        self.renewed = ReloadingPemValue("clients", tuple(self.marks), self.load, self.mark_of)
 
     def write(self, name: str, text: str) -> None:
         self.texts[name] = text
@@ -195,7 +195,7 @@ def test_everything_between_nodes_follows_the_same_files(
     authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     files = copied(authority.sign("first"), tmp_path)
-    renewed = node_tls(
+    renewed = load_node_tls(
         NodeTlsSettings(
             certificate=str(files.certificate),
             key=str(files.key),
@@ -218,7 +218,7 @@ def test_everything_between_nodes_follows_the_same_files(
 
 
 def test_without_tls_between_nodes_there_is_nothing_to_look_at() -> None:
-    renewed = node_tls(NodeTlsSettings())
+    renewed = load_node_tls(NodeTlsSettings())
     assert renewed.current().listening is None
     assert quorum_tls(renewed) is None
     assert renewed.expires_at is None

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from broker.api.network.settings import ClientTlsSettings
 from broker.rpc.settings import LocalNode, NodeTlsSettings
-from broker.rpc.tls import check_node_tls, node_tls, quorum_tls
+from broker.rpc.tls import check_node_tls, load_node_tls, quorum_tls
 from broker.tls import certificates, peers
 from ottla.client.settings.cluster_settings import security_of
 from ottla.core.errors import ConfigError
@@ -81,15 +81,15 @@ def test_an_intermediate_authority_admits_its_own_certificates_only(company: Com
 def test_nodes_refuse_a_sibling_also_if_their_file_contains_the_root(company, authority) -> None:
     settings = for_nodes(company, authority=authority)
     assert len(check_node_tls(settings, NODE)) == (authority == "nodes.pem")
-    tls = node_tls(settings)
+    tls = load_node_tls(settings)
     assert connect(tls.current().listening, company.client("node-2")).fault is None
     assert connect(tls.current().listening, company.client("employee")).fault
-    sibling = node_tls(for_nodes(company, "employee", "root.crt")).current()
+    sibling = load_node_tls(for_nodes(company, "employee", "root.crt")).current()
     assert connect(sibling.listening, tls.current().dialling).fault
 
 
 def test_a_caller_of_the_quorum_gains_nothing_by_sending_the_right_authority(company) -> None:
-    fault_of = quorum_tls(node_tls(for_nodes(company, authority="nodes.pem"))).fault_of
+    fault_of = quorum_tls(load_node_tls(for_nodes(company, authority="nodes.pem"))).fault_of
     assert fault_of(company.read("node-2.crt")) is None
     shown = company.read("employee.crt") + company.read("nodes.crt") + company.read("laptops.pem")
     assert "is from 'CN=laptops,O=Example'" in fault_of(shown)
@@ -110,7 +110,7 @@ def test_a_certificate_that_nodes_cannot_use_is_refused_whenever_it_is_loaded(
 ) -> None:
     company.node("changing", 1)
     settings = for_nodes(company, "changing")
-    tls = node_tls(settings, NODE)
+    tls = load_node_tls(settings, NODE)
     company.node("changing", 1, extension, key=key)
     with pytest.raises(ConfigError, match=f"^internal.ssl.certificate.location: .*{fault}"):
         check_node_tls(settings, NODE)
@@ -147,17 +147,17 @@ def test_a_renewal_that_peers_would_refuse_waits_until_the_old_certificate_expir
     company: Company, caplog: pytest.LogCaptureFixture
 ) -> None:
     company.node("moving", 1)
-    nodes = node_tls(for_nodes(company, "moving"), NODE)
+    nodes = load_node_tls(for_nodes(company, "moving"), NODE)
     files = (company.path("moving.pem"), company.path("moving.key"))
     clients = ClientTlsSettings(*files).renewed(hosts=["127.0.0.1"])
     company.issue("moving", "nodes", "subjectAltName=DNS:node-1")
     for tls in (nodes, clients):
         caplog.clear()
-        assert not any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RETRY + 3))
+        assert not any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RELOAD_RETRY + 3))
         (message,) = caplog.messages
         assert "IP address mismatch" in message
         tls.expires_at = time.time()
-        assert any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RETRY))
+        assert any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RELOAD_RETRY))
 
 
 @pytest.mark.parametrize("version", [TLS_1_2, TLS_1_3])
@@ -174,7 +174,9 @@ def test_an_expired_certificate_cannot_resume_a_session(company, monkeypatch, ve
 def test_a_revoked_certificate_can_neither_connect_nor_resume(company: Company) -> None:
     path = company.join("live.crl", company.revocation_list("users"))
     settings = for_clients(company, revocation_list=path)
-    revocations = peers.Revocations("clients", "ssl.crl.location", path, settings.authority)
+    revocations = peers.RevocationListMonitor(
+        "clients", "ssl.crl.location", path, settings.authority
+    )
     serving, alice = settings.context(revocations), company.client("alice")
     alice.maximum_version = TLS_1_2
     first = connect(serving, alice)
@@ -231,13 +233,13 @@ def test_a_list_that_would_revoke_nothing_is_reported(company: Company, tmp_path
 
 def test_nodes_refuse_a_revoked_node(company: Company) -> None:
     path = company.path(company.revocation_list("nodes", "node-2"))
-    tls = node_tls(for_nodes(company, revocation_list=path))
-    revoked = node_tls(for_nodes(company, "node-2")).current()
+    tls = load_node_tls(for_nodes(company, revocation_list=path))
+    revoked = load_node_tls(for_nodes(company, "node-2")).current()
     assert "revokes" in connect(tls.current().listening, revoked.dialling).fault
     assert "revokes" in connect(revoked.listening, tls.current().dialling).fault
     assert "revokes" in quorum_tls(tls).fault_of(company.read("node-2.crt"))
     with pytest.raises(ConfigError, match="nodes cannot use .* revokes"):
-        node_tls(for_nodes(company, "node-2", revocation_list=path))
+        load_node_tls(for_nodes(company, "node-2", revocation_list=path))
 
 
 @pytest.mark.parametrize(
@@ -317,7 +319,7 @@ def test_an_unusable_file_is_named_with_its_cause(unusable, certificate, key, fa
     with pytest.raises(ConfigError, match=fault):
         ClientTlsSettings(certificate, key).check("127.0.0.1")
     with pytest.raises(ConfigError, match=fault):
-        node_tls(NodeTlsSettings(certificate, key, unusable.path("nodes.crt")))
+        load_node_tls(NodeTlsSettings(certificate, key, unusable.path("nodes.crt")))
     with pytest.raises(ConfigError, match=fault):
         security_of({"tls_cert": certificate, "tls_key": key}, input, print)
 
@@ -353,14 +355,16 @@ def test_a_certificate_expires_with_its_authority(company: Company) -> None:
     key = company.path("lasting.key")
     for tls in (
         ClientTlsSettings(company.path("lasting.pem"), key).renewed(),
-        node_tls(NodeTlsSettings(company.path("lasting.crt"), key, company.path("nodes.crt"))),
+        load_node_tls(NodeTlsSettings(company.path("lasting.crt"), key, company.path("nodes.crt"))),
     ):
         assert tls.expires_at == pytest.approx(time.time() + 2 * 86_400, abs=3_600)
 
 
 def test_an_older_list_readmits_nobody(company: Company, caplog) -> None:
     path = company.join("back.crl", company.revocation_list("users", "alice"))
-    revocations = peers.Revocations("clients", "ssl.crl.location", path, company.path("users.crt"))
+    revocations = peers.RevocationListMonitor(
+        "clients", "ssl.crl.location", path, company.path("users.crt")
+    )
     revocations._is_running = True
     serving = for_clients(company).context(revocations)
     company.join("back.crl", company.revocation_list("users", "bob", is_stale=True))

@@ -11,7 +11,7 @@ import pytest
 import uvloop
 
 from broker.api.network.tls import server_context
-from broker.tls.transport import RECORD_BYTES, accept
+from broker.tls.transport import TLS_RECORD_PLAINTEXT_BYTES_MAX, accept
 from tests.support.security.certificates import Authority
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
@@ -43,7 +43,9 @@ class Receiver(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes):
         assert not self.is_paused
         self.data += self.space[:nbytes]
-        self.space = memoryview(bytearray(self.chance.choice([1, 4096, RECORD_BYTES, 300_000])))
+        self.space = memoryview(
+            bytearray(self.chance.choice([1, 4096, TLS_RECORD_PLAINTEXT_BYTES_MAX, 300_000]))
+        )
         if self.chance.random() < 0.5:
             self.is_paused = True
             self.transport.pause_reading()
@@ -79,7 +81,10 @@ async def connected(context, protocol, version=ssl.TLSVersion.TLSv1_3):
 @pytest.mark.parametrize("seed", range(8))
 def test_all_data_arrives_before_the_end_however_the_protocol_pauses(context, seed, version):
     chance, receiver = random.Random(seed), Receiver(seed)
-    pieces = [chance.randbytes(chance.choice([1, 50, RECORD_BYTES, 200_000])) for _ in range(30)]
+    pieces = [
+        chance.randbytes(chance.choice([1, 50, TLS_RECORD_PLAINTEXT_BYTES_MAX, 200_000]))
+        for _ in range(30)
+    ]
 
     def send(peer):
         for piece in pieces:
@@ -96,7 +101,7 @@ def test_all_data_arrives_before_the_end_however_the_protocol_pauses(context, se
 
     uvloop.run(test())
     assert receiver.data == b"".join(pieces)
-    assert receiver.kept_max < 3 * RECORD_BYTES
+    assert receiver.kept_max < 3 * TLS_RECORD_PLAINTEXT_BYTES_MAX
 
 
 def test_the_last_response_arrives_although_the_peer_sends_after_the_close(context):

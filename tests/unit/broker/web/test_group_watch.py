@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.web.console.group_watch import LagTracker, trend_text
+from broker.web.console.group_watch import LagTracker, lag_trend_text
 from ottla.client.inspection.group_progress import Progress
 
 ROW = Progress("t", 0, 5, ("m",), lag=10)
@@ -40,14 +40,14 @@ def test_the_trend_is_that_of_the_last_minute(lags, text):
     watches = LagTracker()
     for number, lag in enumerate(lags):
         _, samples = watches.observe("g", [replace(ROW, lag=lag)], 30 * number, is_streams=False)
-    assert trend_text(samples) == text
+    assert lag_trend_text(samples) == text
 
 
 def test_a_reset_is_no_progress():
     watches = LagTracker()
     watches.observe("g", [ROW], 0, is_streams=False)
     _, samples = watches.observe("g", [replace(ROW, lag=9)], 2, is_streams=False)
-    assert "gone in" not in trend_text(samples, lacks_consumer=True)
+    assert "gone in" not in lag_trend_text(samples, lacks_consumer=True)
     watches.forget("g")
     _, samples = watches.observe("g", [replace(ROW, lag=8)], 4, is_streams=False)
-    assert trend_text(samples) is None
+    assert lag_trend_text(samples) is None

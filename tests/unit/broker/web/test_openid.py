@@ -7,8 +7,8 @@ import jwt
 import pytest
 
 from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
-from broker.http.site.openid import LoginAttempt, Provider
-from broker.settings.node import SignOnSettings
+from broker.http.site.openid import LoginAttempt, OpenIdProvider
+from broker.settings.node import OpenIdSettings
 from tests.support.security.certificates import Authority
 from tests.support.security.identity_provider import IdentityProvider
 from tests.support.security.openid_provider import CLIENT_ID, CLIENT_SECRET, openid_provider
@@ -26,7 +26,7 @@ def provider():
 
 def client_of(provider, strict=False, **settings):
     defaults = {"issuer": provider.issuer, "client_id": CLIENT_ID, "client_secret": CLIENT_SECRET}
-    return Provider(SignOnSettings(**defaults | settings), requires_verified_email=strict)
+    return OpenIdProvider(OpenIdSettings(**defaults | settings), requires_verified_email=strict)
 
 
 def log_in(provider, settings=None, **claims):

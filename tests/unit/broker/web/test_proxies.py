@@ -3,7 +3,7 @@ from starlette.datastructures import Headers
 
 from broker.http.site.base_path import without_base
 from broker.http.site.problems import Problem
-from broker.http.site.proxies import Sender, proxy_fault, sender_of
+from broker.http.site.proxies import RequestClient, proxy_misconfiguration, resolve_request_client
 from broker.settings.node import WebSettings
 
 TRUSTED = WebSettings(trusted_proxies=("10.0.0.0/24", "fd00::1")).proxy_networks()
@@ -11,7 +11,7 @@ TRUSTED = WebSettings(trusted_proxies=("10.0.0.0/24", "fd00::1")).proxy_networks
 
 def sender(peer, *lines):
     raw = [tuple(one.encode().split(b": ", 1)) for one in ("host: inner", *lines)]
-    return sender_of(peer, "http", Headers(raw=raw), TRUSTED)
+    return resolve_request_client(peer, "http", Headers(raw=raw), TRUSTED)
 
 
 @pytest.mark.parametrize(
@@ -34,8 +34,8 @@ def test_the_client_is_the_last_address_that_is_no_trusted_proxy(peer, values, a
 
 def test_only_a_trusted_proxy_is_believed():
     lines = ("x-forwarded-for: 192.0.2.1", "x-forwarded-proto: HTTPS, http", "x-forwarded-host: a")
-    assert sender("10.0.1.1", *lines) == Sender("10.0.1.1", "http", "inner")
-    assert sender("10.0.0.1", *lines) == Sender("192.0.2.1", "https", "a", is_forwarded=True)
+    assert sender("10.0.1.1", *lines) == RequestClient("10.0.1.1", "http", "inner")
+    assert sender("10.0.0.1", *lines) == RequestClient("192.0.2.1", "https", "a", is_forwarded=True)
     assert sender("10.0.0.1", "forwarded: for=192.0.2.1").address == "10.0.0.1"
 
 
@@ -65,5 +65,5 @@ def test_the_base_path_is_whole_segments_and_may_be_missing():
 )
 def test_the_cause_of_a_wrong_redirect_uri_is_named(peer, header, origin, ending):
     headers = Headers({header: "any", "referer": "https://tools/console/login"})
-    fault = proxy_fault(peer, headers, TRUSTED, origin)
+    fault = proxy_misconfiguration(peer, headers, TRUSTED, origin)
     assert fault is None if ending is None else fault.endswith(ending)

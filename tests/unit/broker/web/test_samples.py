@@ -1,7 +1,7 @@
 import pytest
 
 from broker.generated.gateway_pb2 import Pulse
-from broker.http.site.samples import Sample, sample_between
+from broker.http.site.samples import ClusterTrafficSample, sample_between
 from broker.web.console.overview import plot
 
 
@@ -26,7 +26,7 @@ def test_a_restarted_broker_does_not_distort_the_rates():
 
 def test_a_line_has_a_gap_where_nothing_was_measured():
     samples = [
-        Sample(seconds, 0, 0, 0, 0, ms, None, 0)
+        ClusterTrafficSample(seconds, 0, 0, 0, 0, ms, None, 0)
         for seconds, ms in [(0, 0), (10, 25), (15, None), (20, 40)]
     ]
     drawn = plot("Latency", samples, {"mean": "mean_ms"}, "{:g}".format)

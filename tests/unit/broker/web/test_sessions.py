@@ -5,7 +5,12 @@ from types import SimpleNamespace
 
 from broker.generated.gateway_pb2 import ConsoleSession
 from broker.http.site import sessions
-from broker.http.site.sessions import RECHECK_MS, SESSIONS_PER_USER_MAX, Sessions, SessionTable
+from broker.http.site.sessions import (
+    SESSION_RESYNC_INTERVAL_MS,
+    SESSIONS_PER_USER_MAX,
+    SessionSynchronizer,
+    SessionTable,
+)
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -21,12 +26,14 @@ class Brokers:
     def start(self, node_id):
         services = SimpleNamespace(
             node_id=node_id,
-            cut_off_effects=SimpleNamespace(),
+            closed_by_user_block=SimpleNamespace(),
             metadata=SimpleNamespace(state=self._state),
             clock=SimpleNamespace(now_ms=lambda: self.now_ms),
         )
         broker = SimpleNamespace(services=services)
-        self.of[node_id] = Sessions(SimpleNamespace(broker=broker, share_session=self._share))
+        self.of[node_id] = SessionSynchronizer(
+            SimpleNamespace(broker=broker, share_session=self._share)
+        )
 
     async def _share(self, broker_id, session):
         if broker_id in self.unreachable:
@@ -45,7 +52,7 @@ def test_a_session_in_use_survives_the_restart_of_one_broker_after_another():
     cookie = brokers.log_in()
     for node_id in (1, 2, 3):
         brokers.start(node_id)
-        brokers.now_ms += RECHECK_MS
+        brokers.now_ms += SESSION_RESYNC_INTERVAL_MS
         assert brokers.knows(1, cookie)
     brokers.unreachable = {1, 2}
     assert brokers.knows(3, cookie)
@@ -61,7 +68,7 @@ def test_a_broker_that_missed_a_logout_does_not_revive_the_session():
     assert not brokers.knows(1, cookie)
     brokers.unreachable = set()
     brokers.start(1)
-    brokers.now_ms += RECHECK_MS
+    brokers.now_ms += SESSION_RESYNC_INTERVAL_MS
     assert not any(brokers.knows(node_id, cookie) for node_id in (3, 1, 2))
 
 

@@ -6,7 +6,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.mover import requests
 from controller.mover.disks import DiskReports
-from controller.mover.space import ClusterSpace, all_free_space
+from controller.mover.space import ClusterDiskSpace, all_free_space
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls import moves
 from tests.support.controller.disk_cluster import DiskCluster
@@ -127,7 +127,7 @@ def test_directories_on_one_file_system_share_its_space():
     cluster = DiskCluster([300, 300])
     cluster.decide()
     cluster.reports[1].disks[1].file_system = 0
-    space = ClusterSpace(cluster.state, DiskReports(cluster.reports), ())
+    space = ClusterDiskSpace(cluster.state, DiskReports(cluster.reports), ())
     first, second = space.choose(1, [200, 200], all_free_space)
     assert (first is None, second is None) == (False, True)
 

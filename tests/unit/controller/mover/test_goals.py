@@ -9,7 +9,7 @@ from controller.metadata.codec import record_from_message, record_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, PartitionsChanged, TopicRemoved
 from controller.mover import operator_goals, requests
-from controller.mover.delays import STALLED_MS
+from controller.mover.delays import MOVE_STALLED_AFTER_MS
 from controller.mover.disks import DiskReports
 from controller.mover.history import MoverHistory
 from controller.partitions.demotion import drained_brokers
@@ -125,8 +125,10 @@ def test_moves_that_were_planned_before_a_withdrawal_do_not_begin():
     cluster.ask(DRAIN)
     cluster.add("late", [3])
     planned = cluster.decide()
-    assert requests.withdrawal_command(cluster.state, ["other"])[1] == []
-    cluster.do(pursue_goals=requests.withdrawal_command(cluster.state, ["late"])[0].pursue_goals)
+    assert requests.goal_withdrawal_command(cluster.state, ["other"])[1] == []
+    cluster.do(
+        pursue_goals=requests.goal_withdrawal_command(cluster.state, ["late"])[0].pursue_goals
+    )
     assert cluster.do(pursue_goals=planned.command).error_code
     assert cluster.partition("late").replicas == (3,)
 
@@ -164,7 +166,7 @@ def test_a_drain_that_makes_no_progress_names_its_obstacle():
     cluster = cluster_of(4)
     cluster.ask(DRAIN)
     assert not progress(cluster).is_blocked
-    cluster.round(STALLED_MS)
+    cluster.round(MOVE_STALLED_AFTER_MS)
     assert progress(cluster).is_blocked
     assert "do not catch up" in progress(cluster).obstacles[0].cause
 
@@ -264,7 +266,7 @@ def test_a_proof_that_never_arrives_becomes_an_obstacle():
     cluster = cluster_of(3)
     cluster.ask(factor(cluster, 2))
     cluster.round()
-    cluster.round(100 * STALLED_MS)
+    cluster.round(100 * MOVE_STALLED_AFTER_MS)
     assert progress(cluster).is_blocked
 
 
@@ -273,8 +275,8 @@ def test_a_long_proof_is_no_obstacle_while_the_verifier_reads():
     cluster.ask(factor(cluster, 2))
     cluster.round()
     cluster.reports[1].logs[0].needed.checked_offset = 7
-    assert not cluster.decide(STALLED_MS, reports=False).moves.obstacles
-    assert cluster.decide(STALLED_MS, reports=False).moves.obstacles
+    assert not cluster.decide(MOVE_STALLED_AFTER_MS, reports=False).moves.obstacles
+    assert cluster.decide(MOVE_STALLED_AFTER_MS, reports=False).moves.obstacles
 
 
 def test_a_rebalance_restores_the_racks():

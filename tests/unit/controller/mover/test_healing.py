@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.state import MoveReason, PartitionsChanged, Restore
-from controller.mover.delays import STALLED_MS
-from controller.mover.healing import COPIES_MAX, COPY_BYTES_MAX
+from controller.metadata.state import MoveReason, PartitionsChanged, TopicRestore
+from controller.mover.delays import MOVE_STALLED_AFTER_MS
+from controller.mover.healing import COPIES_PER_BROKER_MAX, COPY_BYTES_PER_BROKER_MAX
 from controller.mover.history import MoverHistory
-from controller.mover.planning import REPORT_WAIT_MS_MAX
+from controller.mover.planning import MISSING_REPORT_WAIT_MS_MAX
 from ottla.protocol.calls.healing import HealingMove
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster
 
@@ -33,7 +33,7 @@ def test_a_dead_broker_is_replaced_after_the_delay() -> None:
     assert cluster.round().moves == (HealingMove("t", 0, (4,), (3,), "replace", 50),)
     assert cluster.settle().state == "idle"
     assert (cluster.partition().isr, cluster.partition().move_reason) == ((1, 2, 4), 0)
-    assert not cluster.decide().needs_reports
+    assert not cluster.decide().needs_disk_reports
 
 
 def test_the_replacements_are_spread_over_the_brokers() -> None:
@@ -166,7 +166,7 @@ def test_a_replacement_does_not_wait_for_ever_for_reports() -> None:
     cluster = cluster_of(5)
     cluster.silent = {1, 2, 4}
     assert cluster.lose(3).state == "waiting"
-    cluster.round(REPORT_WAIT_MS_MAX)
+    cluster.round(MISSING_REPORT_WAIT_MS_MAX)
     assert cluster.partition().adding_replicas == (5,)
 
 
@@ -312,7 +312,7 @@ def test_a_partition_that_is_added_during_a_move_gets_no_additional_replica() ->
 def test_a_fill_waits_for_a_restore_and_for_space() -> None:
     cluster = cluster_of(3, 4)
     topic_id = cluster.partition().topic_id
-    cluster.state.replay(Restore(topic_id, "key", topic_id, is_download=True))
+    cluster.state.replay(TopicRestore(topic_id, "key", topic_id, is_download=True))
     cluster.boot(4)
     assert "restore" in cluster.settle().waiting[0]
     cluster.state.restores.clear()
@@ -325,14 +325,14 @@ def test_a_fill_waits_for_a_restore_and_for_space() -> None:
 
 
 def test_few_moves_run_at_once_and_the_most_urgent_begin() -> None:
-    cluster = cluster_of(4, 2 * COPIES_MAX)
+    cluster = cluster_of(4, 2 * COPIES_PER_BROKER_MAX)
     cluster.add("__consumer_offsets", [1, 2, 3], size=500)
     cluster.lose(3)
     cluster.round()
-    assert len(cluster.on(4)) == COPIES_MAX
+    assert len(cluster.on(4)) == COPIES_PER_BROKER_MAX
     assert cluster.partition("__consumer_offsets").is_reassigning
     cluster = cluster_of(4, 3)
-    cluster.add("u", [1, 2, 3], size=COPY_BYTES_MAX)
+    cluster.add("u", [1, 2, 3], size=COPY_BYTES_PER_BROKER_MAX)
     cluster.set_isr(1, 3, name="u")
     cluster.lose(3)
     assert cluster.on(4) == [cluster.partition("u")]
@@ -342,7 +342,7 @@ def test_moves_that_come_no_closer_are_reported() -> None:
     cluster = cluster_of(4)
     cluster.lose(3)
     cluster.round()
-    assert cluster.round(STALLED_MS - 1).state == "moving"
+    assert cluster.round(MOVE_STALLED_AFTER_MS - 1).state == "moving"
     assert "do not catch up" in cluster.round(1).obstacles[0].cause
 
 
@@ -385,7 +385,7 @@ def test_a_fill_keeps_a_full_replica_that_may_have_the_only_copy() -> None:
 
 
 def test_a_broker_stays_dead_for_the_next_active_controller_until_it_returns() -> None:
-    cluster = cluster_of(4, 2 * COPIES_MAX)
+    cluster = cluster_of(4, 2 * COPIES_PER_BROKER_MAX)
     cluster.lose(3)
     cluster.history = MoverHistory()
     assert (cluster.settle(4).state, cluster.on(3)) == ("idle", [])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from controller.quorum.bootstrap import format_voter
+from controller.quorum.bootstrap import format_initial_voter
 from controller.quorum.metadata_log import (
     Leadership,
 )
@@ -21,7 +21,7 @@ class Node:
     def __init__(self, vfs: MemoryVfs | None = None) -> None:
         self.vfs = vfs or MemoryVfs()
         if not self.vfs.exists("/q/voter.mark"):
-            format_voter("/q", "test", 1, [1], vfs=self.vfs)
+            format_initial_voter("/q", "test", 1, [1], vfs=self.vfs)
         self.machine = History()
         self.changes: list[Leadership] = []
         self.leads = asyncio.Event()

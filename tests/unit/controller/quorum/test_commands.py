@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from controller.quorum.commands import (
-    PART_BYTES_MAX,
+    COMMAND_PART_BYTES_MAX,
     Command,
     CommandAssembler,
     decode_voters,
@@ -19,7 +19,17 @@ LARGE = bytes(range(256)) * 1000
 
 
 @pytest.mark.parametrize(
-    "size", [0, 1, PART_BYTES_MAX, PART_BYTES_MAX + 1, 65536 - 12, 65536, 131072, 1_000_000]
+    "size",
+    [
+        0,
+        1,
+        COMMAND_PART_BYTES_MAX,
+        COMMAND_PART_BYTES_MAX + 1,
+        65536 - 12,
+        65536,
+        131072,
+        1_000_000,
+    ],
 )
 def test_a_command_of_any_size_comes_back(size: int) -> None:
     command = bytes(index % 251 for index in range(size))

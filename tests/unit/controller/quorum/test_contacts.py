@@ -7,22 +7,22 @@ from controller.quorum.messages import (
     decode_message,
     encode_message,
 )
-from controller.quorum.voter_set import founders
+from controller.quorum.voter_set import initial_voter_set
 from ottla.core.addresses import Address
 
 
 def voters(count):
-    return founders({one: Address("host", one) for one in range(1, count + 1)})
+    return initial_voter_set({one: Address("host", one) for one in range(1, count + 1)})
 
 
 def append(leader, term, now_ms):
     message = AppendEntries(term, prev_log_index=0, prev_log_term=0, entries=(), leader_commit=0)
-    return decode_message(encode_message(leader.stamp_message(message, now_ms)))
+    return decode_message(encode_message(leader.with_send_timestamp(message, now_ms)))
 
 
 def acknowledgement(follower, term, now_ms=0):
     message = AppendEntriesResponse(term, next_index=1, success=True)
-    return decode_message(encode_message(follower.stamp_message(message, now_ms)))
+    return decode_message(encode_message(follower.with_send_timestamp(message, now_ms)))
 
 
 def exchange(leader, follower_id, term, sent_ms):

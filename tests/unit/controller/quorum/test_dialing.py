@@ -12,7 +12,7 @@ import pytest
 
 from controller.generated import raft_pb2
 from controller.quorum import dialing as module
-from controller.quorum.dialing import OutgoingQueue, Peer
+from controller.quorum.dialing import OutgoingQueue, OutgoingVoterConnection
 from controller.quorum.messages import (
     WELCOME_METADATA_KEY,
     Message,
@@ -91,9 +91,9 @@ class Events:
         self.told.append("gone")
 
 
-def peer_with(events: Events) -> Peer:
+def peer_with(events: Events) -> OutgoingVoterConnection:
     """The way from voter 1 to voter 2."""
-    return Peer(
+    return OutgoingVoterConnection(
         VoterIdentity("cluster", 1, b"a" * 16, 1),
         2,
         [Address("127.0.0.1", 1)],

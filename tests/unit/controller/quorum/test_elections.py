@@ -9,7 +9,7 @@ import pytest
 from controller.quorum.elections import Elections
 from controller.quorum.messages import PreVote, PreVoteResponse, RequestVoteResponse, TimeoutNow
 from controller.quorum.timings import Timings
-from controller.quorum.voter_set import founders
+from controller.quorum.voter_set import initial_voter_set
 from tests.support.controller.raft_simulation import Clock, Simulation
 
 
@@ -41,7 +41,7 @@ def test_a_new_cluster_does_not_wait_for_the_election_time(clock: Clock) -> None
 
 
 def test_pre_votes_of_a_majority_allow_one_election() -> None:
-    voters = founders(dict.fromkeys((1, 2, 3, 4, 5), ("", 0)))
+    voters = initial_voter_set(dict.fromkeys((1, 2, 3, 4, 5), ("", 0)))
     elections = Elections(1, 0.3, 0.6, random.Random(1))
     elections.request_pre_votes(7)
     assert [elections.count_pre_vote(7, voter, voters) for voter in (2, 2, 3, 4)] == [
@@ -198,8 +198,8 @@ def test_the_death_of_a_follower_begins_no_election(clock: Clock) -> None:
     simulation.run(0.5)
     one, other = (voter for voter in simulation.voters.values() if voter is not leader)
     deadline = one.running.raft.election_deadline
-    one.running.peer_gone(other.voter_id)
-    leader.running.peer_gone(other.voter_id)
+    one.running.peer_process_ended(other.voter_id)
+    leader.running.peer_process_ended(other.voter_id)
     assert one.running.raft.election_deadline == deadline
     assert leader.running.is_leading()
 
@@ -256,8 +256,8 @@ def test_slow_voters_keep_their_leader_and_are_quick_again_later(clock: Clock, s
 
 def test_late_heartbeats_do_not_delay_the_successor_of_a_dead_leader() -> None:
     elections = Elections(1, 0.3, 0.6, random.Random(1))
-    elections.note_delay(0.5, 0)
-    elections.note_delay(0.5, 0)
+    elections.record_heartbeat_delay(0.5, 0)
+    elections.record_heartbeat_delay(0.5, 0)
     assert elections.random_timeout(0) >= 3
     elections.on_leader_gone(0.03, 0.13)
     assert elections.random_timeout(0) <= 0.6

@@ -20,13 +20,13 @@ from controller.quorum.messages import (
     decode_message,
 )
 from controller.quorum.metadata_log import StateMachine
-from controller.quorum.outcomes import Applied, Lost, Outcome, Refused
+from controller.quorum.outcomes import Applied, NotAppended, Outcome, OutcomeUnknown
 from controller.quorum.timings import Timings
 from ottla.core.errors import DecodeError, InvariantError
 from tests.support.controller.raft_simulation import Clock, Simulation, Voter
 from tests.support.storage.memory_vfs import SimulatedCrash
 
-SMALL_LOG = Timings(snapshot_entries=10)
+SMALL_LOG = Timings(entries_between_snapshots=10)
 
 
 def _others(simulation: Simulation, voter: Voter) -> list[Voter]:
@@ -242,7 +242,7 @@ def test_fault_10_a_leader_that_is_cut_off_gives_up(clock: Clock) -> None:
     assert not deposed.running.is_leading()
     simulation.submit(deposed, "late")
     simulation.step()
-    assert deposed.outcomes["late"] == Refused(None)
+    assert deposed.outcomes["late"] == NotAppended(None)
 
 
 def test_a_line_that_fills_during_a_silence_extends_that_silence(clock: Clock, monkeypatch) -> None:
@@ -251,7 +251,7 @@ def test_a_line_that_fills_during_a_silence_extends_that_silence(clock: Clock, m
     leader = simulation.leader()
     simulation.isolate(leader.voter_id)
     simulation.run(0.25)
-    monkeypatch.setattr("controller.distance.silence_ms_min", lambda: 1_500)
+    monkeypatch.setattr("controller.distance.peer_timeout_ms_min", lambda: 1_500)
     simulation.run(1.0)
     assert leader.running.is_leading()
     assert simulation.leader() is leader
@@ -269,7 +269,7 @@ def test_fault_10_whoever_waits_over_a_snapshot_is_told(clock: Clock) -> None:
         simulation.commit(f"kept {number}")
     simulation.heal()
     simulation.run_until(lambda: "unknown" in deposed.outcomes)
-    assert deposed.outcomes["unknown"] == Lost()
+    assert deposed.outcomes["unknown"] == OutcomeUnknown()
 
 
 def test_fault_10_a_command_that_was_overwritten_is_refused_for_certain(clock: Clock) -> None:
@@ -281,7 +281,7 @@ def test_fault_10_a_command_that_was_overwritten_is_refused_for_certain(clock: C
     simulation.commit("instead")
     simulation.heal()
     simulation.run_until(lambda: "overwritten" in deposed.outcomes)
-    assert isinstance(deposed.outcomes["overwritten"], Refused)
+    assert isinstance(deposed.outcomes["overwritten"], NotAppended)
 
 
 def test_fault_11_state_comes_back_from_our_own_snapshot(clock: Clock) -> None:

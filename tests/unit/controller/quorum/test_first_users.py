@@ -8,14 +8,14 @@ import pytest
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.state import ClusterCreated, ScramCredentialChanged
-from controller.quorum.bootstrap import format_joiner, format_voter, read_mark
+from controller.quorum.bootstrap import format_initial_voter, format_joining_voter, read_mark
 from controller.quorum.first_users import (
     new_user_credentials,
     read_first_users,
     remove_once_cluster_exists,
     write_first_users,
 )
-from controller.state_machine import Applied
+from controller.state_machine import CommandApplied
 from ottla.core.errors import ConfigError
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 from storage.vfs import OpenMode, read_file
@@ -48,7 +48,7 @@ def test_a_wrong_name_is_refused_before_anything_is_written(name: str) -> None:
 
 def test_formatting_stores_the_users_without_their_password() -> None:
     vfs, users = MemoryVfs(), admin()
-    format_voter("/q", "cluster", 1, [1], users, vfs=vfs)
+    format_initial_voter("/q", "cluster", 1, [1], users, vfs=vfs)
     assert read_first_users("/q", vfs) == users
     assert b"secret" not in read_file(vfs, FILE)
 
@@ -60,18 +60,18 @@ def test_formatting_can_be_repeated_after_a_crash(operations: int) -> None:
     vfs.fsync_dir("/")
     vfs.crash_after(operations)
     with contextlib.suppress(SimulatedCrash):
-        format_voter("/q", "cluster", 1, [1], users, vfs=vfs)
+        format_initial_voter("/q", "cluster", 1, [1], users, vfs=vfs)
     vfs.power_cut()
     if read_mark("/q", vfs) is None:
         users = admin()  # with other salts
-        format_voter("/q", "cluster", 1, [1], users, vfs=vfs)
+        format_initial_voter("/q", "cluster", 1, [1], users, vfs=vfs)
     assert read_first_users("/q", vfs) == users
 
 
 def test_users_of_an_interrupted_attempt_do_not_come_back() -> None:
     for format_again in (
-        lambda vfs: format_voter("/q", "cluster", 1, [1], vfs=vfs),
-        lambda vfs: format_joiner("/q", "cluster", 1, vfs=vfs),
+        lambda vfs: format_initial_voter("/q", "cluster", 1, [1], vfs=vfs),
+        lambda vfs: format_joining_voter("/q", "cluster", 1, vfs=vfs),
     ):
         vfs = MemoryVfs()
         vfs.mkdirs("/q")
@@ -111,7 +111,9 @@ def test_the_file_is_removed_once_the_cluster_exists(
         assert vfs.exists(FILE)
         credential = ScramCredential(b"salt", b"stored", b"server", 4096)
         user = ScramCredentialChanged("admin", ScramMechanism.SCRAM_SHA_256, credential)
-        image.receive(Applied(1, (ClusterCreated("c"), *([user] if created_with_user else []))))
+        image.receive(
+            CommandApplied(1, (ClusterCreated("c"), *([user] if created_with_user else [])))
+        )
         await asyncio.wait_for(removal, SECONDS_MAX)
         assert not vfs.exists(FILE)
 

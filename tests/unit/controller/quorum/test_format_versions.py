@@ -20,8 +20,8 @@ from controller.quorum.bootstrap import (
     MarkState,
     VoterMark,
     block_earlier_releases,
-    format_voter,
-    open_voter,
+    format_initial_voter,
+    open_voter_files,
     read_mark,
     refuse_newer_folder,
 )
@@ -40,8 +40,8 @@ def voter(seed: int = 0) -> MemoryVfs:
     vfs = MemoryVfs(seed)
     vfs.mkdirs(FOLDER)
     vfs.fsync_dir("/")
-    format_voter(FOLDER, "cluster", 1, [1, 2, 3], vfs=vfs, source=random.Random(1))
-    _, journal = open_voter(FOLDER, 1, vfs, preallocated_bytes=4096)
+    format_initial_voter(FOLDER, "cluster", 1, [1, 2, 3], vfs=vfs, source=random.Random(1))
+    _, journal = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
     journal.add(b"\1", 1, 1)
     journal.add(b"\1", 2, 1)
     journal.close()
@@ -83,7 +83,10 @@ def test_a_newer_format_refuses_the_start(
     vfs = voter()
     change(vfs)
     before = content(vfs)
-    for attempt in (lambda: refuse_newer_folder(FOLDER, vfs), lambda: open_voter(FOLDER, 1, vfs)):
+    for attempt in (
+        lambda: refuse_newer_folder(FOLDER, vfs),
+        lambda: open_voter_files(FOLDER, 1, vfs),
+    ):
         with pytest.raises(ConfigError) as refused:
             attempt()
         text = str(refused.value)
@@ -102,7 +105,7 @@ def test_a_record_that_only_a_newer_release_knows_is_no_damage() -> None:
     with pytest.raises(
         ConfigError, match="a record of kind 9, .*: a newer release wrote it; start"
     ):
-        open_voter(FOLDER, 1, vfs)
+        open_voter_files(FOLDER, 1, vfs)
     assert content(vfs) == before
 
 
@@ -119,7 +122,7 @@ def test_a_snapshot_of_a_newer_release_is_no_damage() -> None:
 def check_migrated(vfs: MemoryVfs, before: VoterMark) -> None:
     """Whatever was left of the first attempt, the mark is whole and the next one succeeds."""
     assert read_mark(FOLDER, vfs) in (before, replace(before, version="2"))
-    opened, journal = open_voter(FOLDER, 1, vfs, preallocated_bytes=4096)
+    opened, journal = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
     assert (opened.state, len(journal)) == (MarkState.STARTED, 2)
     journal.close()
     block_earlier_releases(FOLDER, 26, vfs)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from controller.quorum import journal_format as layout
-from controller.quorum.journal_format import RECORDS_START, Header, RecordKind
+from controller.quorum.journal_format import FIRST_RECORD_POSITION, Header, RecordKind
 from ottla.core.errors import DecodeError
 
 HEADER = Header(7, b"directory-id-16b", 3)
@@ -33,10 +33,10 @@ def test_layout_is_the_documented_one() -> None:
     assert int.from_bytes(content[12:16], "little") == 7
     assert content[16:32] == b"directory-id-16b"
     assert int.from_bytes(content[32:40], "little") == 3
-    record = content[RECORDS_START:]
+    record = content[FIRST_RECORD_POSITION:]
     assert int.from_bytes(record[0:4], "little") == 1 + 16 + len(b"first")
-    assert int.from_bytes(record[8:16], "little") == RECORDS_START
-    assert int.from_bytes(record[16:24], "little") == RECORDS_START
+    assert int.from_bytes(record[8:16], "little") == FIRST_RECORD_POSITION
+    assert int.from_bytes(record[16:24], "little") == FIRST_RECORD_POSITION
     assert record[24] == RecordKind.ENTRY
     assert record[41:46] == b"first"
 
@@ -77,11 +77,11 @@ def test_every_damage_below_the_last_sync_is_refused() -> None:
     synced = layout.scan(bytes(_file(ONE))).end
     padding = {
         position
-        for position in range(RECORDS_START, synced)
+        for position in range(FIRST_RECORD_POSITION, synced)
         if bytes(whole[:position] + b"\xff" + whole[position + 1 :]) != bytes(whole)
         and _only_padding(whole, position)
     }
-    for position in set(range(RECORDS_START, synced)) - padding:
+    for position in set(range(FIRST_RECORD_POSITION, synced)) - padding:
         damaged = bytearray(whole)
         damaged[position] ^= 0xFF
         with pytest.raises(DecodeError, match="unreadable"):
@@ -99,7 +99,7 @@ def _only_padding(content: bytearray, position: int) -> bool:
 
 def test_a_zeroed_sector_below_the_last_sync_is_refused() -> None:
     whole = _file([layout.encode_entry_body(1, 1, bytes(700))], TWO)
-    whole[RECORDS_START : 2 * RECORDS_START] = bytes(RECORDS_START)
+    whole[FIRST_RECORD_POSITION : 2 * FIRST_RECORD_POSITION] = bytes(FIRST_RECORD_POSITION)
     with pytest.raises(DecodeError, match="unreadable"):
         layout.scan(bytes(whole))
 
@@ -107,7 +107,9 @@ def test_a_zeroed_sector_below_the_last_sync_is_refused() -> None:
 def test_a_record_of_another_file_does_not_count() -> None:
     other = Header(7, b"directory-id-16b", 2)
     content = bytearray(HEADER.encode())
-    content += layout.encode_record(ONE[0], RECORDS_START, RECORDS_START, other.seed)
+    content += layout.encode_record(
+        ONE[0], FIRST_RECORD_POSITION, FIRST_RECORD_POSITION, other.seed
+    )
     assert layout.scan(bytes(content + bytes(64))).bodies == []
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from controller.generated import control_pb2, raft_pb2
 from controller.quorum import dialing
-from controller.quorum.keepalives import KEEPALIVES_LEVEL_MIN, SILENCE_MS_MAX, SilenceTimer
+from controller.quorum.keepalives import CALLER_DEAD_AFTER_MS, KEEPALIVES_LEVEL_MIN, SilenceTimer
 from controller.quorum.listening import RaftListener
 from ottla.core.addresses import Address
 from ottla.tools.local.ports import free_ports
@@ -56,8 +56,8 @@ def test_a_restarted_voter_replaces_an_open_call_that_stays_silent() -> None:
     voter = Voter()
     voter.listener._accept(voter.first)
     assert not voter.accepts_second_process(60_000)  # the listener may have been paused
-    assert not voter.accepts_second_process(60_000 + SILENCE_MS_MAX - 1)
-    assert voter.accepts_second_process(60_000 + SILENCE_MS_MAX)
+    assert not voter.accepts_second_process(60_000 + CALLER_DEAD_AFTER_MS - 1)
+    assert voter.accepts_second_process(60_000 + CALLER_DEAD_AFTER_MS)
     assert voter.first.cancelled
     assert voter.outlived == [2]
 
@@ -66,7 +66,7 @@ def test_a_copy_does_not_replace_a_voter_that_sends_only_keepalives() -> None:
     voter = Voter()
 
     def keepalives() -> Iterator[raft_pb2.Batch]:
-        for now_ms in range(0, 4 * SILENCE_MS_MAX, 1_000):
+        for now_ms in range(0, 4 * CALLER_DEAD_AFTER_MS, 1_000):
             assert not voter.accepts_second_process(now_ms)
             yield raft_pb2.Batch()
 
@@ -79,7 +79,7 @@ def test_silence_proves_nothing_while_a_voter_may_run_an_earlier_release() -> No
     voter = Voter(KEEPALIVES_LEVEL_MIN - 1)
     voter.listener._accept(voter.first)
     assert not voter.accepts_second_process(0)
-    assert not voter.accepts_second_process(10 * SILENCE_MS_MAX)
+    assert not voter.accepts_second_process(10 * CALLER_DEAD_AFTER_MS)
 
 
 def test_an_idle_call_carries_keepalives_once_the_level_is_finalized(

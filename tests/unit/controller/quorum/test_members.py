@@ -70,7 +70,7 @@ def test_a_set_holds_from_its_append_and_goes_with_it(clock: Clock, which: int) 
 
 
 def test_the_set_is_in_snapshots_and_survives_stale_settings(clock: Clock) -> None:
-    simulation = _known(clock, timings=Timings(snapshot_entries=10))
+    simulation = _known(clock, timings=Timings(entries_between_snapshots=10))
     simulation.add_node(4)
     assert isinstance(simulation.add_voter(4), Applied)
     gone = next(one for one in (1, 2, 3) if one != simulation.leader().voter_id)

@@ -18,7 +18,7 @@ from controller.quorum.messages import (
     decode_message,
     encode_message,
 )
-from controller.quorum.syncobj_adapter import convert_message
+from controller.quorum.syncobj_adapter import message_from_library_dict
 from ottla.core.errors import DecodeError, InvariantError
 
 APPEND = AppendEntries(3, 6, 2, entries=((b"\x01", 7, 3), (b"\x00abc", 8, 3)), leader_commit=5)
@@ -44,7 +44,7 @@ def test_every_kind_comes_back(message: Message) -> None:
 
 @pytest.mark.parametrize(("piece", "data"), [((b"abc", True, False), b"abc"), (None, b"")])
 def test_pieces_of_a_snapshot(piece: tuple[bytes, bool, bool] | None, data: bytes) -> None:
-    message = convert_message(
+    message = message_from_library_dict(
         {"type": "append_entries", "term": 3, "commit_index": 5, "serialized": piece}
     )
     assert decode_message(encode_message(message)) == InstallSnapshot(3, data, leader_commit=5)
@@ -52,9 +52,9 @@ def test_pieces_of_a_snapshot(piece: tuple[bytes, bool, bool] | None, data: byte
 
 def test_what_has_no_place_on_the_network_is_our_bug() -> None:
     with pytest.raises(InvariantError):
-        convert_message({"type": "apply_command", "command": b"x"})
+        message_from_library_dict({"type": "apply_command", "command": b"x"})
     with pytest.raises(InvariantError):
-        convert_message({"type": "append_entries", "transmission": "start"})
+        message_from_library_dict({"type": "append_entries", "transmission": "start"})
 
 
 def test_malformed_messages_are_the_peers_fault() -> None:

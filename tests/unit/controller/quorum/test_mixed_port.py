@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from controller.quorum.mixed_port import MixedPort
+from controller.quorum.mixed_port import TlsOrPlaintextPort
 
 
 def echo(name: bytes) -> int:
@@ -25,7 +25,7 @@ def echo(name: bytes) -> int:
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    mixed = MixedPort(echo(b"tls:"), echo(b"plain:"))
+    mixed = TlsOrPlaintextPort(echo(b"tls:"), echo(b"plain:"))
     yield mixed.start("127.0.0.1", 0)
     mixed.close()
 
@@ -50,7 +50,7 @@ def test_a_caller_that_hangs_up_at_once_disturbs_nobody(port: int) -> None:
 
 
 def test_close_ends_open_connections_and_frees_the_port() -> None:
-    mixed = MixedPort(echo(b"tls:"), echo(b"plain:"))
+    mixed = TlsOrPlaintextPort(echo(b"tls:"), echo(b"plain:"))
     port = mixed.start("127.0.0.1", 0)
     caller = socket.create_connection(("127.0.0.1", port))
     mixed.close()

@@ -7,10 +7,10 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, mirror_link_message
-from controller.metadata.mirror_state import MirrorSecurity
+from controller.metadata.mirror_state import MirrorSourceCredentials
 from controller.quorum.applied import AppliedState
 from controller.quorum.commands import encode_command
-from controller.quorum.journal import Compaction, Journal
+from controller.quorum.journal import Journal, PendingJournalFile
 from controller.quorum.library import NO_OP, REGULAR
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
@@ -67,7 +67,7 @@ class Voter:
         return decode_snapshot(self.machine.snapshot())[0].mirror_links.get(LINK.name, LINK)
 
     def change(self, link=None, **security):
-        link = replace(link or self.link(), security=MirrorSecurity(**security))
+        link = replace(link or self.link(), security=MirrorSourceCredentials(**security))
         self.do(change_mirror=pb.ChangeMirror(link=mirror_link_message(link)))
 
     def stored(self):
@@ -108,7 +108,7 @@ def test_a_restart_completes_an_interrupted_purge(monkeypatch):
     voter = Voter()
     voter.change(password=OLD)
     with monkeypatch.context() as patch:
-        patch.setattr(Compaction, "write", fail)
+        patch.setattr(PendingJournalFile, "write", fail)
         voter.change(password=NEW)
     assert voter.stored() == {OLD, NEW}
     voter.restart()

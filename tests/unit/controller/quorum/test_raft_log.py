@@ -14,7 +14,7 @@ from controller.quorum.metadata_log import (
     CommandTooLarge,
     Leadership,
     NotLeader,
-    ProposalLost,
+    ProposalOutcomeUnknown,
     QuorumBusy,
 )
 from ottla.core.errors import ConfigError, InvariantError
@@ -122,7 +122,7 @@ def test_a_proposal_that_takes_too_long_is_lost_not_refused() -> None:
     async def story() -> None:
         node = Node()
         log = await node.ready()
-        with pytest.raises(ProposalLost, match="may still be applied"):
+        with pytest.raises(ProposalOutcomeUnknown, match="may still be applied"):
             await log.propose(b"x", 0)
         await log.propose(b"y", WAIT_MS)  # and the wait is not counted any more
         assert log._waiting_commands == 0
@@ -138,7 +138,7 @@ def test_a_failing_disk_ends_the_voter_and_says_why() -> None:
         log = await node.ready()
         await log.propose(b"w", WAIT_MS)
         node.vfs.fail("fsync", errno.EIO)
-        with pytest.raises(ProposalLost):
+        with pytest.raises(ProposalOutcomeUnknown):
             await log.propose(b"x", WAIT_MS)
         with pytest.raises(OSError, match="Input/output"):
             await log.run()

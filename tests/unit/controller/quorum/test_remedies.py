@@ -6,13 +6,19 @@ import pytest
 
 from controller.generated.raft_pb2 import VoterStatus
 from controller.quorum.non_voter import NonVoter, non_voter_problem
-from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, LocalController, replacement_steps
+from controller.quorum.remedies import (
+    AUTO_JOIN_DISABLED_TEXT,
+    LocalControllerSettings,
+    replace_controller_steps,
+)
 from controller.quorum.voter_set import VoterNode
 from ottla.core.addresses import Address
 from ottla.core.health.steps import remedy_text
 from ottla.core.identifiers import uuid_text
 
-MANUAL = LocalController(3, "/q", Address("three", 1), Address("three", 2), has_auto_join=False)
+MANUAL = LocalControllerSettings(
+    3, "/q", Address("three", 1), Address("three", 2), has_auto_join=False
+)
 AUTOMATIC = replace(MANUAL, has_auto_join=True)
 OWN_DISK, OTHER_DISK = b"a" * 16, b"b" * 16
 FOLLOWER, EMPTY, SILENT = VoterStatus(has_caught_up=True), VoterStatus(is_empty=True), "is silent"
@@ -46,7 +52,7 @@ def commands(problem):
     ],
 )
 def test_with_a_majority_a_damaged_voter_only_joins_again(own, others, ending):
-    steps = replacement_steps(own, others, is_running=False)
+    steps = replace_controller_steps(own, others, is_running=False)
     assert [step.action for step in steps] == ["empty_folder", "start_node"]
     assert steps[-1].text.endswith(ending)
 
@@ -64,14 +70,14 @@ def test_with_a_majority_a_damaged_voter_only_joins_again(own, others, ending):
     ],
 )
 def test_without_a_majority_no_folder_is_emptied_first(others, first, command):
-    text = remedy_text(replacement_steps(AUTOMATIC, others, is_running=False))
+    text = remedy_text(replace_controller_steps(AUTOMATIC, others, is_running=False))
     assert text.startswith(first)
     assert command in text
 
 
 def test_a_running_voter_that_the_leader_needs_is_not_stopped_first():
     others = {**with_leader(), 2: SILENT}
-    assert replacement_steps(AUTOMATIC, others, is_running=True)[0].node_ids == (2,)
+    assert replace_controller_steps(AUTOMATIC, others, is_running=True)[0].node_ids == (2,)
 
 
 @pytest.mark.parametrize("own", [MANUAL, AUTOMATIC])

@@ -106,6 +106,6 @@ def test_pieces_of_two_snapshots_do_not_mix(monkeypatch: pytest.MonkeyPatch) -> 
 def test_absurd_pieces_are_refused() -> None:
     with pytest.raises(DecodeError, match="too short"):
         IncomingSnapshot().feed(b"abc")
-    huge = module._PIECE_HEADER.pack(1, 1, 1 << 40, 0)
+    huge = module._PIECE_HEADER_STRUCT.pack(1, 1, 1 << 40, 0)
     with pytest.raises(DecodeError, match="exceeds the limit"):
         IncomingSnapshot().feed(huge)

@@ -24,7 +24,7 @@ from ottla.core.errors import ConfigError
 from tests.support.controller.raft_simulation import History
 from tests.support.storage.memory_vfs import MemoryVfs
 
-TIMINGS = Timings(snapshot_entries=10)
+TIMINGS = Timings(entries_between_snapshots=10)
 
 
 class Disk:

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from controller.quorum import transport as transport_module
-from controller.quorum.dialing import Peer
+from controller.quorum.dialing import OutgoingVoterConnection
 from controller.quorum.fragments import FRAGMENT_BYTES
 from controller.quorum.messages import InstallSnapshot, RequestVoteResponse, VoterIdentity
 from controller.quorum.timings import Timings
@@ -44,7 +44,9 @@ def test_messages_to_a_voter_that_is_not_connected_are_dropped() -> None:
 def test_who_is_called_calls_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """A voter that was away comes back: nobody waits for his own next attempt to reach it."""
     failed = threading.Event()
-    monkeypatch.setattr(Peer, "_report_call_error", lambda self, error: failed.set())
+    monkeypatch.setattr(
+        OutgoingVoterConnection, "_report_call_error", lambda self, error: failed.set()
+    )
     ports = free_ports(2)
     voters = {1: Address("127.0.0.1", ports[0]), 2: Address("127.0.0.1", ports[1])}
     first, second = Seen(), Seen()
@@ -138,7 +140,7 @@ def test_a_call_that_does_not_end_holds_no_stop(
         dialing.set()
         release.wait(60)
 
-    monkeypatch.setattr(Peer, "_connect", stuck)
+    monkeypatch.setattr(OutgoingVoterConnection, "_connect", stuck)
     monkeypatch.setattr(transport_module, "STOP_SECONDS_MAX", 0.1)
     ports = free_ports(2)
     transport = Transport(IDENTITY, Address("127.0.0.1", ports[0]), Nobody(), timings=Timings())

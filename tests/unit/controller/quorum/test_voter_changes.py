@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from controller.quorum.outcomes import Applied, Declined, Outcome, Refused
+from controller.quorum.outcomes import Applied, NotAppended, Outcome, VoterChangeRejected
 from controller.quorum.voter_changes import OutcomeCallback, VoterChanges
 from controller.quorum.voter_set import VOTERS_MAX, VoterNode, VoterSet
 from ottla.core.errors import ErrorCode
@@ -88,7 +88,7 @@ class Asked:
     @property
     def code(self) -> ErrorCode:
         (outcome,) = self.told
-        assert isinstance(outcome, Declined)
+        assert isinstance(outcome, VoterChangeRejected)
         return outcome.code
 
 
@@ -127,7 +127,7 @@ def test_nothing_before_the_own_no_op_is_applied() -> None:
     asked = Asked(ready=False)
     asked.add()
     asked.remove(2)
-    assert asked.told == [Refused(None)] * 2
+    assert asked.told == [NotAppended(None)] * 2
     asked.changes.step(1.0)
     assert asked.facts.voters.ids == (1, 2, 3)
 
@@ -203,7 +203,7 @@ def test_a_removal_needs_only_a_majority_of_the_rest(count, silent, node_id, is_
     asked = Asked(voters=_set(*ids), answering=ids - silent, heard=dict.fromkeys(silent, -5.0))
     asked.remove(node_id)
     asked.changes.step(0.0)
-    assert isinstance(asked.told[0], Applied if is_removed else Declined)
+    assert isinstance(asked.told[0], Applied if is_removed else VoterChangeRejected)
 
 
 def test_a_new_leader_waits_for_the_first_responses() -> None:
@@ -256,7 +256,7 @@ def test_a_leader_that_falls_tells_who_waits() -> None:
     asked.add()
     asked.facts.ready = False
     asked.changes.step(0.1)
-    assert asked.told == [Refused(None)]
+    assert asked.told == [NotAppended(None)]
     assert asked.facts.learner is None
 
 

@@ -6,8 +6,13 @@ import pytest
 
 from controller.quorum import voter_files
 from controller.quorum.applied import AppliedState
-from controller.quorum.bootstrap import format_voter, open_voter, read_mark, write_mark
-from controller.quorum.journal_format import RECORDS_START
+from controller.quorum.bootstrap import (
+    format_initial_voter,
+    open_voter_files,
+    read_mark,
+    write_mark,
+)
+from controller.quorum.journal_format import FIRST_RECORD_POSITION
 from controller.quorum.library import Node
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
@@ -24,7 +29,7 @@ class Voter:
 
     def __init__(self):
         self.vfs = MemoryVfs()
-        format_voter("/q", "test", 1, [1], vfs=self.vfs)
+        format_initial_voter("/q", "test", 1, [1], vfs=self.vfs)
         self.vfs.fsync_dir("/")
         self.start()
         for index in range(1, 8):
@@ -36,10 +41,10 @@ class Voter:
 
     def start(self):
         self.vfs.power_cut()
-        mark, self.journal = open_voter("/q", 1, self.vfs, preallocated_bytes=8192)
+        mark, self.journal = open_voter_files("/q", 1, self.vfs, preallocated_bytes=8192)
         self.machine = History()
         self.state = AppliedState(self.machine)
-        self.store = SnapshotStore(self.vfs, "/q", Timings(snapshot_entries=3))
+        self.store = SnapshotStore(self.vfs, "/q", Timings(entries_between_snapshots=3))
         self.store.recover(self.journal, self.state)
         self.files = voter_files.VoterFiles(self.vfs, "/q", mark, self.journal, self.store)
 
@@ -61,7 +66,7 @@ def test_damage_anywhere_in_a_file_is_repaired_before_the_next_start(name):
     voter = Voter()
     positions = range(len(read_file(voter.vfs, f"/q/{name}")))
     if name == "journal":
-        positions = [*range(48), *range(RECORDS_START, voter.journal.bytes_used)]
+        positions = [*range(48), *range(FIRST_RECORD_POSITION, voter.journal.bytes_used)]
     for position in positions[::3]:
         voter = Voter()
         before = voter.memory()
@@ -144,6 +149,6 @@ def test_damage_in_a_freshly_compacted_journal_is_no_torn_tail():
     voter = Voter()
     voter.store.is_rewrite_due = True
     voter.turn()
-    voter.flip("journal", RECORDS_START + 25)
+    voter.flip("journal", FIRST_RECORD_POSITION + 25)
     with pytest.raises(ConfigError, match="is damaged"):
         voter.start()

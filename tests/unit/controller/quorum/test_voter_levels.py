@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import grpc
 import pytest
 
-from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, NodeRelease
 from controller.quorum import bootstrap
 from controller.quorum.inbox import MessagesReceived
 from controller.quorum.voter_thread import VoterThread
@@ -30,7 +30,7 @@ from tests.unit.controller.quorum.single_voter import Node
 MARK = "/q/voter.mark"
 
 
-def voter(stated: dict[int, Software], level: int = 25) -> VoterThread:
+def voter(stated: dict[int, NodeRelease], level: int = 25) -> VoterThread:
     """Voter 1 of three, with what the others stated."""
     machine = cast(Any, SimpleNamespace(level=level))
     thread = VoterThread(1, {}, machine, publish=lambda _: None, ended=lambda _: None)
@@ -41,14 +41,14 @@ def voter(stated: dict[int, Software], level: int = 25) -> VoterThread:
 
 def test_a_voter_states_its_version_and_levels() -> None:
     server = raft_listener(Recorder())
-    for connection, stated in enumerate((None, Software("0.2.0", 7, 26), None), 1):
+    for connection, stated in enumerate((None, NodeRelease("0.2.0", 7, 26), None), 1):
         message = None if stated is None else stated.message()
         list(server.Exchange(iter([]), Context(hello_message(connection, software=message))))
         assert server.software == {2: stated or FIRST_RELEASE}  # which states nothing
 
 
 def test_a_voter_that_has_not_called_is_not_known() -> None:
-    found = voter({2: FIRST_RELEASE}).peers.voter_software()
+    found = voter({2: FIRST_RELEASE}).peers.voter_releases()
     assert found == {1: THIS_RELEASE, 2: FIRST_RELEASE, 3: None}
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from controller.quorum.voter_set import VoterHistory, VoterNode, VoterSet, founders
+from controller.quorum.voter_set import VoterNode, VoterSet, VoterSetHistory, initial_voter_set
 from ottla.core.errors import DecodeError, InvariantError
 
 A, B = b"a" * 16, b"b" * 16
-THREE = founders({1: ("one", 1), 2: ("two", 2), 3: ("three", 3)})
+THREE = initial_voter_set({1: ("one", 1), 2: ("two", 2), 3: ("three", 3)})
 
 
 def test_the_layout_is_the_documented_one() -> None:
@@ -47,16 +47,16 @@ def test_majorities_count_members_alone() -> None:
 
 
 def test_the_first_directory_stays() -> None:
-    known = THREE.with_directories({2: A, 9: B})
+    known = THREE.with_directory_ids({2: A, 9: B})
     assert known.ids == (1, 2, 3)
     assert known.voters[2] == VoterNode(A, ("two", 2))
-    assert known.with_directories({2: B}).voters[2].directory_id == A
+    assert known.with_directory_ids({2: B}).voters[2].directory_id == A
     assert known.without(2).ids == (1, 3)
 
 
 def test_the_latest_set_holds_until_it_is_truncated() -> None:
     two, one = THREE.without(3), THREE.without(3).without(2)
-    history = VoterHistory(0, THREE)
+    history = VoterSetHistory(0, THREE)
     history.append(5, two)
     history.append(9, one)
     assert (history.index, history.current) == (9, one)
@@ -72,7 +72,7 @@ def test_the_latest_set_holds_until_it_is_truncated() -> None:
 
 
 def test_what_was_replaced_before_the_commit_is_forgotten() -> None:
-    history = VoterHistory(0, THREE)
+    history = VoterSetHistory(0, THREE)
     history.append(5, THREE.without(3))
     history.append(9, THREE)
     history.forget_before(7)

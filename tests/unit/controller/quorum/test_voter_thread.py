@@ -8,11 +8,11 @@ from typing import cast
 
 import pytest
 
-from controller.quorum.bootstrap import format_voter
+from controller.quorum.bootstrap import format_initial_voter
 from controller.quorum.engine import RaftEngine
 from controller.quorum.inbox import CommandSubmitted, Resign, Stop
 from controller.quorum.metadata_log import Leadership
-from controller.quorum.outcomes import Applied, Outcome, Refused
+from controller.quorum.outcomes import Applied, NotAppended, Outcome
 from controller.quorum.timings import Timings
 from controller.quorum.voter_thread import VoterThread
 from ottla.core.addresses import Address
@@ -27,7 +27,7 @@ class Watch:
 
     def __init__(self) -> None:
         self.vfs = MemoryVfs()
-        format_voter("/q", "test", 1, [1], vfs=self.vfs)
+        format_initial_voter("/q", "test", 1, [1], vfs=self.vfs)
         self.changes: list[Leadership] = []
         self.leads = threading.Event()
         self.failures: list[BaseException | None] = []
@@ -98,7 +98,7 @@ def test_events_are_taken_in_order_up_to_the_stop() -> None:
     assert watch.machine.commands == [str(number) for number in range(len(watch.machine.commands))]
     applied = [one for one in told if isinstance(one, Applied)]
     assert len(applied) == len(watch.machine.commands)
-    assert isinstance(told[-1], Refused)
+    assert isinstance(told[-1], NotAppended)
     assert watch.changes[-1].is_self is False
     assert not watch.voter.is_leading
 
@@ -121,6 +121,6 @@ def test_commands_are_refused_while_leadership_is_handed_over() -> None:
     watch.voter.post(CommandSubmitted([b"\x01yes"], tell))
     assert done.wait(WAIT_SECONDS)
     watch.stop()
-    assert isinstance(told[0], Refused)
+    assert isinstance(told[0], NotAppended)
     assert isinstance(told[1], Applied)
     assert watch.machine.commands == ["yes"]

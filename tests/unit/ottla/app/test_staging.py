@@ -149,7 +149,7 @@ def test_a_thread_that_outlives_its_transaction_is_refused(app, wire):
 
 
 def test_a_job_for_another_process_loses_its_stage():
-    job = propagation._StagedFunction(staging.Stage.end, staging.Stage(None, []))
+    job = propagation._TransactionBoundFunction(staging.Stage.end, staging.Stage(None, []))
     assert copy.copy(job)._stage is staging.OTHER_PROCESS
 
 

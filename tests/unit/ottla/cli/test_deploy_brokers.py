@@ -246,7 +246,7 @@ def test_the_brokers_divide_the_memory_of_their_machine(deploy, host):
     assert b"\nMemoryMax=90%\n" in machine("a.test").files["ottla.service"]
     deploy("resize a.test --brokers 4")
     refused_install("4 brokers need 256 MiB each")
-    assert "512 MiB each" in preflight.memory_fault(
+    assert "512 MiB each" in preflight.too_little_memory_error(
         {"ottla.memory.limit.bytes": "512MiB"}, 2, 1 << 30
     )
 
@@ -308,8 +308,8 @@ def test_only_the_port_of_a_new_broker_must_be_free():
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         settings = {"node.id": 1, "listeners": [f"SASL_SSL://127.0.0.1:{port - 1}"]}
-        assert f"broker 1001 needs port {port}" in preflight.ports_fault(settings, 1, 2)
-        assert preflight.ports_fault(settings, 2, 2) is None
+        assert f"broker 1001 needs port {port}" in preflight.ports_in_use_error(settings, 1, 2)
+        assert preflight.ports_in_use_error(settings, 2, 2) is None
 
 
 def test_a_failed_start_shows_the_cause_of_this_run_among_the_lines_of_other_brokers(monkeypatch):

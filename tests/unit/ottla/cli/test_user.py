@@ -153,7 +153,7 @@ def test_the_last_super_user_and_a_missing_prefix_are_noticed(monkeypatch, capsy
     assert user._lockout_warnings(admin, leaver="alice", left=["platform"])
     assert not user._lockout_warnings(admin, leaver="alice", left=["a"])
     assert not user._lockout_warnings(admin, removed=["admin"])
-    user._warn_if_unknown(admin, Account("bob"))
+    user._warn_if_unknown_user(admin, Account("bob"))
     assert "oidc:bob" in capsys.readouterr().err
 
 

@@ -9,7 +9,7 @@ from ottla.client.errors import ConnectionLostError
 from ottla.client.inspection.group_progress import Progress
 from ottla.client.inspection.stalled_members import SILENT_MS, stalled_members
 from ottla.client.model import GroupDescription, GroupMember
-from ottla.core.health.silence import PREFIX, ClientPartition, ConsumerIdleTimes
+from ottla.core.health.silence import PREFIX, ConsumerIdleTimes, ConsumerPartitionKey
 
 MEMBER = GroupMember("m", None, "app", "/10.0.0.7", (("t", 0), ("t", 1)))
 GROUP = GroupDescription("g", "Stable", "consumer", "range", 1, (MEMBER,))
@@ -32,7 +32,7 @@ class Brokers:
             raise ConnectionLostError("silent")
 
         def entry(name):
-            reading = ClientPartition.named(name)
+            reading = ConsumerPartitionKey.named(name)
             assert (reading.client_id, reading.host) == ("app", "10.0.0.7")
             fetch_ms = SILENT_MS - ((broker_id, reading.partition) in self.fetched)
             commit_ms = SILENT_MS - (reading.partition in self.committed)
@@ -95,4 +95,4 @@ def test_groups_that_rebalance_or_read_differently_are_left_out(change):
 
 @pytest.mark.parametrize("text", ["", "{", "[" * 30_000, '["a", "b", "c"]', '["a", "b", 1, 1]'])
 def test_a_malformed_name_is_an_unknown_one(text):
-    assert ClientPartition.named(PREFIX + text) is None
+    assert ConsumerPartitionKey.named(PREFIX + text) is None

@@ -4,7 +4,7 @@ from ottla.core.clock import ManualClock, SystemClock
 def test_the_wall_clock_may_jump_without_moving_the_monotonic_one() -> None:
     clock = ManualClock(now_ms=5)
     clock.advance(10)
-    clock.set_wall(42)
+    clock.set_wall_time(42)
     assert (clock.now_ms(), clock.timestamp_ms()) == (15, 42)
 
 

@@ -95,7 +95,7 @@ def run(tmp_path):
 def test_a_process_and_its_descendants_import_the_release_of_the_start(run, change):
     assert run(f"""
         keep()
-        print(active_files().first_replaced(is_thorough=True))
+        print(active_files_snapshot().first_replaced_file(is_thorough=True))
         {change}
         code = "import product.only_1, product.feature; print(product.feature.RELEASE)"
         exec(code)
@@ -104,7 +104,7 @@ def test_a_process_and_its_descendants_import_the_release_of_the_start(run, chan
             "from ottla.core.system.child_process import *; "
             f"print(ChildProcess(python_command({{code!r}})).stdout.read().decode().strip())"
         ))
-        print(active_files().first_replaced(is_thorough=True) is not None)
+        print(active_files_snapshot().first_replaced_file(is_thorough=True) is not None)
     """) == ["None", "1", "1", "1", "True"]
 
 
@@ -139,10 +139,10 @@ def test_the_quick_check_notices_an_installation_until_the_files_return(run):
         keep()
         shutil.copytree("site/ottla", "new/ottla")
         upgrade()
-        print(active_files().first_replaced(is_thorough=False))
+        print(active_files_snapshot().first_replaced_file(is_thorough=False))
         shutil.rmtree("site")
         os.rename("old", "site")
-        print(active_files().first_replaced(is_thorough=True))
+        print(active_files_snapshot().first_replaced_file(is_thorough=True))
     """)
     assert ("/site/product/" in replaced, returned) == (True, "None")
 
@@ -154,7 +154,7 @@ def test_the_same_release_installed_again_is_no_replacement(run):
         shutil.copytree("site", "new")
         upgrade()
         import library.part
-        print(active_files().first_replaced(is_thorough=True))
+        print(active_files_snapshot().first_replaced_file(is_thorough=True))
     """) == ["None"]
 
 
@@ -213,7 +213,7 @@ def test_a_child_starts_after_the_virtual_environment_is_deleted(run, tmp_path):
         keep()
         shutil.rmtree("venv")
         print(in_child("import product.feature; print(product.feature.RELEASE)"))
-        print(active_files().first_replaced(is_thorough=False))
+        print(active_files_snapshot().first_replaced_file(is_thorough=False))
     """
     python = str(tmp_path / "venv/bin/python")
     assert run(program, python) == ["1", python]

@@ -3,7 +3,7 @@
 import pytest
 
 from ottla.core.health.ok_to_stop import PartitionState, VoterState, obstacles_to_stop
-from ottla.core.machines import machine_of_node
+from ottla.core.machines import node_ids_that_stop_together
 
 
 def voters(*states):
@@ -96,8 +96,12 @@ def test_no_node_may_stop_without_an_active_controller():
 
 def test_only_the_further_brokers_of_a_node_stop_with_it():
     hosts = {1: "a", 1001: "a", 2: "a", 2001: "b"}
-    assert machine_of_node(1, hosts) == machine_of_node(1001, hosts) == {1, 1001}
-    assert machine_of_node(3001, hosts) == {3001}
+    assert (
+        node_ids_that_stop_together(1, hosts)
+        == node_ids_that_stop_together(1001, hosts)
+        == {1, 1001}
+    )
+    assert node_ids_that_stop_together(3001, hosts) == {3001}
 
 
 @pytest.mark.parametrize(

@@ -177,8 +177,8 @@ def test_a_full_buffer_is_recognized_whatever_the_library_calls_it(monkeypatch, 
             raise cramjam.DecompressionError(str(error)[::-1]) from None
 
     monkeypatch.setattr(cramjam.zstd, "decompress_into", reworded)
-    compression._output_full_message.cache_clear()
-    request.addfinalizer(compression._output_full_message.cache_clear)
+    compression._buffer_full_error_text.cache_clear()
+    request.addfinalizer(compression._buffer_full_error_text.cache_clear)
     assert decompress(compress(TEXT, Compression.ZSTD), Compression.ZSTD) == TEXT
 
 

@@ -10,7 +10,11 @@ import time
 import pytest
 
 from storage.archive import folder_store
-from storage.archive.folder_store import INCOMPLETE_FOLDER, INCOMPLETE_SECONDS_MAX, FolderStore
+from storage.archive.folder_store import (
+    INCOMPLETE_FILE_AGE_SECONDS_MAX,
+    INCOMPLETE_FOLDER,
+    FolderStore,
+)
 from storage.archive.store import MissingObject, StoreError
 from storage.vfs import OpenMode
 from tests.support.in_loop import in_loop
@@ -53,7 +57,7 @@ async def test_after_a_power_cut_an_object_is_whole_or_absent_and_an_acknowledge
 async def test_what_a_crash_left_is_removed_after_an_hour_and_a_running_put_is_not():
     vfs, store = disk()
     folder, now = f"/archive/{INCOMPLETE_FOLDER}", int(time.time())
-    old, running = (f"{at:012d}-x" for at in (now - INCOMPLETE_SECONDS_MAX - 5, now - 5))
+    old, running = (f"{at:012d}-x" for at in (now - INCOMPLETE_FILE_AGE_SECONDS_MAX - 5, now - 5))
     vfs.mkdirs(folder)
     for name in (old, running):
         vfs.open(f"{folder}/{name}", OpenMode.CREATE_NEW)

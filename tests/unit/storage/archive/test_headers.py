@@ -11,7 +11,7 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import ATTRIBUTES_POSITION, crc_matches, iter_headers
 from ottla.record.build import build_batch, empty_batch
 from storage.archive import headers
-from storage.archive.headers import batch_positions, iter_runs
+from storage.archive.headers import batch_positions, iter_batch_runs
 from storage.archive.packing import ExtentScanner
 from storage.archive.seeding import with_derived_producer_ids
 from storage.producers.state import DERIVED_ID_MIN
@@ -49,7 +49,9 @@ def test_the_loops_end_like_iter_headers_whichever_byte_is_damaged(monkeypatch, 
 
     for data in cases:
         assert outcome(lambda one: [*batch_positions(one)[1:]], data) == outcome(ends, data)
-        counted = outcome(lambda one: sum(run.record_count for run in iter_runs(one, 0)), data)
+        counted = outcome(
+            lambda one: sum(run.record_count for run in iter_batch_runs(one, 0)), data
+        )
         assert counted == outcome(count, data)
         if isinstance(outcome(ends, data), str):
             with pytest.raises(DecodeError):
@@ -61,7 +63,7 @@ def test_the_loops_end_like_iter_headers_whichever_byte_is_damaged(monkeypatch, 
 def test_a_run_ends_at_a_gap_and_batches_below_the_offset_stand_alone() -> None:
     batches = [batch(0), batch(1, 2), batch(3), bytes(empty_batch(4, 6, 0)), batch(9), batch(10)]
     data = b"".join(batches)
-    runs = [(data[run.position : run.end_position], *run[2:]) for run in iter_runs(data, 2)]
+    runs = [(data[run.position : run.end_position], *run[2:]) for run in iter_batch_runs(data, 2)]
     assert runs == [
         (batches[0], 0, 1, 1),
         (batches[1], 1, 3, 2),
@@ -72,7 +74,7 @@ def test_a_run_ends_at_a_gap_and_batches_below_the_offset_stand_alone() -> None:
 
 def test_a_run_is_bounded() -> None:
     data = b"".join(map(batch, range(2_000)))
-    sizes = [run.end_position - run.position for run in iter_runs(data, 0)]
+    sizes = [run.end_position - run.position for run in iter_batch_runs(data, 0)]
     assert sum(sizes) == len(data)
     assert headers.STEP_BYTES <= max(sizes) < headers.STEP_BYTES + len(batch(0))
 

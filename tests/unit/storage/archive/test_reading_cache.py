@@ -11,9 +11,9 @@ import pytest
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
 from storage.archive import reading_cache
-from storage.archive.packing import ExtentScanner, Packer
+from storage.archive.packing import ExtentScanner, ObjectPacker
 from storage.archive.reading import ArchivedRecords, ArchiveReader
-from storage.lookups import NotDownloaded, run_lookup
+from storage.lookups import DataNotAvailableYet, run_lookup
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop, turns
 from tests.support.storage.disk import batch, replicated
@@ -31,7 +31,7 @@ class Archive:
 
     async def partition(self, extents: int) -> ArchivedRecords:
         key = f"c/data/{len(self.store.objects)}"
-        packer, scanner = Packer(self.store, lambda: key), ExtentScanner(0)
+        packer, scanner = ObjectPacker(self.store, lambda: key), ExtentScanner(0)
         for number in range(extents):
             batches = [batch(size=BATCH_BYTES)] * 2
             data = bytes(replicated(*batches, base_offset=2 * number))
@@ -84,12 +84,12 @@ async def test_downloads_and_their_queue_are_bounded(monkeypatch: pytest.MonkeyP
     archive.store.hold("get")
     refused = 0
     for records in partitions:
-        with pytest.raises(NotDownloaded) as raised:
+        with pytest.raises(DataNotAvailableYet) as raised:
             records.read(0, 1)
         refused += not raised.value.wait_ms
         await turns()
-    assert archive.store.requests["get"] == reading_cache.DOWNLOADS_MAX
-    assert refused == 30 - 15 - reading_cache.DOWNLOADS_MAX
+    assert archive.store.requests["get"] == reading_cache.CONCURRENT_DOWNLOADS_MAX
+    assert refused == 30 - 15 - reading_cache.CONCURRENT_DOWNLOADS_MAX
     archive.reader.close()
 
 
@@ -109,7 +109,7 @@ async def test_a_failed_download_is_repeated_after_a_pause(monkeypatch: pytest.M
     archive = Archive(1 << 20)
     records = await archive.partition(1)
     archive.store.fail("get")
-    with pytest.raises(NotDownloaded, match="it is down") as raised:
+    with pytest.raises(DataNotAvailableYet, match="it is down") as raised:
         await archive.read(records, 0)
     assert (raised.value.code, archive.reader.cached_bytes) == (ErrorCode.REPLICA_NOT_AVAILABLE, 0)
     raised.value.wait_ms = 30_000
@@ -132,7 +132,7 @@ async def test_slow_readers_do_not_exclude_another_for_ever() -> None:
 async def test_a_read_has_each_batch_with_an_offset_in_its_range() -> None:
     archive, spans = Archive(1 << 20), [(0, 3), (5, 7), (7, 8)]
     data = b"".join(replicated(batch(end - base), base_offset=base) for base, end in spans)
-    packer, scanner = Packer(archive.store, lambda: "c/data/0"), ExtentScanner(0)
+    packer, scanner = ObjectPacker(archive.store, lambda: "c/data/0"), ExtentScanner(0)
     scanner.add(data, 0).location.CopyFrom(await packer.add(data))
     await packer.finish()
     for offset, end_offset in combinations(range(9), 2):

@@ -1,4 +1,6 @@
-"""`verify`, `list_points` and `ottla log dump --archive`, on an archive that the test writes."""
+"""`verify`, `list_restore_points` and `ottla log dump --archive`, on an archive that the test
+writes.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,10 @@ import pytest
 from ottla.cli.main import run
 from storage.archive import layout
 from storage.archive.manifests import write_message
-from storage.archive.packing import PAGE_EXTENTS, ExtentScanner, Packer, move_to_pages
+from storage.archive.packing import PAGE_EXTENTS, ExtentScanner, ObjectPacker, move_extents_to_pages
 from storage.archive.store import ArchiveError, StoreError
 from storage.archive.stores import open_store
-from storage.archive.verifying import LATEST_MANIFEST_NAME, list_points, verify
+from storage.archive.verifying import LATEST_MANIFEST_NAME, list_restore_points, verify
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.client.command_line import run_in_process
@@ -39,7 +41,7 @@ class Writer:
 
     async def upload(self, extents: int = 1, change=bytes) -> None:
         generation = self.manifest.generation + 1
-        packer = Packer(self.store, lambda: data(generation))
+        packer = ObjectPacker(self.store, lambda: data(generation))
         for _ in range(extents):
             offset = self.partition.end_offset
             batches = bytes(replicated(batch(2), base_offset=offset))
@@ -48,8 +50,8 @@ class Writer:
             self.partition.extents.append(extent)
             self.partition.end_offset = extent.end_offset
         await packer.finish()
-        pages = Packer(self.store, lambda: data(generation, "pages"))
-        await move_to_pages(self.partition, pages)
+        pages = ObjectPacker(self.store, lambda: data(generation, "pages"))
+        await move_extents_to_pages(self.partition, pages)
         await pages.finish()
 
     async def commit(self, name: str = "", *, is_point: bool = True) -> None:
@@ -57,7 +59,7 @@ class Writer:
         key = layout.manifest_key(ID, generation, "x")
         if is_point:
             self.manifest.points.add(generation=generation, name=name, manifest_key=key)
-        await write_message(self.store, layout.member_key(ID), Member(cluster_id=ID))
+        await write_message(self.store, layout.cluster_member_key(ID), Member(cluster_id=ID))
         await write_message(self.store, key, self.manifest)
         await write_message(self.store, layout.head_key(ID, generation), Head(manifest_key=key))
 
@@ -163,7 +165,7 @@ def test_the_command_shows_the_cluster_and_the_time_of_its_newest_point(tmp_path
 @in_loop
 async def test_the_settings_are_checked():
     writer = Writer()
-    packer = Packer(writer.store, lambda: data(1, "settings"))
+    packer = ObjectPacker(writer.store, lambda: data(1, "settings"))
     writer.manifest.cluster_settings.CopyFrom(await packer.add(b"never stored"))
     await writer.commit()
     assert await faults(writer) == {data(1, "settings"): ("1",)}
@@ -255,7 +257,7 @@ async def test_a_store_that_fails_is_no_verdict_on_the_archive():
 
 @in_loop
 async def test_nothing_to_check_is_an_error():
-    for call in (verify, list_points):
+    for call in (verify, list_restore_points):
         with pytest.raises(ArchiveError, match="no cluster has written"):
             await call(MemoryStore())
     store = (await five_points()).store
@@ -267,7 +269,7 @@ async def test_nothing_to_check_is_an_error():
 
 @in_loop
 async def test_the_points_are_listed_from_the_archive_alone():
-    ((cluster_id, points),) = await list_points((await five_points()).store)
+    ((cluster_id, points),) = await list_restore_points((await five_points()).store)
     assert (cluster_id, [one.name for one in points]) == (ID, ["", "", "", "named", ""])
 
 
@@ -299,7 +301,7 @@ def test_a_topic_is_dumped_through_its_pages(dump):
 def test_an_object_is_dumped_by_its_key(dump):
     assert offsets(dump("--json", data(2)), "batch", "base_offset") == [4, 6]
     assert json.loads(dump(layout.manifest_key(ID, 1, "x")))["topics"][0]["name"] == "orders"
-    assert json.loads(dump(layout.member_key(ID))) == {"cluster_id": ID}
+    assert json.loads(dump(layout.cluster_member_key(ID))) == {"cluster_id": ID}
 
 
 def test_what_cannot_be_dumped_gets_a_sentence(dump, tmp_path):

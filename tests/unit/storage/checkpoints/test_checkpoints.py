@@ -42,7 +42,7 @@ def test_keys_are_short_enough_for_lmdb() -> None:
 def test_what_is_noted_is_read_at_once_and_kept_by_a_commit() -> None:
     store = MemoryStore()
     checkpoints = Checkpoints(store)
-    checkpoints.note_log(KEY, CHECKPOINT)
+    checkpoints.set_log_checkpoint(KEY, CHECKPOINT)
     checkpoints.note_high_watermark(KEY, 77)
     checkpoints.note_snapshot(KEY, 50, b"fifty")
     for reader in (checkpoints, checkpoints):
@@ -94,7 +94,7 @@ def test_forgetting_a_log() -> None:
     store = MemoryStore()
     checkpoints = Checkpoints(store)
     for key in (KEY, OTHER):
-        checkpoints.note_log(key, CHECKPOINT)
+        checkpoints.set_log_checkpoint(key, CHECKPOINT)
         checkpoints.note_high_watermark(key, 1)
         checkpoints.note_snapshot(key, 1, b"")
     checkpoints.commit()
@@ -171,10 +171,10 @@ def test_an_environment_that_failed_is_not_read_any_more() -> None:
 
 def test_an_environment_keeps_its_identity() -> None:
     store = MemoryStore()
-    identity = Checkpoints(store).ensure_identity()
+    identity = Checkpoints(store).ensure_environment_id()
     assert len(identity) == 22
-    assert Checkpoints(store).ensure_identity() == identity
-    assert Checkpoints(MemoryStore()).ensure_identity() != identity
+    assert Checkpoints(store).ensure_environment_id() == identity
+    assert Checkpoints(MemoryStore()).ensure_environment_id() != identity
 
 
 def test_forgetting_a_directory_leaves_the_others() -> None:
@@ -183,7 +183,7 @@ def test_forgetting_a_directory_leaves_the_others() -> None:
     for key in (KEY, other):
         checkpoints.note_high_watermark(key, 7)
         checkpoints.note_snapshot(key, 3, b"x")
-        checkpoints.note_log(key, LogCheckpoint(1, 1, 0, ()))
+        checkpoints.set_log_checkpoint(key, LogCheckpoint(1, 1, 0, ()))
     checkpoints.commit()
     checkpoints.forget_directory(KEY.directory_id)
     assert checkpoints.high_watermark(KEY) is None

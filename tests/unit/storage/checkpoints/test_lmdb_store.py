@@ -75,7 +75,7 @@ def test_an_environment_that_does_not_open_is_moved_aside(tmp_path: Path) -> Non
         store.close()
         aside = [found.name for found in tmp_path.glob("c.damaged*")]
         assert len(aside) == number + 1
-        assert not any(map(names.parse_folder, aside))  # else it would be taken for a log
+        assert not any(map(names.parse_log_folder_name, aside))  # else it would be taken for a log
 
 
 def test_a_newer_format_is_refused_in_one_sentence(tmp_path: Path) -> None:

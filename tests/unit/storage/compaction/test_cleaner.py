@@ -11,7 +11,7 @@ from storage.compaction import chunks, key_scan
 from storage.compaction.cleaner import clean
 from storage.compaction.job import CleanedSegment, Damaged, Finished
 from storage.config import NEVER
-from storage.manifest.deletions import KEEP_ALL, NO_REPLICA_LIMITS
+from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, NO_REPLICA_LIMITS
 from storage.segments import checksums as block_checksums
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import keyed
@@ -59,7 +59,7 @@ def test_passes_over_a_random_log_write_the_same_bytes_as_the_plain_way(seed, mo
             segment_bytes=rng.choice((1, 5_000, 1 << 20)),
             keys_max=keys_max,
             sort_bytes_max=sort_bytes_max,
-            limits=rng.choice((NO_REPLICA_LIMITS, NO_REPLICA_LIMITS, KEEP_ALL)),
+            limits=rng.choice((NO_REPLICA_LIMITS, NO_REPLICA_LIMITS, KEEP_ALL_TOMBSTONES)),
             end_offset=rng.choice((NEVER, rng.randint(dirty_offset, end_offset))),
             epochs=tuple(log.epochs),
         )

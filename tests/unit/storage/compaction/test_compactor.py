@@ -22,7 +22,7 @@ from storage.compaction.job import CompactionJob, Outcome, SourceSegment
 from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.compaction.worker_process import WorkerProcess
 from storage.log.log import Log
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.manager.manager import LogManager
 from storage.repair.ranges import repair
 from storage.vfs import OpenMode, OsVfs
@@ -99,11 +99,11 @@ def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes
     disk = Disk(COMPACTED)
     log = filled(disk, keys=20)
     expected = last_of_each(records_of(log))
-    log.flush_sealed()
+    log.flush_sealed_segments()
     log.directory.free_space.free = log.directory.free_space.reserve + free_bytes
     one = compactor(disk, dedupe_buffer_bytes=16 * MEMORY_BYTES_PER_KEY)
     passes = 0
-    while asyncio.run(one.compact_one()):
+    while asyncio.run(one.compact_most_urgent_log()):
         passes += 1
         assert last_of_each(records_of(log)) == expected
         assert passes < 20
@@ -114,12 +114,12 @@ def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes
 def test_a_batch_that_does_not_fit_the_memory_is_said(caplog: pytest.LogCaptureFixture) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     log.directory.free_space.free = 0
     one = compactor(disk, dedupe_buffer_bytes=1)
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert "log.cleaner.dedupe.buffer.size" in caplog.text
-    assert not asyncio.run(one.compact_one())  # it is paused
+    assert not asyncio.run(one.compact_most_urgent_log())  # it is paused
 
 
 def test_transactions_aborted_records_go_committed_ones_stay() -> None:
@@ -191,7 +191,7 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
         for moment in count():
             disk = Disk(COMPACTED, seed=moment)
             log = filled(disk, 40)
-            log.flush_sealed()
+            log.flush_sealed_segments()
             disk.commit(log)
             before = records_of(log)
             end = log.recovery_point
@@ -222,26 +222,26 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
 def test_a_full_disk_leaves_the_log_as_it_was_and_no_strays() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     before = records_of(log)
     disk.vfs.capacity = disk.vfs.used_bytes() + 300
     one = compactor(disk)
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert last_of_each(records_of(log)) == last_of_each(before)
     assert log.rewrites.clean_offset == 0
     assert log.health.usable
     assert not [n for n in disk.files() if n.endswith(".cleaned")]
     disk.vfs.capacity = None
-    assert not asyncio.run(one.compact_one())  # it is paused
+    assert not asyncio.run(one.compact_most_urgent_log())  # it is paused
     disk.clock.advance(61_000)
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert len(records_of(log)) < len(before)
 
 
 def test_a_pass_that_dies_is_repeated_after_a_second_and_then_twice_as_late_each_time() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     deaths = 3
 
     async def dies(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
@@ -256,9 +256,9 @@ def test_a_pass_that_dies_is_repeated_after_a_second_and_then_twice_as_late_each
     usual_ms = one.idle_ms()
     pauses = []
     while log.rewrites.clean_offset == 0:
-        assert asyncio.run(one.compact_one())
+        assert asyncio.run(one.compact_most_urgent_log())
         pauses.append(one.idle_ms())
-        assert not asyncio.run(one.compact_one()), "it is paused, or done"
+        assert not asyncio.run(one.compact_most_urgent_log()), "it is paused, or done"
         disk.clock.advance(one.idle_ms())
     assert pauses == [1_000, 2_000, 4_000, usual_ms]
 
@@ -270,18 +270,18 @@ def test_damage_is_reported_and_compaction_continues_after_the_repair(
 ) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     before = records_of(log)
     found = log.read(offset, 1, end_offset=120)
     intact = found.read()
     file = disk.vfs.open(found.file.path, OpenMode.WRITE)
     file.pwrite(bytes([intact[byte] ^ 4]), found.position + byte)
     one = compactor(disk)
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert log.health.usable
     assert [(d.base_offset, d.end_offset) for d in log.damage.ranges] == [(offset, offset + 2)]
     disk.clock.advance(1_000)
-    assert not asyncio.run(one.compact_one())
+    assert not asyncio.run(one.compact_most_urgent_log())
     assert asyncio.run(repair(log, offset, offset + 2, intact))
     assert records_of(log) == before
     assert compact(disk, log)
@@ -298,7 +298,7 @@ def test_a_damaged_index_lets_no_aborted_record_replace_a_committed_one(byte: in
     append(log, marker(2, commit=False), internal=True)
     log.seal(log.active_segment)
     log.flush()
-    log.segments[0].drop_files()
+    log.segments[0].close_files_until_needed()
     file = disk.vfs.open(log.segments[0].file_path(".txnindex"), OpenMode.WRITE)
     file.pwrite(bytes([file.pread(1, byte)[0] ^ 2]), byte)
     assert compact(disk, log)
@@ -308,7 +308,7 @@ def test_a_damaged_index_lets_no_aborted_record_replace_a_committed_one(byte: in
 def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
 
     async def hangs(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
         if job.folder == log.folder:
@@ -337,7 +337,7 @@ def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
 def test_a_log_that_was_emptied_meanwhile_keeps_what_it_has_now() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed()
+    log.flush_sealed_segments()
 
     async def empties(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
         async for outcome in runs_here(disk.vfs)(job):
@@ -347,7 +347,7 @@ def test_a_log_that_was_emptied_meanwhile_keeps_what_it_has_now() -> None:
             yield outcome
 
     one = Compactor(CommittedLogs(disk), disk.vfs, disk.clock, run_job=empties)
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert {key for _, key, _ in records_of(log)} == {b"new", b"x"}
     assert {key for _, key, _ in records_of(disk.process_crash())} == {b"new", b"x"}
 
@@ -366,7 +366,7 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
     log = manager.open_log("t", 0, TOPIC_ID, COMPACTED)
     for number in range(60):
         append(log, keyed((b"k%d" % (number % 7), b"%d" % number)))
-    log.flush_sealed()
+    log.flush_sealed_segments()
     before = records_of(log)
 
     class Committed:
@@ -376,11 +376,11 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
         def high_watermark(self, log: Log) -> int:
             return log.log_end_offset
 
-        def hold(self, log: Log) -> ArchiveHold:
-            return NO_ARCHIVE_HOLD
+        def hold(self, log: Log) -> ArchiveRetentionConstraint:
+            return NO_ARCHIVE_CONSTRAINT
 
     one = Compactor(Committed(), vfs, SystemClock())
-    assert asyncio.run(one.compact_one())
+    assert asyncio.run(one.compact_most_urgent_log())
     assert last_of_each(records_of(log)) == last_of_each(before)
     assert len(records_of(log)) < len(before)
     manager.close()

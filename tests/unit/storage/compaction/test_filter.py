@@ -8,8 +8,12 @@ from ottla.record.batch import Record, crc_matches, iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Buffer, Compression
 from storage.compaction.filter import TransactionFilter, standard_marker_type
-from storage.compaction.job import LastBatch
-from storage.manifest.deletions import KEEP_ALL, NO_REPLICA_LIMITS, DeletionLimits
+from storage.compaction.job import ProducerLastBatch
+from storage.manifest.deletions import (
+    KEEP_ALL_TOMBSTONES,
+    NO_REPLICA_LIMITS,
+    TombstoneRemovalLimits,
+)
 from storage.producers.markers import read_marker
 from storage.segments.transaction_index import AbortedTransaction
 from tests.support.storage.compaction import keyed
@@ -28,9 +32,9 @@ def filter_of(
     *,
     keys_end: int = 1_000,
     aborted: tuple[AbortedTransaction, ...] = (),
-    producers: dict[int, LastBatch] | None = None,
+    producers: dict[int, ProducerLastBatch] | None = None,
     timestamp_ms: int = NOW,
-    limits: DeletionLimits = NO_REPLICA_LIMITS,
+    limits: TombstoneRemovalLimits = NO_REPLICA_LIMITS,
 ) -> FilterWithKeys:
     return FilterWithKeys(
         last_offsets,
@@ -107,11 +111,11 @@ def test_a_batch_that_lost_everything_goes_unless_it_must_stay() -> None:
 
 def test_the_last_batch_of_a_producer_keeps_its_header() -> None:
     batch = stored(keyed((b"a", b"1"), producer_id=7, sequence=5), 4)
-    kept = apply(filter_of({b"a": 9}, producers={7: LastBatch(4, 0)}), batch)
+    kept = apply(filter_of({b"a": 9}, producers={7: ProducerLastBatch(4, 0)}), batch)
     assert kept is not None
     header = read_header(kept)
     assert (header.producer_id, header.producer_epoch, header.last_sequence) == (7, 0, 5)
-    assert apply(filter_of({b"a": 9}, producers={7: LastBatch(8, 0)}), batch) is None
+    assert apply(filter_of({b"a": 9}, producers={7: ProducerLastBatch(8, 0)}), batch) is None
 
 
 def test_a_tombstone_gets_a_horizon_and_goes_after_it() -> None:
@@ -190,6 +194,9 @@ def test_a_batch_that_does_not_decompress_stays() -> None:
 
 def test_the_emptied_batch_of_an_expired_producer_waits_for_the_other_replicas() -> None:
     batch = stored(keyed((b"a", b"1"), producer_id=7, sequence=0))
-    emptied = bytes(apply(filter_of({b"a": 5}, producers={7: LastBatch(0, 0)}), batch))
-    assert apply(filter_of({}, limits=KEEP_ALL), emptied) is emptied
-    assert apply(filter_of({}, limits=DeletionLimits(removable_below_offset=1)), emptied) is None
+    emptied = bytes(apply(filter_of({b"a": 5}, producers={7: ProducerLastBatch(0, 0)}), batch))
+    assert apply(filter_of({}, limits=KEEP_ALL_TOMBSTONES), emptied) is emptied
+    assert (
+        apply(filter_of({}, limits=TombstoneRemovalLimits(removable_below_offset=1)), emptied)
+        is None
+    )

@@ -10,13 +10,13 @@ from storage.compaction.job import (
     CompactionJob,
     Damaged,
     Finished,
-    LastBatch,
     Outcome,
+    ProducerLastBatch,
     SourceSegment,
     decode_outcome,
     encode_outcome,
 )
-from storage.segments.entries import SegmentContent, TransactionIndexChecksum
+from storage.segments.entries import SegmentFingerprint, TransactionIndexChecksum
 from storage.segments.transaction_index import AbortedTransaction
 
 
@@ -25,7 +25,7 @@ def test_a_job_comes_out_as_it_went_in() -> None:
         "/data/t-0",
         (SourceSegment(0, 10, 100), SourceSegment(10, 20, 200)),
         5,
-        {7: LastBatch(3, 1), 8: LastBatch(None, 2)},
+        {7: ProducerLastBatch(3, 1), 8: ProducerLastBatch(None, 2)},
         (AbortedTransaction(7, 1, 2, 3),),
         1_000,
         2_000,
@@ -48,7 +48,7 @@ def test_what_is_no_job(text: str) -> None:
 @pytest.mark.parametrize(
     "outcome",
     [
-        CleanedSegment(0, 10, SegmentContent(99, 1, 2, 3, 4), TransactionIndexChecksum(34, 5)),
+        CleanedSegment(0, 10, SegmentFingerprint(99, 1, 2, 3, 4), TransactionIndexChecksum(34, 5)),
         Finished(1, 2, 3, 4, 5),
         Damaged("line\nbreak"),
     ],

@@ -8,13 +8,13 @@ from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.compaction.filter import TransactionFilter, control_type_of, read_record_spans
-from storage.compaction.key_scan import KeyScan
-from storage.compaction.latest_offsets import record_mark
+from storage.compaction.key_scan import KeyScanner
+from storage.compaction.latest_offsets import encode_offset_and_tombstone
 from storage.config import NEVER
 
 
 def new_scan():
-    return KeyScan(TransactionFilter((), 0), control_type_of, 0, NEVER)
+    return KeyScanner(TransactionFilter((), 0), control_type_of, 0, NEVER)
 
 
 @pytest.mark.parametrize(
@@ -37,13 +37,16 @@ def test_any_value_of_any_byte_gives_the_keys_of_the_spans(pairs):
             header = read_header(batch)
             _, spans = read_record_spans(batch, header)
             expected = [
-                (key, record_mark(10 + delta, is_tombstone=not has_value))
+                (key, encode_offset_and_tombstone(10 + delta, is_tombstone=not has_value))
                 for _, _, delta, _, key, has_value in spans
                 if key is not None
             ]
             scan = new_scan()
-            ((keys, marks),) = scan.keys_in(bytes(batch) + following)
-            assert list(zip(keys, marks, strict=True)) == [*expected, (b"next", record_mark(500))]
+            ((keys, marks),) = scan.iter_keys_and_offsets(bytes(batch) + following)
+            assert list(zip(keys, marks, strict=True)) == [
+                *expected,
+                (b"next", encode_offset_and_tombstone(500)),
+            ]
             assert bool(scan.unreadable) == bool(header.record_count and not spans)
 
 
@@ -55,7 +58,7 @@ def test_the_keys_of_well_compressed_batches_are_not_all_in_memory_at_once():
     )
     tracemalloc.start()
     try:
-        assert sum(len(keys) for keys, _ in new_scan().keys_in(chunk)) == 100
+        assert sum(len(keys) for keys, _ in new_scan().iter_keys_and_offsets(chunk)) == 100
         assert tracemalloc.get_traced_memory()[1] < 3_000_000
     finally:
         tracemalloc.stop()
@@ -64,8 +67,15 @@ def test_the_keys_of_well_compressed_batches_are_not_all_in_memory_at_once():
 def test_a_scan_may_begin_within_a_batch_and_ends_with_a_whole_one():
     records = [(b"a", b"v", (), 5), (b"b", b"v", (), 5)]
     chunk = b"".join(build_batch(records, base_offset=offset) for offset in (0, 2, 4, 6))
-    scan = KeyScan(TransactionFilter((), 0), control_type_of, 3, 5)
-    assert list(scan.keys_in(chunk)) == [
-        ([b"b", b"a", b"b"], [record_mark(3), record_mark(4), record_mark(5)])
+    scan = KeyScanner(TransactionFilter((), 0), control_type_of, 3, 5)
+    assert list(scan.iter_keys_and_offsets(chunk)) == [
+        (
+            [b"b", b"a", b"b"],
+            [
+                encode_offset_and_tombstone(3),
+                encode_offset_and_tombstone(4),
+                encode_offset_and_tombstone(5),
+            ],
+        )
     ]
     assert scan.next_offset == 6

@@ -3,7 +3,7 @@
 import pytest
 
 from storage.log.expiry import delete_old_segments
-from storage.manifest.deletions import PendingDeletions
+from storage.manifest.deletions import PendingTombstones
 from tests.support.storage.disk import Disk, fill
 
 pytestmark = pytest.mark.usefixtures("both_levels")
@@ -14,7 +14,7 @@ def test_retention_continues_after_a_removal_without_a_free_byte():
     log = disk.open()
     fill(log, 20)
     log.flush()
-    log.deletions.note_pending(PendingDeletions(3))
+    log.deletions.note_pending(PendingTombstones(3))
     disk.vfs.capacity = disk.vfs.used_bytes()
     log.deletions.note_removal(3)
     log.advance_log_start(15)

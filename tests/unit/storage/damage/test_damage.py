@@ -16,8 +16,8 @@ from storage.manifest.trust import LogTrust
 from storage.repair.ranges import repair
 from storage.segments import segment
 from storage.segments.checked_batches import BatchWalker
-from storage.segments.cut_files import CUT_EVENTS_KEPT
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.cut_files import SAVED_TAIL_SETS_KEPT
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from storage.vfs import OpenMode, read_file
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import COMPACTED, keyed
@@ -66,7 +66,7 @@ def test_only_what_this_process_has_just_appended_is_fresh():
     disk, log = filled(1)
     first = log.read(0, 1000, end_offset=1)
     assert first.is_fresh
-    disk.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+    disk.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
     fill(log, 1)
     assert not first.is_fresh
     assert [log.read(at, 1000, end_offset=2).is_fresh for at in (0, 1)] == [False, True]
@@ -225,15 +225,15 @@ def test_a_search_by_time_passes_over_lasting_damage():
 
 def test_a_start_keeps_the_newest_tails_that_it_cuts_off():
     disk, log = filled(1)
-    for _ in range(CUT_EVENTS_KEPT + 2):
+    for _ in range(SAVED_TAIL_SETS_KEPT + 2):
         fill(log, 1)
         log.active_segment.file.write(
             torn := bytes(replicated(batch(), base_offset=log.log_end_offset)[:99])
         )
         log = disk.process_crash()
-    assert [one.is_torn for one in log.cut_files] == [True] * CUT_EVENTS_KEPT
+    assert [one.is_torn for one in log.cut_files] == [True] * SAVED_TAIL_SETS_KEPT
     assert read_file(disk.vfs, log.cut_files[-1].path) == torn
-    assert sum(name.endswith(".torn") for name in disk.files()) == CUT_EVENTS_KEPT
+    assert sum(name.endswith(".torn") for name in disk.files()) == SAVED_TAIL_SETS_KEPT
 
 
 def test_an_end_without_offsets_is_cut_off_only_if_there_is_room_for_it():

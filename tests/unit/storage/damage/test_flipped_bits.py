@@ -193,6 +193,6 @@ def test_last_batches_with_impossible_epochs_are_repaired(
     for number, mask in enumerate(masks, first):
         flip(disk, disk.path(0), number * SIZE + EPOCH, mask)
     log = disk.process_crash()
-    log.reject_epochs_above(3)
+    log.mark_higher_epochs_damaged(3)
     assert (log.epochs.entries, ranges(log)) == (entries, [(first, end)])
     assert asyncio.run(repair(log, first, end, intact))

@@ -66,13 +66,13 @@ def make_usable(path: Path) -> None:
 
 def test_the_checkpoints_go_to_the_first_directory_that_can_be_used(paths: list[Path]) -> None:
     close(take(paths))
-    assert (paths[0] / names.CHECKPOINTS).is_dir()
+    assert (paths[0] / names.CHECKPOINTS_FOLDER).is_dir()
     make_unusable(paths[0])
     directories = take(paths)
     assert [directory.offline for directory in directories.all] == [True, False]
     directories.mark_running(1)
     close(directories)
-    assert (paths[1] / names.CHECKPOINTS).is_dir()
+    assert (paths[1] / names.CHECKPOINTS_FOLDER).is_dir()
 
 
 def test_an_environment_from_before_is_not_believed(paths: list[Path]) -> None:
@@ -80,7 +80,7 @@ def test_an_environment_from_before_is_not_believed(paths: list[Path]) -> None:
     directories = take(paths)
     directories.mark_running(1)
     for directory in directories.all:
-        directories.checkpoints.note_log(key(directory), CHECKPOINT)
+        directories.checkpoints.set_log_checkpoint(key(directory), CHECKPOINT)
     directories.checkpoints.commit()
     close(directories)
 
@@ -88,7 +88,7 @@ def test_an_environment_from_before_is_not_believed(paths: list[Path]) -> None:
     directories = take(paths)
     assert directories.checkpoints.log(key(directories.all[1])) is None
     directories.mark_running(2)
-    directories.checkpoints.note_log(key(directories.all[1]), LogCheckpoint(3, 3, 0, ()))
+    directories.checkpoints.set_log_checkpoint(key(directories.all[1]), LogCheckpoint(3, 3, 0, ()))
     directories.checkpoints.commit()
     close(directories)
 
@@ -107,7 +107,7 @@ def test_an_environment_from_before_is_not_believed(paths: list[Path]) -> None:
 def test_a_mark_without_an_environment_is_of_the_one_that_is_there(paths: list[Path]) -> None:
     directories = take(paths)
     directories.mark_running(1)
-    directories.checkpoints.note_log(key(directories.all[0]), CHECKPOINT)
+    directories.checkpoints.set_log_checkpoint(key(directories.all[0]), CHECKPOINT)
     directories.checkpoints.commit()
     close(directories)
     mark = paths[0] / names.STOP_MARK_FILE
@@ -160,7 +160,7 @@ def test_an_environment_that_fails_by_itself_takes_no_directory_along(paths: lis
     directories = take(paths)
     directories.mark_running(1)
     checkpoints = directories.checkpoints
-    checkpoints.note_log(key(directories.all[1]), CHECKPOINT)
+    checkpoints.set_log_checkpoint(key(directories.all[1]), CHECKPOINT)
 
     def fail(changes: object) -> None:
         raise OSError(errno.EIO, "broken")
@@ -178,13 +178,13 @@ def test_an_environment_that_fails_by_itself_takes_no_directory_along(paths: lis
 def test_a_full_disk_keeps_the_environment(paths: list[Path]) -> None:
     directories = take(paths)
     directories.mark_running(1)
-    identity = directories.checkpoints.ensure_identity()
+    identity = directories.checkpoints.ensure_environment_id()
 
     def fail(changes: object) -> None:
         raise OSError(errno.ENOSPC, "full")
 
     directories.checkpoints._store.write = fail  # type: ignore[method-assign]
-    directories.checkpoints.note_log(key(directories.all[1]), CHECKPOINT)
+    directories.checkpoints.set_log_checkpoint(key(directories.all[1]), CHECKPOINT)
     with pytest.raises(OSError, match="full"):
         directories.checkpoints.commit()
     assert marks.read_checkpoints_id(OsVfs(), str(paths[1])) == identity

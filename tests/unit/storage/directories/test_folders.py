@@ -4,7 +4,7 @@ import pytest
 
 from storage import names
 from storage.directories.directory import LogDirectory, StopState
-from storage.directories.folders import Folders
+from storage.directories.folders import PartitionFolders
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -27,7 +27,7 @@ A, B = directory("/a"), directory("/b")
 
 
 def test_finding_what_was_made(vfs: MemoryVfs) -> None:
-    folders = Folders(vfs)
+    folders = PartitionFolders(vfs)
     assert folders.find([A, B], "t", 0, ID) is None
     folders.create(B, "t", 0, ID)
     assert folders.find([A, B], "t", 0, ID) is B
@@ -37,11 +37,11 @@ def test_finding_what_was_made(vfs: MemoryVfs) -> None:
 
 
 def test_only_logs_are_listed(vfs: MemoryVfs) -> None:
-    folders = Folders(vfs)
+    folders = PartitionFolders(vfs)
     folders.create(A, "t", 0, ID)
     folders.create(A, "t-1", 2, ID)
     folders.create(A, "gone", 0, ID)
-    retired = folders.rename_with_ending(A, "gone", 0, names.DELETE_FOLDER_SUFFIX)
+    retired = folders.rename_with_suffix(A, "gone", 0, names.DELETE_FOLDER_SUFFIX)
     vfs.mkdirs("/a/checkpoints.lmdb")
     vfs.open("/a/meta.properties", OpenMode.CREATE)
     assert folders.list_partitions(A) == [("t", 0), ("t-1", 2)]
@@ -49,7 +49,7 @@ def test_only_logs_are_listed(vfs: MemoryVfs) -> None:
 
 
 def test_what_is_not_this_topics_goes_out_of_the_way(vfs: MemoryVfs) -> None:
-    folders = Folders(vfs)
+    folders = PartitionFolders(vfs)
     folders.create(A, "t", 0, OTHER)
     assert folders.find([A], "t", 0, ID) is None
     (stray,) = vfs.listdir("/a")
@@ -61,7 +61,7 @@ def test_what_is_not_this_topics_goes_out_of_the_way(vfs: MemoryVfs) -> None:
 def test_a_folder_without_identity_is_kept_if_it_holds_records(
     vfs: MemoryVfs, records: bool
 ) -> None:
-    folders = Folders(vfs)
+    folders = PartitionFolders(vfs)
     vfs.mkdirs("/a/t-0")
     vfs.open("/a/t-0/00000000000000000000.log", OpenMode.CREATE).write(b"x" * records)
     assert folders.find([A], "t", 0, ID) is None
@@ -69,7 +69,7 @@ def test_a_folder_without_identity_is_kept_if_it_holds_records(
 
 
 def test_writing_the_identity_again(vfs: MemoryVfs) -> None:
-    folders = Folders(vfs)
+    folders = PartitionFolders(vfs)
     folders.create(A, "t", 0, ID)
     before = read_file(vfs, "/a/t-0/partition.metadata")
     folders.rewrite_partition_metadata(A, "t", 0, ID)

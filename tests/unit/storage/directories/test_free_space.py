@@ -6,7 +6,7 @@ import pytest
 
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
-from storage.directories.free_space import REFUSAL_BACKOFF_MS, RESUME_BYTES_MIN, FreeSpace
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS, RESUME_BYTES_MIN, FreeSpace
 from storage.errors import DiskFull
 
 MB = 1 << 20
@@ -72,7 +72,7 @@ def test_a_refused_write_counts_for_a_while_whatever_is_measured() -> None:
     disk.keep_house()
     assert "1,048,576,000 bytes free" in str(disk.free_space.refused())
     assert disk.keep_house()
-    disk.clock.advance(REFUSAL_BACKOFF_MS - 1)
+    disk.clock.advance(FAILED_WRITE_BACKOFF_MS - 1)
     assert disk.keep_house()
     disk.clock.advance(1)
     assert not disk.keep_house()
@@ -85,7 +85,7 @@ def test_without_a_floor_only_the_disk_says_no() -> None:
     disk.append(10 * MB)
     disk.free = RESUME_BYTES_MIN - 1
     disk.free_space.refused()
-    disk.clock.advance(REFUSAL_BACKOFF_MS)
+    disk.clock.advance(FAILED_WRITE_BACKOFF_MS)
     assert disk.keep_house()
     disk.free += 1
     assert not disk.keep_house()

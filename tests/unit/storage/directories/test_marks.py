@@ -29,10 +29,10 @@ def write(vfs: MemoryVfs, path: str, text: str) -> None:
 
 def test_identity_survives_a_power_cut() -> None:
     vfs = disk()
-    assert marks.read_meta(vfs, "/d") is None
-    marks.write_meta(vfs, "/d", META)
+    assert marks.read_meta_properties(vfs, "/d") is None
+    marks.write_meta_properties(vfs, "/d", META)
     vfs.power_cut()
-    assert marks.read_meta(vfs, "/d") == META
+    assert marks.read_meta_properties(vfs, "/d") == META
     lines = read_file(vfs, "/d/meta.properties").decode().splitlines()
     directory_id = uuid_text(META.directory_id)
     assert lines == [
@@ -49,7 +49,7 @@ def test_a_newer_format_is_refused() -> None:
     with pytest.raises(
         ConfigError, match="format version 2, but this release of Ottla reads only up to 1"
     ):
-        marks.read_meta(vfs, "/d")
+        marks.read_meta_properties(vfs, "/d")
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_a_damaged_identity_is_refused(text: str) -> None:
     vfs = disk()
     write(vfs, "/d/meta.properties", text)
     with pytest.raises(ConfigError, match="damaged"):
-        marks.read_meta(vfs, "/d")
+        marks.read_meta_properties(vfs, "/d")
 
 
 def test_how_it_stopped() -> None:

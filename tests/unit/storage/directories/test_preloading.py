@@ -13,9 +13,9 @@ from ottla.core.clock import ManualClock
 from storage import names
 from storage.directories import preloading
 from storage.directories.preloading import (
-    LOGS_PER_SAMPLE,
+    LOGS_PER_PAGE_CACHE_PROBE,
     PRELOAD_BYTES_PER_FILE_END,
-    SEGMENT_FILES_MAX,
+    PRELOADED_FILES_PER_LOG_MAX,
 )
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
@@ -51,10 +51,10 @@ def start(directory: Path, *, is_cached: bool) -> None:
 
 def test_the_ends_of_the_newest_files_are_requested(tmp_path: Path, advice: Advice) -> None:
     folder, size = tmp_path / "t-0", 5 * PRELOAD_BYTES_PER_FILE_END
-    small = [write(folder, name) for name in (names.PARTITION_METADATA, names.MANIFEST)]
+    small = [write(folder, name) for name in (names.PARTITION_METADATA, names.MANIFEST_FILE)]
     segments = [
         write(folder, names.segment_name(offset) + names.LOG_SUFFIX, size)
-        for offset in range(SEGMENT_FILES_MAX + 2)
+        for offset in range(PRELOADED_FILES_PER_LOG_MAX + 2)
     ]
     write(folder, names.segment_name(9) + names.TORN_SUFFIX)
     start(tmp_path, is_cached=False)
@@ -75,7 +75,7 @@ def test_nothing_is_requested_for_cached_logs(tmp_path: Path, advice: Advice) ->
 def test_logs_that_lack_files_do_not_stop_the_requests(tmp_path: Path, advice: Advice) -> None:
     inodes = [
         write(tmp_path / f"t-{index}", names.PARTITION_METADATA)
-        for index in range(2 * LOGS_PER_SAMPLE)
+        for index in range(2 * LOGS_PER_PAGE_CACHE_PROBE)
     ]
     (tmp_path / "t-0-0").write_text("a file with the name of a log")
     start(tmp_path, is_cached=False)

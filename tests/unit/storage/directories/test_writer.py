@@ -259,7 +259,7 @@ def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tm
 def test_each_job_of_a_thread_is_reported_once_whether_it_is_quick_or_waits() -> None:
     async def story() -> None:
         worker, done, release = (
-            writer.WorkerThread(writer.SMALL_WRITES_THREAD),
+            writer.WorkerThread(writer.SMALL_WRITES_THREAD_NAME),
             [],
             threading.Event(),
         )
@@ -306,7 +306,7 @@ class Immediate:
     [
         ([2, 1, 1, 0, 1], 0, [4, 1]),
         ([2] * 7, 0, [10, 4]),
-        ([2] * 4, writer.GATHER_MS, [4, 4]),
+        ([2] * 4, writer.APPEND_LINGER_MS_MAX, [4, 4]),
         ([1] * 3, 0, [1, 1, 1]),
     ],
     ids=["until a turn adds nothing", "for few turns", "for a short time", "not if alone"],
@@ -314,8 +314,8 @@ class Immediate:
 def test_a_round_gathers_the_appends_of_later_turns(appends, turn_ms, sizes) -> None:
     async def story() -> None:
         clock, crashed, done = ManualClock(), asyncio.get_running_loop().create_future(), []
-        rounds = writer._RoundRunner(
-            Immediate(), clock, len, done.append, crashed, writer.GATHER_LOOP_TURNS
+        rounds = writer._ThreadedBatchRunner(
+            Immediate(), clock, len, done.append, crashed, writer.APPEND_LINGER_LOOP_TURNS
         )
         for count in [*appends, 0]:
             for _ in range(count):
@@ -330,7 +330,7 @@ def test_a_round_gathers_the_appends_of_later_turns(appends, turn_ms, sizes) -> 
 def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_together() -> None:
     async def story() -> None:
         worker, crashed = Immediate(), asyncio.get_running_loop().create_future()
-        rounds = writer._RoundRunner(worker, SystemClock(), len, len, crashed)
+        rounds = writer._ThreadedBatchRunner(worker, SystemClock(), len, len, crashed)
         jobs = []
         for appends in (1, 50, 50, 1, 1, 1, 1, 1):
             for item in range(appends):

@@ -8,8 +8,8 @@ from ottla.record.build import BatchBuilder
 from storage.checkpoints.cache import Checkpoints
 from storage.inspection.check_inputs import CheckOptions
 from storage.inspection.compare import (
-    Comparison,
     GroupKeyFunction,
+    ReplicaComparison,
     compare_replicas,
     group_by_name,
     group_by_topic_id,
@@ -59,7 +59,7 @@ class Replicas:
         manager.note_high_watermark(topic_id, 0, high_watermark)
         manager.close()
 
-    def compare(self, group_of: GroupKeyFunction = group_by_topic_id) -> list[Comparison]:
+    def compare(self, group_of: GroupKeyFunction = group_by_topic_id) -> list[ReplicaComparison]:
         vfs = ReadOnlyVfs(self.disk.vfs)
         selections = select_logs(vfs, list(self.stores))
         reports = check_directories(vfs, selections, CheckOptions(), open_store=self.stores.get)

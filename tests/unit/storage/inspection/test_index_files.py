@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from storage.inspection.index_files import OFFSET_ENTRY, read_entries, size_without_trailing_zeros
+from storage.inspection.index_files import (
+    OFFSET_ENTRY_STRUCT,
+    read_entries,
+    size_without_trailing_zeros,
+)
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 
@@ -36,17 +40,22 @@ def written(data: bytes) -> MemoryVfs:
 def test_entries_end_where_only_zeros_follow(zeros: int) -> None:
     # The last entry ends in a byte that is zero.
     entries = [(5, 300), (9, 0x600)]
-    vfs = written(b"".join(OFFSET_ENTRY.pack(*entry) for entry in entries) + bytes(zeros))
-    assert [fields for _, fields in read_entries(vfs, PATH, OFFSET_ENTRY)] == entries
+    vfs = written(b"".join(OFFSET_ENTRY_STRUCT.pack(*entry) for entry in entries) + bytes(zeros))
+    assert [fields for _, fields in read_entries(vfs, PATH, OFFSET_ENTRY_STRUCT)] == entries
 
 
 def test_an_index_without_entries_is_empty() -> None:
-    assert not list(read_entries(written(bytes(1 << 20)), PATH, OFFSET_ENTRY))
-    assert not list(read_entries(written(b""), PATH, OFFSET_ENTRY))
+    assert not list(read_entries(written(bytes(1 << 20)), PATH, OFFSET_ENTRY_STRUCT))
+    assert not list(read_entries(written(b""), PATH, OFFSET_ENTRY_STRUCT))
 
 
 def test_each_byte_is_read_once_at_most() -> None:
-    data = OFFSET_ENTRY.pack(1, 1) * 10 + bytes(1 << 20) + OFFSET_ENTRY.pack(2, 2) + bytes(1 << 20)
+    data = (
+        OFFSET_ENTRY_STRUCT.pack(1, 1) * 10
+        + bytes(1 << 20)
+        + OFFSET_ENTRY_STRUCT.pack(2, 2)
+        + bytes(1 << 20)
+    )
     file = CountedFile(written(data).open(PATH, OpenMode.READ))
-    assert size_without_trailing_zeros(file, OFFSET_ENTRY) == len(data) - (1 << 20)
+    assert size_without_trailing_zeros(file, OFFSET_ENTRY_STRUCT) == len(data) - (1 << 20)
     assert file.read <= len(data)

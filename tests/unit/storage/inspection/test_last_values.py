@@ -8,7 +8,7 @@ import pytest
 
 from ottla.record.batch import iter_headers
 from storage.inspection.batches import StoredBatch
-from storage.inspection.last_values import BatchSource, first_disagreement
+from storage.inspection.last_values import BatchSource, first_last_value_mismatch
 from tests.support.storage.disk import batch, marker, replicated
 
 Record = tuple[int, bytes, bytes | None]
@@ -46,15 +46,15 @@ def test_where_they_disagree(
     other: list[Record], end_offset: int, offset: int | None, keys_max: int
 ) -> None:
     for one, two in ((ALL, other), (other, ALL)):
-        found = first_disagreement(replica(one), replica(two), end_offset, keys_max)
+        found = first_last_value_mismatch(replica(one), replica(two), end_offset, keys_max)
         assert (None if found is None else found[0]) == offset
 
 
 def test_a_tombstone_may_be_gone() -> None:
     deleted = [*ALL, (4, b"b", None)]
     without = [ALL[2], ALL[3]]
-    assert first_disagreement(replica(deleted), replica(without), 5) is None
-    assert first_disagreement(replica(deleted), replica(ALL), 5) == (
+    assert first_last_value_mismatch(replica(deleted), replica(without), 5) is None
+    assert first_last_value_mismatch(replica(deleted), replica(ALL), 5) == (
         1,
         "the last record of its key is at offset 4 in the other",
     )
@@ -62,7 +62,7 @@ def test_a_tombstone_may_be_gone() -> None:
 
 def test_a_record_beyond_the_end_excuses_the_one_below_it() -> None:
     later = [*ALL[:3], (9, b"c", b"9")]
-    assert first_disagreement(replica(later), replica(ALL), 4) is None
+    assert first_last_value_mismatch(replica(later), replica(ALL), 4) is None
 
 
 @pytest.mark.parametrize("commit", [True, False])
@@ -78,5 +78,7 @@ def test_records_of_aborted_transactions_do_not_count(commit: bool) -> None:
         return batches
 
     data = batch(1, producer_id=7, sequence=0, transactional=True)
-    found = first_disagreement(log(batch(1), data, marker(7, commit=commit)), log(batch(1)), 3)
+    found = first_last_value_mismatch(
+        log(batch(1), data, marker(7, commit=commit)), log(batch(1)), 3
+    )
     assert (found is not None) == commit

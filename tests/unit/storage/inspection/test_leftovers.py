@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from storage.inspection.leftovers import leftovers_of_directory, leftovers_of_log
+from storage.inspection.leftovers import leftover_files_of_directory, leftover_files_of_log
 
 N = "00000000000000000005"
 NORMAL = ["partition.metadata", f"{N}.log", f"{N}.index", f"{N}.timeindex", f"{N}.txnindex"]
 
 
 def test_the_files_of_a_log_are_nothing_to_mention() -> None:
-    assert not list(leftovers_of_log(NORMAL, [5]))
+    assert not list(leftover_files_of_log(NORMAL, [5]))
     assert not list(
-        leftovers_of_directory(
+        leftover_files_of_directory(
             ["meta.properties", "stop.mark", ".lock", "checkpoints.lmdb", "orders-0"]
         )
     )
@@ -36,7 +36,7 @@ def test_the_files_of_a_log_are_nothing_to_mention() -> None:
     ],
 )
 def test_in_a_log(name: str, severity: str, fate: str) -> None:
-    ((found, named, message),) = leftovers_of_log([*NORMAL, name], [5])
+    ((found, named, message),) = leftover_files_of_log([*NORMAL, name], [5])
     assert (found.value, named) == (severity, name)
     assert fate in message
 
@@ -53,13 +53,13 @@ def test_in_a_log(name: str, severity: str, fate: str) -> None:
     ],
 )
 def test_in_a_directory(name: str, fate: str) -> None:
-    ((_, named, message),) = leftovers_of_directory([name])
+    ((_, named, message),) = leftover_files_of_directory([name])
     assert named == name
     assert fate in message
 
 
 def test_many_of_a_kind_are_one_line() -> None:
     found = [f"0000000000000000000{number}.log.deleted" for number in range(5)]
-    assert [line[1:] for line in leftovers_of_log([*NORMAL, *found], [5])] == [
+    assert [line[1:] for line in leftover_files_of_log([*NORMAL, *found], [5])] == [
         ("*.deleted", "5 times: deleted; removed at the next start at the latest")
     ]

@@ -71,7 +71,7 @@ def test_a_log_that_went_on_after_a_clean_stop_is_sound(more: int) -> None:
     log = disk.open()
     fill(log, more)
     assert not check(disk).findings.kept
-    log.flush_sealed()
+    log.flush_sealed_segments()
     disk.commit(log)
     assert not check(disk).findings.kept
     disk.vfs.process_crash()
@@ -335,7 +335,7 @@ def remembered(disk: Disk, **changes: object) -> None:
         "epochs": known.epochs,
         **changes,
     }
-    checkpoints.note_log(key, LogCheckpoint(**fields))  # type: ignore[arg-type]
+    checkpoints.set_log_checkpoint(key, LogCheckpoint(**fields))  # type: ignore[arg-type]
     checkpoints.commit()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ottla.core.errors import ConfigError
-from storage.inspection.selection import LogFolder, Selection, select_logs
+from storage.inspection.selection import LogFolder, LogSelection, select_logs
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -36,20 +36,20 @@ def vfs() -> MemoryVfs:
 
 def test_a_log_directory_and_its_logs(vfs: MemoryVfs) -> None:
     logs = (LogFolder("/d/t-0", "t", 0), LogFolder("/d/t-1", "t", 1))
-    assert select_logs(vfs, ["/d/"]) == [Selection("/d", True, logs)]
-    assert select_logs(vfs, ["/d", "/d/t-0"]) == [Selection("/d", True, logs)]
-    assert select_logs(vfs, ["/d/t-0", "/d/t-0", "/d/t-1"]) == [Selection("/d", False, logs)]
-    assert select_logs(vfs, ["/d/t-0", "/d"]) == [Selection("/d", True, logs)]
+    assert select_logs(vfs, ["/d/"]) == [LogSelection("/d", True, logs)]
+    assert select_logs(vfs, ["/d", "/d/t-0"]) == [LogSelection("/d", True, logs)]
+    assert select_logs(vfs, ["/d/t-0", "/d/t-0", "/d/t-1"]) == [LogSelection("/d", False, logs)]
+    assert select_logs(vfs, ["/d/t-0", "/d"]) == [LogSelection("/d", True, logs)]
 
 
 def test_a_log_whose_folder_has_another_name(vfs: MemoryVfs) -> None:
-    assert select_logs(vfs, ["/copy"]) == [Selection("/", False, (LogFolder("/copy", "", 0),))]
+    assert select_logs(vfs, ["/copy"]) == [LogSelection("/", False, (LogFolder("/copy", "", 0),))]
 
 
 def test_a_deleted_log_is_compared_only_with_its_own_partition(vfs: MemoryVfs) -> None:
     vfs.mkdirs(path := f"/d/t-7.{'a' * 32}-delete")
     vfs.open(f"{path}/{LOG}", OpenMode.CREATE)
-    assert select_logs(vfs, [path]) == [Selection("/d", False, (LogFolder(path, "", 7),))]
+    assert select_logs(vfs, [path]) == [LogSelection("/d", False, (LogFolder(path, "", 7),))]
 
 
 @pytest.mark.parametrize("path", ["/other", "/gone", "/d/meta.properties"])

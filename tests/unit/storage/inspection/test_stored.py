@@ -20,7 +20,7 @@ KEY = LogKey(bytes(16), bytes(range(16)), 3)
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
     checkpoints = Checkpoints(LmdbStore(str(tmp_path / "checkpoints.lmdb")))
-    checkpoints.note_log(KEY, LogCheckpoint(5, 4, 1, ((0, 0),)))
+    checkpoints.set_log_checkpoint(KEY, LogCheckpoint(5, 4, 1, ((0, 0),)))
     checkpoints.note_high_watermark(KEY, 6)
     checkpoints.note_clean_offset(KEY, 3)
     checkpoints.note_snapshot(KEY, 2, ProducerState().encode())

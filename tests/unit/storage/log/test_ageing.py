@@ -6,8 +6,8 @@ import pytest
 
 from storage.config import LogConfig
 from storage.log.replay_limit import (
-    LOGS_PER_ROUND_MAX,
     SNAPSHOT_DELAY_MS_MAX,
+    SNAPSHOTS_PER_ROUND_MAX,
     ReplayWork,
     choose_logs_to_snapshot,
 )
@@ -144,7 +144,7 @@ def test_the_largest_and_the_oldest_logs_are_due():
     assert choose_logs_to_snapshot(replays, 96, 1) == []
     assert choose_logs_to_snapshot(replays, 95, SNAPSHOT_DELAY_MS_MAX) == ["large", "old"]
     many = {number: ReplayWork(9, 0) for number in range(999)}
-    assert len(choose_logs_to_snapshot(many, 1, SNAPSHOT_DELAY_MS_MAX)) == LOGS_PER_ROUND_MAX
+    assert len(choose_logs_to_snapshot(many, 1, SNAPSHOT_DELAY_MS_MAX)) == SNAPSHOTS_PER_ROUND_MAX
 
 
 def test_a_snapshot_in_steps_has_the_changes_between_them(monkeypatch):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ottla.record.build import build_batch
-from storage.log.log import Append
+from storage.log.log import AppendResult
 from tests.support.storage.disk import Disk, append
 
 
@@ -17,4 +17,6 @@ def test_batches_of_one_transaction_are_no_retries_of_each_other() -> None:
             base_sequence=sequence,
             transactional=True,
         )
-        assert append(log, memoryview(batch), internal=True) == Append(offset, offset, -1, False)
+        assert append(log, memoryview(batch), internal=True) == AppendResult(
+            offset, offset, -1, False
+        )

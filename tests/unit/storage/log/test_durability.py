@@ -4,7 +4,7 @@ import threading
 from types import SimpleNamespace
 
 from storage.checkpoints.cache import LogKey
-from storage.log.durability import Durability
+from storage.log.durability import LogFlusher
 from storage.log.offsets import LogOffsets
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
@@ -48,7 +48,7 @@ class FakeLog(LogOffsets):
         pass
 
 
-def made() -> tuple[Durability, FakeLog, MemoryVfs]:
+def made() -> tuple[LogFlusher, FakeLog, MemoryVfs]:
     vfs = MemoryVfs()
     vfs.mkdirs("/d/t-0")
     vfs.open("/d/t-0/partition.metadata", OpenMode.CREATE)
@@ -62,7 +62,7 @@ def made() -> tuple[Durability, FakeLog, MemoryVfs]:
         may_import=lambda: True,
     )
     log = FakeLog(vfs, recorder)
-    return Durability(log, offsets=log, snapshots=None), log, vfs
+    return LogFlusher(log, offsets=log, snapshots=None), log, vfs
 
 
 def test_the_points_after_each_kind_of_flush() -> None:

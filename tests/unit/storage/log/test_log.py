@@ -14,9 +14,9 @@ from ottla.record.batch import crc_matches, iter_headers, iter_records, read_hea
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.checkpoints.cache import Checkpoints, MemoryStore
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.errors import DiskFull
-from storage.log.log import Append, Log, LogConfig, TimestampType
+from storage.log.log import AppendResult, Log, LogConfig, TimestampType
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
 from tests.support.storage.disk import (
@@ -42,7 +42,7 @@ def test_offsets_and_leader_epoch_are_patched_into_the_producers_bytes() -> None
     log = Disk().open()
     append(log, batch(3), 4)
     data = batch(2)
-    assert append(log, data, 5) == Append(3, 4, -1, False)
+    assert append(log, data, 5) == AppendResult(3, 4, -1, False)
     header = read_header(data)
     assert (header.base_offset, header.leader_epoch) == (3, 5)
     assert crc_matches(data, 0, header)
@@ -55,13 +55,13 @@ def test_offsets_and_leader_epoch_are_patched_into_the_producers_bytes() -> None
 def test_log_append_time_replaces_the_records_time() -> None:
     log = Disk(LogConfig(timestamp_type=TimestampType.LOG_APPEND_TIME)).open()
     data = batch(2, producer_id=1, sequence=0)
-    assert append(log, data) == Append(0, 1, 5_000, False)
+    assert append(log, data) == AppendResult(0, 1, 5_000, False)
     (header,) = read_all(log)
     piece = log.read(0, 1, end_offset=2)
     assert piece is not None
     assert header.log_append_time
     assert [record.timestamp for record in iter_records(piece.read(), 0, header)] == [5_000] * 2
-    assert append(log, batch(2, producer_id=1, sequence=0)) == Append(0, 1, 5_000, True)
+    assert append(log, batch(2, producer_id=1, sequence=0)) == AppendResult(0, 1, 5_000, True)
 
 
 def test_the_topics_compression_and_the_brokers_time_together() -> None:
@@ -69,7 +69,7 @@ def test_the_topics_compression_and_the_brokers_time_together() -> None:
     log = Disk(config).open()
     data = batch(3, producer_id=1, sequence=0)
     first = log.append_as_leader(data, leader_epoch=4, timestamp_ms=5_000)
-    assert first == Append(0, 2, 5_000, False)
+    assert first == AppendResult(0, 2, 5_000, False)
     piece = log.read(0, 1, end_offset=3)
     assert piece is not None
     assert piece.read() == first.batch
@@ -83,7 +83,7 @@ def test_the_topics_compression_and_the_brokers_time_together() -> None:
     again = log.append_as_leader(
         batch(3, producer_id=1, sequence=0), leader_epoch=4, timestamp_ms=9_000
     )
-    assert again == Append(0, 2, 5_000, True)
+    assert again == AppendResult(0, 2, 5_000, True)
 
 
 def test_what_coordinators_write_is_taken_as_it_is() -> None:
@@ -116,7 +116,7 @@ def test_a_duplicate_is_answered_and_not_appended_nor_patched() -> None:
     append(log, batch(2, producer_id=1, sequence=0))
     again = batch(2, producer_id=1, sequence=0)
     before = bytes(again)
-    assert append(log, again) == Append(3, 4, -1, True)
+    assert append(log, again) == AppendResult(3, 4, -1, True)
     assert bytes(again) == before
     assert log.log_end_offset == 5
 
@@ -137,7 +137,7 @@ def test_transactions_are_followed() -> None:
     fill(log, 1)
     append(log, batch(producer_id=1, sequence=0, transactional=True))
     assert log.producers.first_undecided_offset(0) == 1
-    assert append(log, marker(1), internal=True) == Append(2, 2, -1, False)
+    assert append(log, marker(1), internal=True) == AppendResult(2, 2, -1, False)
     assert log.producers.first_undecided_offset(2) == 1
     assert log.producers.first_undecided_offset(3) is None
 
@@ -174,7 +174,7 @@ def test_rolling_by_a_full_index() -> None:
     log = Disk(LogConfig(index_interval_bytes=0, segment_index_bytes=60)).open()
     fill(log, 12)
     assert len(log.segments) > 2
-    log.flush_sealed()
+    log.flush_sealed_segments()
     for segment in log.segments[:-1]:
         assert segment.indexes.offsets.count * 8 <= 60
         assert segment.indexes.times.count * 12 <= 60
@@ -224,8 +224,8 @@ def test_how_much_lies_behind_a_slice() -> None:
         found = log.read(offset, 1, end_offset=8)
         assert found is not None
         left = (8 - offset) * len(batch())
-        assert log.reader.has_more_bytes_than(found, left - 1)
-        assert not log.reader.has_more_bytes_than(found, left)
+        assert log.reader.bytes_to_log_end_exceed(found, left - 1)
+        assert not log.reader.bytes_to_log_end_exceed(found, left)
 
 
 def test_a_follower_takes_over_the_gaps_of_a_compacted_log() -> None:
@@ -260,7 +260,7 @@ def test_a_followers_own_epoch_without_records_does_not_count() -> None:
 
 def look_again(disk: Disk) -> None:
     """Time has passed, and the free space has been measured."""
-    disk.clock.advance(REFUSAL_BACKOFF_MS)
+    disk.clock.advance(FAILED_WRITE_BACKOFF_MS)
     room = disk.manager.directories[0].free_space
     room.note(room.measure())
 

@@ -29,7 +29,7 @@ def test_a_directory_is_unable_while_it_is_full_or_stuck() -> None:
 def test_the_checked_mode_finds_a_log_that_missed_the_failure_of_its_directory() -> None:
     log = Disk().open()
     fill(log, 2)
-    log.health.update_usable = lambda: None
+    log.health.recompute_is_usable = lambda: None
     log.directory.fail(OSError("broken"))
     with pytest.raises(InvariantError, match="stale state"):
         fill(log, 1)

@@ -19,10 +19,10 @@ def test_flushing_moves_the_recovery_point() -> None:
     log = Disk().open()
     fill(log, 7)
     assert log.recovery_point == 0
-    assert log.durability.needs_sealed_flush
-    log.flush_sealed()
+    assert log.durability.has_unsynced_sealed_segments
+    log.flush_sealed_segments()
     assert log.recovery_point == 5
-    assert not log.durability.needs_sealed_flush
+    assert not log.durability.has_unsynced_sealed_segments
     log.flush()
     assert log.recovery_point == 7
 
@@ -59,11 +59,11 @@ def test_no_room_for_an_index_is_no_failure_of_the_directory() -> None:
     fill(log, 7)
     disk.vfs.fail("write", errno.ENOSPC, path=".index")
     with pytest.raises(ProtocolError, match="disk is full"):
-        log.flush_sealed()
+        log.flush_sealed_segments()
     assert not log.directory.offline
-    assert log.durability.needs_sealed_flush
-    log.flush_sealed()
-    assert not log.durability.needs_sealed_flush
+    assert log.durability.has_unsynced_sealed_segments
+    log.flush_sealed_segments()
+    assert not log.durability.has_unsynced_sealed_segments
     assert {"0.index", "0.timeindex"} <= disk.files().keys()
     assert log.recovery_point == 5
     assert offsets(disk.power_cut())[:5] == list(range(5))
@@ -99,16 +99,16 @@ def test_a_sync_without_a_descriptor_has_not_happened() -> None:
     with pytest.raises(ProtocolError, match="open files"):
         log.flush()
     assert not log.directory.offline
-    assert (log.recovery_point, log.durability.needs_sealed_flush) == (0, True)
+    assert (log.recovery_point, log.durability.has_unsynced_sealed_segments) == (0, True)
     log.flush()
-    assert (log.recovery_point, log.durability.needs_sealed_flush) == (12, False)
+    assert (log.recovery_point, log.durability.has_unsynced_sealed_segments) == (12, False)
 
 
 def test_closing_syncs_what_is_not_synced_and_nothing_else() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     disk.vfs.fail("fsync", errno.EIO, path="/" + "0" * 20)  # the first segment's files
     log.close()
     assert not log.directory.offline
@@ -119,7 +119,7 @@ def test_cold_files_are_closed_and_opened_again() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     for _ in range(2):
         for segments in log.directory.open_segments.pop_release_candidates():
             segments.release_cold()

@@ -12,7 +12,7 @@ from ottla.record.batch import BatchHeader, crc_matches, iter_records, read_head
 from ottla.record.build import BatchBuilder, build_batch
 from ottla.record.compression import Compression
 from storage.config import LogConfig, TimestampType
-from storage.log.message_rules import apply_rules, decompressed_bytes_max
+from storage.log.message_rules import apply_topic_rules, decompressed_bytes_max
 
 NOW = 1_700_000_000_000
 HOUR = 3_600_000
@@ -26,7 +26,7 @@ def records(*times: int, key: bytes | None = b"k") -> memoryview:
 
 def apply(batch: memoryview, config: LogConfig) -> tuple[memoryview, BatchHeader]:
     header = read_header(batch)
-    made = apply_rules(batch, header, config, NOW)
+    made = apply_topic_rules(batch, header, config, NOW)
     assert header == read_header(made)
     assert crc_matches(made, 0, header)
     return made, header

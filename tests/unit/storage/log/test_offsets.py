@@ -97,8 +97,8 @@ def test_a_log_opens_with_points_that_older_checkpoints_hold(legal: dict[str, in
 @pytest.mark.parametrize(
     "change",
     [
-        lambda offsets: offsets.raise_log_end(10),
-        lambda offsets: offsets.raise_written_end(9),
+        lambda offsets: offsets.advance_log_end_offset(10),
+        lambda offsets: offsets.advance_written_end_offset(9),
         lambda offsets: offsets.raise_log_start(11, deleted_below=2),
         lambda offsets: offsets.raise_log_start(5, deleted_below=6),
         lambda offsets: offsets.raise_recovery_point(11, index_point=6, truncations=0),
@@ -117,14 +117,14 @@ def test_a_change_out_of_order_is_refused(
 
 
 def test_the_writer_may_finish_before_the_append_does(offsets: LogOffsets) -> None:
-    offsets.raise_written_end(12)
+    offsets.advance_written_end_offset(12)
     offsets.raise_recovery_point(10, index_point=6, truncations=0)
-    offsets.raise_log_end(12)
+    offsets.advance_log_end_offset(12)
     assert (points(offsets), ends(offsets)) == ((6, 10), (12, 12))
 
 
 def test_the_log_start_may_pass_what_is_written_and_never_falls(offsets: LogOffsets) -> None:
-    offsets.raise_log_end(12)
+    offsets.advance_log_end_offset(12)
     offsets.raise_log_start(12, deleted_below=11)
     offsets.raise_log_start(5, deleted_below=5)
     assert (starts(offsets), ends(offsets)) == ((11, 12), (10, 12))
@@ -149,9 +149,9 @@ def test_a_flush_that_overlaps_a_truncation_raises_nothing(offsets: LogOffsets) 
 
 
 def test_the_index_point_does_not_rise_above_the_recovery_point(offsets: LogOffsets) -> None:
-    offsets.raise_index_point(9, truncations=0)
+    offsets.advance_index_point(9, truncations=0)
     assert points(offsets) == (6, 8)
-    offsets.raise_index_point(8, truncations=0)
+    offsets.advance_index_point(8, truncations=0)
     assert points(offsets) == (8, 8)
 
 

@@ -1,11 +1,11 @@
 from __future__ import annotations
 
 from storage.config import LogConfig
-from storage.log.retention import SegmentAge, count_deletable_segments
+from storage.log.retention import SegmentRetentionFacts, count_deletable_segments
 
 DAY = 24 * 3600 * 1000
 FOREVER = LogConfig(retention_ms=None)
-AGES = [SegmentAge(100, 10 * (n + 1), 1_000 + n) for n in range(5)]
+AGES = [SegmentRetentionFacts(100, 10 * (n + 1), 1_000 + n) for n in range(5)]
 
 
 def deletable(
@@ -28,7 +28,7 @@ def test_by_time_strictly_older() -> None:
 
 
 def test_unknown_age_is_never_too_old() -> None:
-    ages = [SegmentAge(100, 10, None), *AGES[1:]]
+    ages = [SegmentRetentionFacts(100, 10, None), *AGES[1:]]
     assert not count_deletable_segments(
         ages, LogConfig(), timestamp_ms=10**15, log_start_offset=0, high_watermark=99
     )
@@ -52,7 +52,7 @@ def test_nothing_at_or_above_the_high_watermark() -> None:
 
 
 def test_an_empty_last_segment_stays() -> None:
-    ages = [*AGES, SegmentAge(0, 50, 1)]
+    ages = [*AGES, SegmentRetentionFacts(0, 50, 1)]
     assert (
         count_deletable_segments(
             ages, LogConfig(), timestamp_ms=10**15, log_start_offset=50, high_watermark=50

@@ -160,8 +160,8 @@ def test_a_crash_at_each_operation_of_a_copy_leaves_a_prefix_from_which_it_resum
 
 def test_a_run_creates_objects_only_for_the_last_batches_of_a_producer():
     data = replicated(*(batch(producer_id=1, sequence=n) for n in range(100)), base_offset=0)
-    run = runs.read_run(data, len(data), gap=2_000, batches_kept=5)
-    assert run.producer_positions == [position for position, _ in iter_headers(data)][-5:]
+    run = runs.read_batch_run(data, len(data), gap=2_000, batches_kept=5)
+    assert run.producer_batch_positions == [position for position, _ in iter_headers(data)][-5:]
     assert (run.count, len(run.marks), run.last.base_offset) == (100, 9, 99)
 
 

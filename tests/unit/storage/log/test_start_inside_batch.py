@@ -7,7 +7,7 @@ import errno
 import pytest
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.errors import DiskFull
 from storage.log.log import Log
 from tests.support.storage.disk import Disk, append, batch, fill, read_all, replicated
@@ -93,7 +93,7 @@ def test_a_full_disk_leaves_an_empty_log_that_can_begin_again() -> None:
     with pytest.raises(DiskFull):
         log.append_as_follower(data)
     assert bounds(log) == (5, 5, 5)
-    disk.clock.advance(REFUSAL_BACKOFF_MS)
+    disk.clock.advance(FAILED_WRITE_BACKOFF_MS)
     room = log.directory.free_space
     room.note(room.measure())
     log.reset_to(7)  # what the leader answers to a log that ends below its own

@@ -8,7 +8,7 @@ from ottla.core.clock import ManualClock
 from storage import names
 from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
-from storage.directories.used_logs import UsedLogs
+from storage.directories.used_logs import WrittenLogRegistry
 from storage.errors import LogDamaged
 from storage.log.log import Log
 from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
@@ -19,7 +19,7 @@ from tests.support.storage.disk import fill
 from tests.support.storage.memory_vfs import MemoryVfs
 
 FOLDER = "/logs/t-0"
-USED_LOGS = f"/logs/{names.USED_LOGS}"
+USED_LOGS = f"/logs/{names.USED_LOGS_FILE}"
 
 
 class Broker:
@@ -33,7 +33,7 @@ class Broker:
         self.logs = make_logs(1, self.vfs, ManualClock(), store=self.store)
         self.logs.enable_manifests()
         if self.level >= 31:
-            self.logs.track_used_logs()
+            self.logs.start_recording_used_logs()
 
     def open(self, **options: bool) -> Log:
         return self.logs.open_log("t", 0, TOPIC_ID, LogConfig(), **options)
@@ -45,7 +45,7 @@ class Broker:
         return log
 
     def save_checkpoints(self) -> None:
-        self.logs.housekeeping.checkpoint_writer.note_all()
+        self.logs.housekeeping.checkpoint_writer.buffer_all_log_checkpoints()
         self.logs.checkpoints.commit()
 
     def restart(self, stop: str, *, removes_folder: bool = False) -> None:
@@ -104,13 +104,13 @@ def test_a_power_cut_does_not_end_the_wait() -> None:
 
 
 def test_a_planted_fault_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(UsedLogs, "note_first_batch", lambda *_: None)
+    monkeypatch.setattr(WrittenLogRegistry, "note_first_batch", lambda *_: None)
     assert not killed_after_first_records().waits()
 
 
 def test_a_synced_folder_is_missed_after_a_power_cut_before_any_checkpoint() -> None:
     broker = Broker()
-    broker.write().flush_sealed()
+    broker.write().flush_sealed_segments()
     broker.restart("power", removes_folder=True)
     assert broker.waits()
 
@@ -118,7 +118,7 @@ def test_a_synced_folder_is_missed_after_a_power_cut_before_any_checkpoint() -> 
 @pytest.mark.parametrize("stop", ["clean", "kill", "power"])
 def test_below_level_31_the_checkpoints_reveal_the_loss(stop: str) -> None:
     broker = Broker(level=30)
-    broker.write().flush_sealed()
+    broker.write().flush_sealed_segments()
     broker.save_checkpoints()
     broker.restart(stop, removes_folder=True)
     assert broker.waits()
@@ -130,7 +130,7 @@ def test_a_lost_unsynced_tail_never_waits(is_folder_synced: bool) -> None:
     broker = Broker()
     log = broker.write()
     if is_folder_synced:
-        log.flush_sealed()
+        log.flush_sealed_segments()
     broker.vfs.open(USED_LOGS, OpenMode.WRITE).fsync()  # as another log's entry would
     broker.vfs.fsync_dir("/logs")
     broker.save_checkpoints()
@@ -145,9 +145,9 @@ def test_an_empty_log_never_waits(stop: str, had_records: bool) -> None:
     broker = Broker()
     log = broker.write() if had_records else broker.open()
     log.advance_log_start(end_offset := log.log_end_offset)
-    log.roll_empty(0)
+    log.roll_and_create_file(0)
     log.flush()
-    log.facts.record_start()
+    log.facts.record_log_start_offset()
     broker.save_checkpoints()
     broker.restart(stop, removes_folder=True)
     assert broker.open().log_end_offset == end_offset

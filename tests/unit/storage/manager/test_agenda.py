@@ -17,9 +17,9 @@ from storage.compaction.compactor import Compactor
 from storage.config import LogConfig
 from storage.log.log import Log
 from storage.log.replay_limit import SNAPSHOT_DELAY_MS_MAX
-from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
+from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.manager.ageing import PRODUCER_CHECK_INTERVAL_MS
-from storage.manager.agenda import Deadlines
+from storage.manager.agenda import LogDeadlines
 from tests.benchmark.lines.counted import count_during
 from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, append, batch, fill, marker
 
@@ -67,7 +67,7 @@ def idle_lines(count: int) -> Counter[str]:
         count_producers(disk)
         disk.keep_house(1_000)
         check_everything(disk)
-        asyncio.run(compactor.compact_one())
+        asyncio.run(compactor.compact_most_urgent_log())
 
     counts = count_during(work)
     return Counter({name: lines for path, name, lines, _ in counts if path.startswith("storage/")})
@@ -129,16 +129,20 @@ def test_an_idle_log_obeys_a_lower_limit(setting: str) -> None:
 
 
 @pytest.mark.parametrize("limit", [{"retention_ms": 1}, {"retention_bytes": 0}])
-@pytest.mark.parametrize("hold", [ArchiveHold(0), ArchiveHold(is_suspended=True)])
-def test_retention_follows_the_high_watermark_and_the_archive(limit, hold: ArchiveHold) -> None:
+@pytest.mark.parametrize(
+    "hold", [ArchiveRetentionConstraint(0), ArchiveRetentionConstraint(is_suspended=True)]
+)
+def test_retention_follows_the_high_watermark_and_the_archive(
+    limit, hold: ArchiveRetentionConstraint
+) -> None:
     disk, log = idle_log(replace(SMALL, **limit), high_watermark=0)
     log.note_high_watermark(5)
     check_everything(disk)
-    disk.manager.set_hold_provider(lambda _: hold)
+    disk.manager.set_archive_constraint_provider(lambda _: hold)
     log.note_high_watermark(12)
     settle(disk)
     assert log.log_start_offset == 5
-    disk.manager.set_hold_provider(lambda _: NO_ARCHIVE_HOLD)
+    disk.manager.set_archive_constraint_provider(lambda _: NO_ARCHIVE_CONSTRAINT)
     check_everything(disk)
     assert log.log_start_offset == 12
 
@@ -152,7 +156,7 @@ def test_idle_producers_obey_a_shorter_expiration() -> None:
 
 
 def test_a_clock_that_is_set_back_voids_the_deadlines() -> None:
-    deadlines, log = Deadlines(), Disk().open()
+    deadlines, log = LogDeadlines(), Disk().open()
     deadlines.set(log, 900)
     assert [deadlines.take_due(at_ms) for at_ms in (500, 899, 100, 901)] == [[], [], [log], []]
 

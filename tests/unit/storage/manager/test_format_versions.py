@@ -162,4 +162,7 @@ def test_what_says_no_version_is_of_the_first_release(folder: Path) -> None:
 
 def test_lmdb_writes_the_format_that_this_release_calls_known(folder: Path) -> None:
     data = (folder / "checkpoints.lmdb" / "data.mdb").read_bytes()
-    assert lmdb_store._LMDB_HEADER.unpack_from(data, 16) == (0xBEEFC0DE, lmdb_store._LMDB_FORMAT)
+    assert lmdb_store._LMDB_HEADER_STRUCT.unpack_from(data, 16) == (
+        0xBEEFC0DE,
+        lmdb_store._LMDB_FORMAT_VERSION,
+    )

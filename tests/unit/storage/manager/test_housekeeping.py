@@ -13,7 +13,7 @@ from storage.manager.ageing import PRODUCER_EXPIRATION_MS, RETENTION_INTERVAL_MS
 from storage.manager.housekeeping import (
     CHECKPOINT_INTERVAL_MS,
     IDLE_FILE_CLOSE_MS,
-    START_WAIT_MS_MAX,
+    STARTUP_SYNC_DELAY_MS_MAX,
 )
 from tests.support.storage.disk import TOPIC_ID, Disk, append, batch, fill
 
@@ -47,8 +47,8 @@ def test_background_syncs_wait_while_a_starting_broker_opens_its_logs(end: str) 
     disk, opened = Disk(), asyncio.Event()
     fill(disk.open(), 7)
     log = disk.process_crash()
-    disk.manager.housekeeping.postpone_until_opened(opened)
-    disk.keep_house(START_WAIT_MS_MAX - 1)
+    disk.manager.housekeeping.delay_syncs_until_logs_open(opened)
+    disk.keep_house(STARTUP_SYNC_DELAY_MS_MAX - 1)
     assert log.recovery_point == 0
     if end == "all logs are open":
         opened.set()
@@ -65,7 +65,7 @@ def test_background_syncs_wait_while_a_starting_broker_opens_its_logs(end: str) 
 )
 def test_a_start_delays_no_sync_that_a_setting_requires(config: LogConfig) -> None:
     disk = Disk(config)
-    disk.manager.housekeeping.postpone_until_opened(asyncio.Event())
+    disk.manager.housekeeping.delay_syncs_until_logs_open(asyncio.Event())
     log = disk.open()
     fill(log, 3)
     disk.keep_house(CHECKPOINT_INTERVAL_MS)
@@ -78,7 +78,7 @@ def test_files_that_nobody_reads_are_closed() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     disk.keep_house(IDLE_FILE_CLOSE_MS - 1)
     assert log.segments[0].files.log is not None
     disk.keep_house(1)
@@ -172,7 +172,7 @@ def test_a_new_folder_is_synced_after_its_first_record() -> None:
     assert disk.manager.housekeeping.counts.flushes == 0
     fill(log, 1)
     disk.keep_house()
-    assert not log.durability.needs_sealed_flush
+    assert not log.durability.has_unsynced_sealed_segments
 
 
 def test_a_sync_and_a_new_start_of_an_idle_log_are_checkpointed() -> None:

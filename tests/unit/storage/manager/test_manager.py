@@ -12,7 +12,7 @@ from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint, LogKey, MemoryStore
 from storage.config import LogConfig
 from storage.directories import marks
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.errors import DiskFull, LogDamaged
 from storage.manager.housekeeping import (
     CHECKPOINT_INTERVAL_MS,
@@ -76,7 +76,7 @@ def test_a_directory_beside_its_copy_is_refused() -> None:
     vfs = MemoryVfs()
     take(vfs, "/a").close()
     vfs.mkdirs("/copy")
-    marks.write_meta(vfs, "/copy", marks.read_meta(vfs, "/a"))
+    marks.write_meta_properties(vfs, "/copy", marks.read_meta_properties(vfs, "/a"))
     with pytest.raises(ConfigError, match=r"/a and /copy have the same directory\.id"):
         take(vfs, "/a", "/b", "/copy")
     take(vfs, "/copy").close()
@@ -303,7 +303,7 @@ def test_a_full_disk_refuses_new_logs_until_there_is_room() -> None:
     assert not disk.manager.directories[0].offline
     disk.vfs.capacity = None
     log = disk.open()
-    disk.keep_house(REFUSAL_BACKOFF_MS)
+    disk.keep_house(FAILED_WRITE_BACKOFF_MS)
     fill(log, 1)
     assert not any(name.endswith("-stray") for name in disk.vfs.listdir("/data"))
 
@@ -686,6 +686,6 @@ def test_a_log_that_is_put_aside_leaves_no_checkpoint_in_any_directory() -> None
     manager.open_log("t", 0, TOPIC_ID, SMALL)
     keys = [LogKey(one.directory_id, TOPIC_ID, 0) for one in manager.directories]
     for key in keys:
-        manager.checkpoints.note_log(key, LogCheckpoint(10, 10, 0, ()))
+        manager.checkpoints.set_log_checkpoint(key, LogCheckpoint(10, 10, 0, ()))
     manager.set_log_aside("t", 0, TOPIC_ID)
     assert [manager.checkpoints.log(key) for key in keys] == [None, None]

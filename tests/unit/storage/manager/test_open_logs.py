@@ -12,7 +12,7 @@ import pytest
 
 import storage.manager.opener
 from storage.log.log import Log
-from storage.manager.open_logs import RetiredFolders
+from storage.manager.open_logs import FoldersAwaitingDeletion
 from tests.support.storage.disk import SMALL, Disk
 
 
@@ -57,7 +57,7 @@ def test_threads_open_delete_and_list_logs_at_the_same_time() -> None:
         for partition in range(200):
             manager.open_log("t2", partition, ids[2], SMALL)
             manager.delete_log(ids[2], partition)
-            manager.housekeeping.checkpoint_writer.note_all()
+            manager.housekeeping.checkpoint_writer.buffer_all_log_checkpoints()
 
     together(lambda: opening(0), lambda: opening(1), deleting)
     assert len(manager.logs()) == 400
@@ -92,7 +92,7 @@ def test_a_log_that_could_not_be_opened_can_be_tried_again() -> None:
 
 
 def test_a_folder_that_may_go_does_not_wait_for_one_that_must_stay() -> None:
-    retired = RetiredFolders()
+    retired = FoldersAwaitingDeletion()
     retired.add(60_000, "/later")
     retired.add(0, "/now")
     assert retired.take_due(0) == ["/now"]

@@ -45,13 +45,13 @@ def prepared(seed, *, manifests=True):
 
 def committed(log):
     aborted = retried(log.aborted_transactions, 0, log.log_end_offset)
-    hidden = {one.first_offset for one in aborted} | {log.producers.first_open_offset()}
+    hidden = {one.first_offset for one in aborted} | {log.producers.first_open_txn_offset()}
     return [one for one in records_of(log) if one[0] not in hidden]
 
 
 def roll(disk, log):
     write(log, 8)
-    log.flush_sealed()
+    log.flush_sealed_segments()
 
 
 def retain(disk, log):
@@ -178,7 +178,7 @@ def test_a_crash_at_any_step_of_a_repair_with_other_batches_costs_no_intact_one(
 
 def test_the_import_removes_the_marker_files_and_keeps_their_facts():
     disk, log = prepared(0, manifests=False)
-    log.facts.note_refilling(True)
+    log.facts.set_refilling_from_leader(True)
     flip(disk, *place_of(log, 2, -1))
     scrub(log)
     assert {"refilling", "compaction.state", "2.damage", "10.txnsum"} <= {*disk.files()}

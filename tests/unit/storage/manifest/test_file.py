@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
 from storage.manifest import manifest as format_
-from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
+from storage.manifest.deletions import PendingTombstones, RemovedTombstones, TombstoneState
 from storage.manifest.file import SLOT_BYTES_MIN, ManifestFile
 from storage.manifest.manifest import Manifest, decode, encode
 from storage.manifest.trust import LogTrust
 from storage.segments.entries import (
     DAMAGED_INDEX_CHECKSUM,
-    SegmentContent,
-    SegmentEntry,
+    ManifestSegmentEntry,
+    SegmentFingerprint,
     TransactionIndexChecksum,
 )
 from storage.vfs import OpenMode
@@ -37,19 +37,19 @@ FULL = Manifest(
     replay_offset=0,
     damaged_offsets=(13, 21),
     pending_swap=(10, 20),
-    deletions=DeletionState(RemovedDeletions(15, 99), PendingDeletions(18, 16, 1_000, 2_000)),
+    deletions=TombstoneState(RemovedTombstones(15, 99), PendingTombstones(18, 16, 1_000, 2_000)),
     segments=(
-        SegmentEntry(
-            10, 20, SegmentContent(900, 2**32 - 1, 2, 3, 61), TransactionIndexChecksum(34, 5)
+        ManifestSegmentEntry(
+            10, 20, SegmentFingerprint(900, 2**32 - 1, 2, 3, 61), TransactionIndexChecksum(34, 5)
         ),
-        SegmentEntry(20, 30, None, DAMAGED_INDEX_CHECKSUM),
-        SegmentEntry(30, 30, SegmentContent(), None),
+        ManifestSegmentEntry(20, 30, None, DAMAGED_INDEX_CHECKSUM),
+        ManifestSegmentEntry(30, 30, SegmentFingerprint(), None),
     ),
 )
 
 
 def listing(generation, count):
-    entries = tuple(SegmentEntry(number, number + 1) for number in range(count))
+    entries = tuple(ManifestSegmentEntry(number, number + 1) for number in range(count))
     return replace(FULL, generation=generation, segments=entries)
 
 
@@ -94,8 +94,10 @@ def test_a_newer_format_is_no_damage(monkeypatch):
 
 
 def with_blocks(manifest):
-    entry = SegmentEntry(0, 5, SegmentContent(90, 1, 2, 3, 90, has_blocks=True))
-    return manifest.changed(segments=(entry, SegmentEntry(5, 6, SegmentContent(70, 4, 5, 5, 70))))
+    entry = ManifestSegmentEntry(0, 5, SegmentFingerprint(90, 1, 2, 3, 90, has_blocks=True))
+    return manifest.changed(
+        segments=(entry, ManifestSegmentEntry(5, 6, SegmentFingerprint(70, 4, 5, 5, 70)))
+    )
 
 
 def test_only_a_manifest_with_checksums_of_blocks_has_version_2():

@@ -26,8 +26,8 @@ def test_a_very_large_buffer_takes_no_memory_until_its_bytes_arrive() -> None:
 
 _PAGE_FAULTS = """
 from resource import RUSAGE_SELF, getrusage
-from storage.process.buffers import reuse_freed_buffers, single_use_buffer
-reuse_freed_buffers()
+from storage.process.buffers import let_malloc_keep_freed_memory, single_use_buffer
+let_malloc_keep_freed_memory()
 batch = b"x" * 1_000_000
 before = getrusage(RUSAGE_SELF).ru_minflt
 for _ in range(50):
@@ -50,13 +50,13 @@ import os
 import threading
 from storage.process.memory_use import process_bytes
 from broker.main import main
-from storage.process.buffers import return_freed_memory, reuse_freed_buffers
+from storage.process.buffers import return_freed_memory, let_malloc_keep_freed_memory
 
 try:
     main(["--version"])
 except SystemExit:
     pass
-reuse_freed_buffers()
+let_malloc_keep_freed_memory()
 before = process_bytes(os.getpid())
 all_have_one = threading.Barrier(8)
 

@@ -2,11 +2,11 @@ import logging
 
 import pytest
 
-from storage.process.measures import LOOP_LAG_WARNING_MS, LoopLag
+from storage.process.measures import LOOP_LAG_WARNING_MS, LoopLagMonitor
 
 
 def test_the_worst_lag_is_kept_and_a_stall_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    lag = LoopLag()
+    lag = LoopLagMonitor()
     with caplog.at_level(logging.WARNING):
         lag.note(3.0)
         lag.note(LOOP_LAG_WARNING_MS + 1)

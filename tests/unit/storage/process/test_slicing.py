@@ -11,22 +11,22 @@ from ottla.core.errors import InvariantError
 from storage.process.slicing import (
     STEPS_BEFORE_FIRST_PAUSE,
     TURN_MS,
-    SharedTurns,
+    SharedLoopTimeBudget,
     Work,
-    for_each,
+    for_each_in_slices,
     guard,
     no_pauses,
     paced,
-    paced_sorted,
     pause,
     run_coroutine,
+    sorted_with_pauses,
     wait,
 )
 from storage.process.slicing.turns import RESUMED_PER_TURN_MAX
 
 
 def test_tasks_that_wake_together_share_the_time_of_each_turn() -> None:
-    clock, turns, done = ManualClock(), SharedTurns(), []
+    clock, turns, done = ManualClock(), SharedLoopTimeBudget(), []
 
     async def work(number: int) -> None:
         await turns.wait(clock)
@@ -75,7 +75,7 @@ def count_to(limit: int) -> int:
 
 
 def test_costly_items_of_a_background_task_are_spread_over_turns() -> None:
-    assert longest_turn_ms(for_each(range(50), lambda _: spend(1))) < TURN_MS + 1.1
+    assert longest_turn_ms(for_each_in_slices(range(50), lambda _: spend(1))) < TURN_MS + 1.1
 
 
 def test_outside_of_work_nothing_pauses() -> None:
@@ -147,7 +147,7 @@ def test_many_names_are_sorted_in_slices() -> None:
     names = [str(number * 7919 % 10_007) for number in range(10_000)]
 
     async def story() -> None:
-        assert await Work(lambda: [*paced_sorted(names)]) == sorted(names)
+        assert await Work(lambda: [*sorted_with_pauses(names)]) == sorted(names)
 
     asyncio.run(story())
 

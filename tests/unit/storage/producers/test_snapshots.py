@@ -3,7 +3,7 @@ from __future__ import annotations
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.checkpoints.cache import Checkpoints, LogKey, MemoryStore
-from storage.producers.replayer import Replayer, UnreplayedRange
+from storage.producers.replayer import ProducerStateReplayer, UnreplayedRange
 from storage.producers.snapshots import SNAPSHOT_INTERVAL_BYTES, ProducerSnapshots
 from storage.producers.state import ProducerState
 from storage.segments.segment import Segment
@@ -84,14 +84,14 @@ def test_replaying_a_segment() -> None:
         segment.append(stored)
         segment.note(read_header(stored), stored, 100)
     state = ProducerState()
-    Replayer(0, state, 5).replay_segment(segment)
+    ProducerStateReplayer(0, state, 5).replay_segment(segment)
     assert state.summary() == {1: (0, None, (0, 0, 0), (1, 1, 6)), 2: (0, None, (0, 1, 1))}
     late = ProducerState()
-    Replayer(6, late, 5).replay_segment(segment)
+    ProducerStateReplayer(6, late, 5).replay_segment(segment)
     assert late.summary() == {1: (0, None, (1, 1, 6))}
-    Replayer(7, late, 5).replay_segment(segment)
+    ProducerStateReplayer(7, late, 5).replay_segment(segment)
     assert len(late) == 1
     segment.file.pwrite(b"\xff", 16)
-    replayer = Replayer(0, ProducerState(), 5)
+    replayer = ProducerStateReplayer(0, ProducerState(), 5)
     replayer.replay_segment(segment)
     assert replayer.unreplayed == [UnreplayedRange(0, 1, None)]

@@ -14,7 +14,7 @@ from storage.directories import marks
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
 from storage.segments.checked_batches import BatchWalker
-from storage.segments.locating import locate
+from storage.segments.locating import locate_batch
 from storage.segments.scan import walk_headers
 from storage.vfs import OpenMode
 from tests.support.storage.damage import ranges
@@ -41,7 +41,7 @@ def synced(disk: Disk, count: int = 25) -> Log:
     """A log whose sealed segments are synced and checkpointed."""
     log = disk.open()
     fill(log, count)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     disk.commit(log)
     return log
 
@@ -178,7 +178,7 @@ def test_after_a_power_cut_the_log_ends_at_a_damaged_batch_and_later_segments_go
     log = disk.open()
     fill(log, 25)
     second = log.segments[1]
-    position, _ = locate(second, second.base_offset + 2)
+    position, _ = locate_batch(second, second.base_offset + 2)
     second.file.pwrite(b"?", position + 80)
     end = second.base_offset + 2
     log = power_cut_as_it_is(disk)
@@ -225,7 +225,7 @@ def test_the_epoch_before_the_scan_comes_from_the_log_not_from_the_checkpoint() 
     disk = Disk()
     log = synced(disk)
     point = log.recovery_point
-    disk.manager.checkpoints.note_log(log.key, LogCheckpoint(point, point, 0, ((9, 0),)))
+    disk.manager.checkpoints.set_log_checkpoint(log.key, LogCheckpoint(point, point, 0, ((9, 0),)))
     disk.manager.checkpoints.commit()
     log = disk.process_crash()
     assert offsets(log) == list(range(25))
@@ -331,7 +331,7 @@ def test_damage_below_the_recovery_point_is_a_range_and_nothing_is_cut() -> None
     fill(log, 3)
     log.flush()
     disk.commit(log)
-    position, _ = locate(log.segments[0], 1)
+    position, _ = locate_batch(log.segments[0], 1)
     log.segments[0].file.pwrite(b"\xff", position + 16)
     before = disk.files()
     assert ranges(disk.process_crash()) == [(1, 2)]
@@ -358,7 +358,7 @@ def test_a_file_that_ends_below_the_recovery_point_costs_no_later_segment() -> N
     fill(log, 10)
     assert len(log.segments) > 1
     before = disk.files()
-    position, _ = locate(log.segments[0], 1)
+    position, _ = locate_batch(log.segments[0], 1)
     log.segments[0].file.truncate(position)
     assert ranges(disk.process_crash()) == [(1, 5)]
     assert disk.files().items() >= {**before, "0.log": position}.items()
@@ -402,7 +402,7 @@ def test_a_missing_index_is_made_again(suffix: str, clean: bool) -> None:
     for offset in range(25):
         assert log.offset_for_timestamp(1_000 + offset, 25) == (1_000 + offset, offset, 0)
         assert log.read(offset, 1, end_offset=25) is not None
-    log.flush_sealed()
+    log.flush_sealed_segments()
     assert disk.vfs.exists(disk.path(0, suffix))
 
 
@@ -430,7 +430,7 @@ def test_epochs_and_producers_follow_from_the_log_when_the_checkpoint_is_lost() 
     fill(log, 10, leader_epoch=3)
     append(log, batch(producer_id=1, sequence=1), leader_epoch=4)
     append(log, batch(producer_id=2, sequence=1, transactional=True), leader_epoch=4)
-    log.flush_sealed()
+    log.flush_sealed_segments()
     expected = (log.epochs.entries, log.producers.summary())
     disk.store.values.clear()
     log = disk.process_crash()
@@ -445,7 +445,7 @@ def test_wrong_epochs_in_the_checkpoint_are_replaced() -> None:
     fill(log, 3, leader_epoch=2)
     log.flush()
     for wrong in (((5, 0),), ((1, 0),), ((1, 0), (2, 5)), ((2, 0),)):
-        disk.manager.checkpoints.note_log(log.key, LogCheckpoint(6, 0, 0, wrong))
+        disk.manager.checkpoints.set_log_checkpoint(log.key, LogCheckpoint(6, 0, 0, wrong))
         disk.manager.checkpoints.commit()
         log = disk.process_crash()
         if wrong != ((1, 0), (2, 5)):  # which agrees with both ends
@@ -483,7 +483,7 @@ def test_the_recovery_point_is_not_raised_to_the_first_segment() -> None:
     assert first > 0
     log = disk.process_crash()
     assert log.recovery_point == 0
-    log.flush_sealed()
+    log.flush_sealed_segments()
     assert log.recovery_point == log.segments[-1].base_offset
 
 

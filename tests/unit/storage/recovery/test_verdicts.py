@@ -13,9 +13,9 @@ from storage.log.expiry import delete_old_segments
 from storage.manager.manager import LogManager
 from storage.manifest.marker_files import is_marker
 from storage.manifest.trust import LogTrust
-from storage.recovery.survey import RecoveryContext, take_survey
+from storage.recovery.survey import RecoveryContext, scan_log_folder
 from storage.recovery.verdict import Verdict, judge
-from storage.segments.checking import SliceCheck
+from storage.segments.checking import SliceCrcChecker
 from storage.segments.slices import LogSlice
 from storage.vfs import OpenMode, read_file, replace_file
 from tests.support.storage.compaction import COMPACTED, compact, keyed, records_of
@@ -49,7 +49,7 @@ def start(disk, *, is_replicated=True):
 
 def verdicts(disk):
     circumstances = RecoveryContext(TOPIC_ID, 0, StopState.CLEAN, expects_manifest=True)
-    judgement = judge(take_survey(disk.vfs, FOLDER, circumstances))
+    judgement = judge(scan_log_folder(disk.vfs, FOLDER, circumstances))
     return [(one.verdict, one.base_offset, one.end_offset) for one in judgement.findings]
 
 
@@ -297,7 +297,7 @@ def test_a_foreign_batch_in_the_middle_of_the_active_segment_is_found():
 
 
 @pytest.mark.parametrize(
-    "check", [LogSlice.read, lambda found: SliceCheck(found).read_and_check_piece()]
+    "check", [LogSlice.read, lambda found: SliceCrcChecker(found).read_and_check_piece()]
 )
 def test_a_segment_that_is_overwritten_while_the_log_is_open_is_never_served(check):
     disk, _ = stopped()
@@ -348,7 +348,7 @@ def test_a_folder_with_a_manifest_has_at_most_16_kinds_of_file():
     kinds = {
         *suffixes,
         names.PARTITION_METADATA,
-        names.MANIFEST,
+        names.MANIFEST_FILE,
         names.MOVING_MARKER,
         names.UNCLEAN_MARKER,
     }

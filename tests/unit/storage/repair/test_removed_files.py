@@ -106,7 +106,7 @@ def test_producers_of_removed_segments_stay_known(is_restarted):
         log.append_placeholder(35, leader_epoch=0)
         log = disk.restart()
     assert append(log, batch(producer_id=7, sequence=0)).duplicate
-    assert log.producers.first_open_offset() == 1
+    assert log.producers.first_open_txn_offset() == 1
 
 
 @pytest.mark.parametrize("is_given_up", [False, True])
@@ -226,6 +226,6 @@ def test_segments_that_retention_deleted_just_before_a_kill_are_not_missed(is_un
     assert delete_old_segments(log, 0, 50)
     if is_unlinked:
         log.checkpointer.unlink_removed(disk.clock.now_ms())
-        assert not log.checkpointer.has_removed_files
+        assert not log.checkpointer.has_files_awaiting_unlink
     for _ in range(2):
         assert disk.process_crash().facts.trust is LogTrust.SOUND

@@ -11,7 +11,7 @@ from storage.config import LogConfig
 from storage.damage.log_damage import NotRepaired
 from storage.producers.markers import is_abort, read_marker
 from storage.repair.ranges import give_up, repair
-from storage.segments.locating import locate
+from storage.segments.locating import locate_batch
 from storage.segments.placeholders import is_given_up
 from tests.support.storage.damage import (
     flip,
@@ -182,4 +182,4 @@ def test_a_marker_below_the_log_start_needs_no_copy():
     assert settle(log, repair(log, 4, 5, b""))
     log = disk.power_cut()
     assert (log.log_start_offset, ranges(log)) == (5, [])
-    assert locate(log.segment_at(4), 4)[1].is_control
+    assert locate_batch(log.segment_at(4), 4)[1].is_control

@@ -2,7 +2,7 @@
 
 import pytest
 
-from storage.scrubbing.limits import CpuLimit
+from storage.scrubbing.limits import CpuTokenBucket
 
 
 @pytest.mark.parametrize(
@@ -15,7 +15,7 @@ from storage.scrubbing.limits import CpuLimit
     ],
 )
 def test_only_an_idle_broker_or_a_late_pass_gets_a_larger_share(load, is_requested, is_late, share):
-    limit, now_ms = CpuLimit(0, 0), 0
+    limit, now_ms = CpuTokenBucket(0, 0), 0
     while now_ms < 60_000:
         used_ms = load * now_ms + limit.spent_ms
         pause_ms = limit.pause_ms(now_ms, used_ms, is_requested=is_requested, is_late=is_late)

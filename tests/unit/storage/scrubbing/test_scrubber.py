@@ -249,9 +249,9 @@ async def test_another_directory_at_the_same_path_is_reported_and_not_changed():
     broker = Broker()
     async with broker.process():
         vfs, other = broker.disk.vfs, marks.MetaProperties("c", 2, bytes(range(16)))
-        marks.write_meta(vfs, "/data", other)
+        marks.write_meta_properties(vfs, "/data", other)
         replace_file(vfs, f"{FOLDER}/partition.metadata", b"other")
         await asyncio.sleep(30)
-        assert marks.read_meta(vfs, "/data") == other
+        assert marks.read_meta_properties(vfs, "/data") == other
         assert read_file(vfs, f"{FOLDER}/partition.metadata") == b"other"
         assert broker.problems() == ["scrub_overdue"]

@@ -17,15 +17,15 @@ def test_each_flipped_bit_is_repaired(name):
         for bit in range(0 if byte == ord("\n") else 8):
             disk.vfs.open(path, OpenMode.WRITE).pwrite(bytes([byte ^ 1 << bit]), position)
             assert not marks.is_removed_or_replaced(disk.vfs, "/data", directory.directory_id)
-            assert disk.manager.scrub_files(directory) == [path]
+            assert disk.manager.repair_directory_metadata(directory) == [path]
             assert read_file(disk.vfs, path) == intact
-    assert disk.manager.scrub_files(directory) == []
+    assert disk.manager.repair_directory_metadata(directory) == []
 
 
 def test_a_late_scrub_leaves_the_mark_of_a_clean_stop():
     disk = Disk()
     disk.manager.close()
-    assert disk.manager.scrub_files(disk.manager.directories[0]) == []
+    assert disk.manager.repair_directory_metadata(disk.manager.directories[0]) == []
 
 
 def test_a_file_that_takes_the_path_during_a_repair_is_not_changed():

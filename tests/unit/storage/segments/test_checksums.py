@@ -8,7 +8,7 @@ from ottla.record.build import build_batch
 from storage.errors import DamagedBatch
 from storage.segments import checksums
 from storage.segments.checked_batches import BatchWalker
-from storage.segments.checking import SliceCheck
+from storage.segments.checking import SliceCrcChecker
 from storage.segments.slices import LogSlice
 from storage.vfs import OpenMode, read_file, replace_file
 from tests.support.storage.blocks import small_blocks  # noqa: F401
@@ -70,7 +70,7 @@ def test_a_fetch_checks_pieces_of_whole_blocks(monkeypatch, walked):
     monkeypatch.setattr("storage.segments.checking.PIECE_BYTES", 1_000)
     _, log = written()
     found = log.read(1, 5_000, end_offset=COUNT)
-    check, pieces = SliceCheck(found), []
+    check, pieces = SliceCrcChecker(found), []
     walked.clear()
     while not check.is_done:
         pieces.append(bytes(check.read_and_check_piece()))
@@ -241,7 +241,7 @@ def test_a_truncation_anywhere_in_a_block_keeps_the_checksums(offset, walked):
     check_recorded(log)
     log = disk.restart()
     assert all(
-        one.content.has_blocks and not checksums.has_lost_blocks(one.checksums.blocks)
+        one.content.has_blocks and not checksums.has_lost_block_boundaries(one.checksums.blocks)
         for one in log.segments
     )
     check_recorded(log)
@@ -255,7 +255,9 @@ def test_small_appends_between_restarts_and_crashes_keep_the_checksums():
         log = disk.process_crash() if number % 10 == 9 else disk.restart()
         check_recorded(log)
         assert not any(
-            checksums.has_lost_blocks(one.checksums.blocks) for one in log.segments if one.size
+            checksums.has_lost_block_boundaries(one.checksums.blocks)
+            for one in log.segments
+            if one.size
         )
 
 
@@ -277,7 +279,7 @@ def test_the_blocks_of_a_cold_segment_leave_the_memory():
     log.flush()
     segment = log.segments[0]
     blocks, content = segment.checksums.blocks, segment.content
-    segment.drop_files()
+    segment.close_files_until_needed()
     assert segment.content == content
     assert segment.checksums.blocks is not blocks
     assert segment.checksums.blocks.encode() == blocks.encode()

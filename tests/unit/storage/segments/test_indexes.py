@@ -9,8 +9,8 @@ from ottla.core.errors import DecodeError
 from storage.segments.indexes import (
     OFFSET_ENTRY_SIZE,
     OffsetIndex,
-    StoredOffsetIndex,
-    StoredTimeIndex,
+    OnDiskOffsetIndex,
+    OnDiskTimeIndex,
     TimeIndex,
     save_entries,
 )
@@ -47,34 +47,34 @@ def test_the_layout_is_kafkas() -> None:
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_finding_the_entry_before(on_disk: bool) -> None:
-    index: OffsetIndex | StoredOffsetIndex = offset_index()
+    index: OffsetIndex | OnDiskOffsetIndex = offset_index()
     if on_disk:
         vfs, path = stored(offset_index().encode())
-        index = StoredOffsetIndex(vfs.open(path, OpenMode.READ), BASE)
+        index = OnDiskOffsetIndex(vfs.open(path, OpenMode.READ), BASE)
     assert index.count == 5
     assert index.floor(BASE + 9) is None
     assert index.floor(0) is None
     assert index.floor(BASE + 10) == (BASE + 10, 4096)
     assert index.floor(BASE + 39) == (BASE + 30, 3 * 4096)
     assert index.floor(BASE + 10**9) == (BASE + 50, 5 * 4096) == index.last()
-    assert index.floor_position(4095) is None
-    assert index.floor_position(4096) == (BASE + 10, 4096)
-    assert index.floor_position(4096 * 3 - 1) == (BASE + 20, 4096 * 2)
+    assert index.floor_by_position(4095) is None
+    assert index.floor_by_position(4096) == (BASE + 10, 4096)
+    assert index.floor_by_position(4096 * 3 - 1) == (BASE + 20, 4096 * 2)
 
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_finding_the_time_before(on_disk: bool) -> None:
-    index: TimeIndex | StoredTimeIndex = time_index()
+    index: TimeIndex | OnDiskTimeIndex = time_index()
     if on_disk:
         vfs, path = stored(time_index().encode())
-        index = StoredTimeIndex(vfs.open(path, OpenMode.READ), BASE)
+        index = OnDiskTimeIndex(vfs.open(path, OpenMode.READ), BASE)
     assert index.count == 5
     assert index.floor(99) is None
     assert index.floor(100) == (100, BASE + 10)
     assert index.floor(10**15) == (500, BASE + 50) == index.last()
-    assert index.floor_offset(BASE + 9) is None
-    assert index.floor_offset(BASE + 20) == (200, BASE + 20)
-    assert index.floor_offset(BASE + 29) == (200, BASE + 20)
+    assert index.floor_by_offset(BASE + 9) is None
+    assert index.floor_by_offset(BASE + 20) == (200, BASE + 20)
+    assert index.floor_by_offset(BASE + 29) == (200, BASE + 20)
 
 
 def test_empty_indexes_know_nothing() -> None:
@@ -175,7 +175,7 @@ def test_saving_over_something_else_never_leaves_half_of_it() -> None:
 
 def test_a_stored_index_that_ends_early_is_noticed() -> None:
     vfs, path = stored(offset_index().encode())
-    index = StoredOffsetIndex(vfs.open(path, OpenMode.READ), BASE)
+    index = OnDiskOffsetIndex(vfs.open(path, OpenMode.READ), BASE)
     vfs.open(path, OpenMode.WRITE).truncate(20)
     with pytest.raises(DecodeError, match="ends before its entry"):
         index.last()

@@ -40,7 +40,7 @@ def segment_starts(seed: int) -> list[int]:
 @pytest.mark.parametrize("seed", range(len(CONFIGS)))
 def test_a_log_rolls_at_the_same_offsets_with_and_without_limits(seed, monkeypatch) -> None:
     starts = segment_starts(seed)
-    monkeypatch.setattr("storage.log.log.append_limits", lambda *_: None)
+    monkeypatch.setattr("storage.log.log.limits_before_roll", lambda *_: None)
     assert len(starts) > 5
     assert starts == segment_starts(seed)
 

@@ -86,7 +86,7 @@ def test_a_scrub_keeps_no_file_open_until_a_garbage_collection():
     gc.disable()
     try:
         scrub(log, 100)
-        assert not [one for one in gc.get_objects() if type(one) is saved_offsets.SavedOffsets]
+        assert not [one for one in gc.get_objects() if type(one) is saved_offsets.OffsetsFileReader]
     finally:
         gc.enable()
 

@@ -7,8 +7,13 @@ import pytest
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.segments.checked_batches import SuspectedDamage
-from storage.segments.indexing import open_indexes, rebuild_indexes, use_saved_indexes
-from storage.segments.locating import boundary_at, boundary_before, load_first_timestamp, locate
+from storage.segments.indexing import load_indexes_for_append, rebuild_indexes, use_saved_indexes
+from storage.segments.locating import (
+    batch_boundary_at_offset,
+    batch_boundary_before_byte,
+    load_first_timestamp,
+    locate_batch,
+)
 from storage.segments.segment import Segment
 from storage.segments.truncation import max_timestamp_below, truncate
 from storage.vfs import OpenMode
@@ -51,7 +56,7 @@ def test_locating_every_offset(on_disk: bool) -> None:
     assert segment.indexes.offsets.count > 5
     size = segment.size // 20
     for offset in range(100, 140):
-        position, header = locate(segment, offset)
+        position, header = locate_batch(segment, offset)
         assert position == (offset - 100) // 2 * size
         assert header.base_offset <= offset <= header.last_offset
 
@@ -62,8 +67,8 @@ def test_boundaries_before_any_byte(on_disk: bool) -> None:
     size = segment.size // 20
     for limit in range(0, segment.size + 50, 37):
         number = min(limit // size, 20)
-        assert boundary_before(segment, limit) == (number * size, 100 + 2 * number)
-    assert boundary_before(segment, size * 8 + 1) == (size * 8, 116)
+        assert batch_boundary_before_byte(segment, limit) == (number * size, 100 + 2 * number)
+    assert batch_boundary_before_byte(segment, size * 8 + 1) == (size * 8, 116)
 
 
 def test_index_entries_are_kafkas() -> None:
@@ -103,7 +108,7 @@ def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     assert not vfs.exists(segment.path + ".index")
     assert segment.flush(closing=True)
     again = Segment(vfs, "/s", 100, size=segment.size, next_offset=100)
-    open_indexes(again)
+    load_indexes_for_append(again)
     assert again.next_offset == 140
     assert (again.max_timestamp, again.max_timestamp_offset) == (1_191, 139)
     put(again)
@@ -112,7 +117,7 @@ def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     segment.seal()
     assert again.flush()
     assert segment.flush()
-    assert locate(again, 141)[0] == locate(segment, 141)[0]
+    assert locate_batch(again, 141)[0] == locate_batch(segment, 141)[0]
 
 
 def test_adopting_saved_indexes() -> None:
@@ -144,7 +149,7 @@ def test_damaged_indexes_are_not_adopted(suffix: str, damage: str) -> None:
     with pytest.raises(DecodeError):
         use_saved_indexes(again, INTERVAL)
     rebuild_indexes(again, INTERVAL)
-    assert locate(again, 137)[1].base_offset == 136
+    assert locate_batch(again, 137)[1].base_offset == 136
     assert again.indexes.times.last() == (1_191, 139)
 
 
@@ -169,30 +174,30 @@ def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
         position = int.from_bytes(file.pread(4, 8 * number + 4), "big")
         file.pwrite((position + 7).to_bytes(4, "big"), 8 * number + 4)
     with pytest.raises(SuspectedDamage):
-        locate(segment, 137)
-    assert boundary_at(segment, 137)[1] == 136
+        locate_batch(segment, 137)
+    assert batch_boundary_at_offset(segment, 137)[1] == 136
 
 
 def test_an_offset_that_is_not_there_is_damage() -> None:
     with pytest.raises(DecodeError, match="not in /s/00000000000000000100.log"):
-        locate(made(disk()), 140)
+        locate_batch(made(disk()), 140)
 
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_cutting_seals_and_cuts_the_indexes(on_disk: bool) -> None:
     vfs = disk()
     segment = stored(vfs) if on_disk else made(vfs)
-    position, _ = locate(segment, 120)
+    position, _ = locate_batch(segment, 120)
     truncate(segment, position, 120)
     assert (segment.size, segment.next_offset, segment.sealed) == (position, 120, True)
     assert segment.file.size() == position
     assert (segment.max_timestamp, segment.max_timestamp_offset) == (1_091, 119)
-    assert locate(segment, 119)[1].base_offset == 118
+    assert locate_batch(segment, 119)[1].base_offset == 118
     assert segment.flush()
     again = Segment(vfs, "/s", 100, size=position, next_offset=120)
     use_saved_indexes(again, INTERVAL)
     assert again.max_timestamp == 1_091
-    assert boundary_before(again, 10**9) == (position, 120)
+    assert batch_boundary_before_byte(again, 10**9) == (position, 120)
 
 
 def test_cutting_without_saved_indexes_makes_them() -> None:
@@ -202,7 +207,7 @@ def test_cutting_without_saved_indexes_makes_them() -> None:
     segment.release()
     segment.release()
     truncate(segment, segment.size // 2, 120)
-    assert locate(segment, 119)[1].base_offset == 118
+    assert locate_batch(segment, 119)[1].base_offset == 118
 
 
 def test_full_by_indexes_or_by_offsets() -> None:
@@ -245,18 +250,18 @@ def test_a_flush_of_a_removed_segment_makes_no_files() -> None:
 
 def test_releasing_closes_what_was_not_read_meanwhile() -> None:
     segment = stored(disk())
-    locate(segment, 100)
+    locate_batch(segment, 100)
     segment.release()
     assert segment.files.log is not None
     segment.release()
     assert segment.files.log is None
-    assert locate(segment, 139)[1].base_offset == 138
+    assert locate_batch(segment, 139)[1].base_offset == 138
 
 
 def test_what_could_not_be_opened_is_not_synced() -> None:
     vfs = disk()
     segment = stored(vfs)
-    segment.drop_files()
+    segment.close_files_until_needed()
     segment.dirty = True
     vfs.fail("open", errno.EMFILE)
     with pytest.raises(OSError, match="open files"):
@@ -267,8 +272,8 @@ def test_what_could_not_be_opened_is_not_synced() -> None:
 def test_files_stay_open_until_all_is_synced() -> None:
     segment = stored(disk())
     segment.dirty = True
-    segment.drop_files()
+    segment.close_files_until_needed()
     assert segment.files.log is not None
     segment.flush()
-    segment.drop_files()
+    segment.close_files_until_needed()
     assert segment.files.log is None

@@ -40,7 +40,7 @@ def test_no_look_up_walks_all_segments() -> None:
             lambda: log.offset_for_timestamp(1_000 + end - 2, end),
             lambda: log.offset_for_timestamp(10**12, end),
             lambda: log.max_timestamp_offset(end),
-            lambda: log.reader.has_more_bytes_than(first, 10**9),
+            lambda: log.reader.bytes_to_log_end_exceed(first, 10**9),
         ]
         counts = []
         for look_up in look_ups:
@@ -83,7 +83,7 @@ def test_a_skipped_segment_is_searched_again_after_its_repair() -> None:
     log = log_of(5)
     segment, aborted = log.segments[2], AbortedTransaction(7, 0, 2, 3)
     assert log.aborted_transactions(0, 1) == []
-    segment.replace_aborted(2, 3, [aborted])
+    segment.replace_aborted_transactions(2, 3, [aborted])
     segment.max_timestamp = 0
     assert log.aborted_transactions(0, 1) == [aborted]
     rebuild_indexes(segment, 200)

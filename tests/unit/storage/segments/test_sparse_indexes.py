@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ottla.core.errors import DecodeError
-from storage.segments.indexes import StoredOffsetIndex
+from storage.segments.indexes import OnDiskOffsetIndex
 from storage.segments.sparse_indexes import SparseIndexes
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -26,7 +26,7 @@ def grown(vfs: MemoryVfs, count: int = 4) -> SparseIndexes:
 
 
 def entries(vfs: MemoryVfs) -> list[tuple[int, int]]:
-    found = StoredOffsetIndex(vfs.open(PATH + ".index", OpenMode.READ), 100).load()
+    found = OnDiskOffsetIndex(vfs.open(PATH + ".index", OpenMode.READ), 100).load()
     return [entry for n in range(found.count) if (entry := found._entry(n)) is not None]
 
 
@@ -38,10 +38,10 @@ def test_saved_and_done_they_are_searched_in_their_files() -> None:
     indexes.finish((9_000, 145))
     indexes.save(None, is_done=True)
     assert indexes.is_full(1_000)  # it grows no more
-    assert isinstance(indexes.offsets, StoredOffsetIndex)
+    assert isinstance(indexes.offsets, OnDiskOffsetIndex)
     assert indexes.offsets.floor(125) == (120, 2_000)
     assert indexes.times.last() == (9_000, 145)
-    indexes.drop_files()
+    indexes.close_files_until_needed()
     assert indexes.offsets.floor(125) == (120, 2_000)
 
 

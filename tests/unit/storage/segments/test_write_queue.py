@@ -9,7 +9,7 @@ import pytest
 
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
-from storage.directories.free_space import REFUSAL_BACKOFF_MS
+from storage.directories.free_space import FAILED_WRITE_BACKOFF_MS
 from storage.errors import DiskFull
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
@@ -149,7 +149,7 @@ def test_random_stories_keep_what_was_written(seed: int) -> None:
             elif roll < 0.9:
                 disk.vfs.fail("write", errno.ENOSPC, path=".log")
             elif roll < 0.95:
-                disk.clock.advance(REFUSAL_BACKOFF_MS)
+                disk.clock.advance(FAILED_WRITE_BACKOFF_MS)
                 log.directory.free_space.retry_now()
             else:
                 written = log.written_end_offset

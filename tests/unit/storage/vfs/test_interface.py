@@ -131,7 +131,7 @@ def test_identities_are_stable(vfs: Vfs, folder: str) -> None:
 
 
 def test_open_files_are_limited(vfs: Vfs, folder: str) -> None:
-    assert vfs.files_max() > 100
+    assert vfs.open_files_max() > 100
 
 
 def test_paths_without_a_folder_are_possible(vfs: Vfs, tmp_path: Path) -> None:

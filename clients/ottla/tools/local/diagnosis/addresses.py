@@ -22,7 +22,7 @@ from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
     Finding,
     FindingKind,
-    start_step,
+    start_node_step,
 )
 from ottla.tools.local.reachability import (
     DialFailure,
@@ -51,7 +51,9 @@ def check_addresses(facts: ClusterFacts) -> Iterator[Finding]:
             and address.address not in running_id_by_address
         ):
             continue  # `nodes.fenced_brokers` reports this broker
-        if address.address in running_id_by_address and facts.has_problem(*NOT_REGISTERED_PROBLEMS):
+        if address.address in running_id_by_address and facts.has_reported_problem(
+            *NOT_REGISTERED_PROBLEMS
+        ):
             continue
         if address.failure is DialFailure.ISOLATED:
             continue  # the node reports this problem itself
@@ -90,7 +92,7 @@ def _unreachable_finding(
     correct_step = manual_step(
         Action.CHANGE_SETTINGS, "correct its advertised.listeners", node_ids=[broker_id]
     )
-    start = start_step("broker", [broker_id])
+    start = start_node_step("broker", [broker_id])
     return Finding.with_steps(kind, problem, start, correct_step.only_if("if it runs"))
 
 
@@ -126,7 +128,7 @@ def check_metadata_agreement(facts: ClusterFacts) -> Iterator[Finding]:
             manual_step(Action.CHANGE_CLIENTS, "name the brokers of one cluster with --bootstrap"),
         )
         return
-    if facts.has_problem(ProblemKind.CONTROLLER_STUCK, *NOT_REGISTERED_PROBLEMS):
+    if facts.has_reported_problem(ProblemKind.CONTROLLER_STUCK, *NOT_REGISTERED_PROBLEMS):
         return
     if all(address.controller_id is None for address in responding):
         yield Finding.with_steps(

@@ -155,7 +155,7 @@ class ClusterFacts:
     def live_brokers(self) -> frozenset[int]:
         return self.members - self.unreachable_brokers - self.fenced_brokers.keys()
 
-    def brokers_with_records(self, partitions: Iterable[PartitionState]) -> set[int]:
+    def brokers_maybe_fully_caught_up(self, partitions: Iterable[PartitionState]) -> set[int]:
         """Return the brokers that may have all committed records of one of these partitions."""
         return {
             replica
@@ -169,21 +169,21 @@ class ClusterFacts:
     def is_drained(self, broker_id: int) -> bool:
         return self.settings.get(broker_id, {}).get(DRAINED.name) == "true"
 
-    def has_problem(self, *kinds: ProblemKind) -> bool:
+    def has_reported_problem(self, *kinds: ProblemKind) -> bool:
         """Return whether any node reports a problem of one of these kinds.
 
         A check then need not guess the cause of a symptom.
         """
         return any(problem.kind == kind.value for problem in self.problems for kind in kinds)
 
-    def kinds_reported_by(self, node_id: int) -> set[str]:
+    def problem_kinds_reported_by(self, node_id: int) -> set[str]:
         """Return the kinds of the problems that this node reports about itself."""
         return {problem.kind for problem in self.problems if problem.node == f"node {node_id}"}
 
     def has_responded(self, node_id: int) -> bool:
         """Return whether the node has responded to the observer, which proves that it runs."""
         fenced_address = self.fenced_brokers.get(node_id)
-        return bool(self.kinds_reported_by(node_id)) or any(
+        return bool(self.problem_kinds_reported_by(node_id)) or any(
             address.error is None
             and (address.broker_id == node_id or address.address == fenced_address)
             for address in self.addresses

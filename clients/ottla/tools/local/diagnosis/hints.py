@@ -25,7 +25,7 @@ from ottla.tools.local.findings import (
 )
 
 _UTILIZATION_HIGH = 0.7
-_RUNNING_SHARE_MIN = 0.1
+_BUSY_CPU_SHARE_MIN = 0.1
 """The smallest share of time that a broker must run on a CPU to count as busy.
 
 Below it, the broker has almost no load, however long it waits for a core.
@@ -42,10 +42,10 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     """
     yield from facts.stalled_members
     yield from load_hints(facts)
-    yield from _leftover_throttles(facts)
+    yield from _leftover_throttle_findings(facts)
 
 
-def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
+def _leftover_throttle_findings(facts: ClusterFacts) -> Iterator[Finding]:
     """Report throttles that no reassignment uses. They are only hints, as they may be intended."""
     if facts.targets is None:
         return
@@ -70,11 +70,11 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
     ):
         if broker_id is None:
             yield _leftover_throttle_finding(
-                "the default of all brokers", _unset_step(*RATES, "--all-brokers")
+                "the default of all brokers", _config_unset_step(*RATES, "--all-brokers")
             )
         else:
             yield _leftover_throttle_finding(
-                f"broker {broker_id}", _unset_step(*RATES, "--broker", broker_id)
+                f"broker {broker_id}", _config_unset_step(*RATES, "--broker", broker_id)
             )
     topics = sorted(
         topic
@@ -82,13 +82,15 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
         if throttled_replicas[topic]
     )
     for topic in topics[:_THROTTLES_SHOWN_MAX]:
-        yield _leftover_throttle_finding(f"topic {topic}", _unset_step(*LISTS, "--topic", topic))
+        yield _leftover_throttle_finding(
+            f"topic {topic}", _config_unset_step(*LISTS, "--topic", topic)
+        )
     if more := topics[_THROTTLES_SHOWN_MAX:]:
         again = manual_step(Action.WAIT, "remove the throttles above, and ask again for the next")
         yield _leftover_throttle_finding(f"each of {named('more topic', more)}", again)
 
 
-def _unset_step(*words: str | int) -> Step:
+def _config_unset_step(*words: str | int) -> Step:
     return command_step("remove it with {}", "config", "unset", *words)
 
 
@@ -105,7 +107,7 @@ def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the brokers that were near their CPU limit for a minute. They are slow but healthy."""
     for broker_id, load in sorted(facts.loads.items()):
         lacks_quota = load.quota_used >= _UTILIZATION_HIGH
-        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_SHARE_MIN
+        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _BUSY_CPU_SHARE_MIN
         if load.seconds < WINDOW_SECONDS or not (lacks_quota or is_busy):
             continue
         problem = f"broker {broker_id} was {load.utilization:.0%} busy in the last minute, "

@@ -27,11 +27,11 @@ from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
     Finding,
     FindingKind,
-    procedure_for,
-    start_step,
+    manual_section_for,
+    start_node_step,
 )
 
-AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
+AUTO_JOIN_SETTING: Final = "controller.quorum.auto.join.enable"
 _VOTERS_MIN: Final = 3
 """A smaller quorum does not survive the loss of a voter."""
 _MISSING_NODE_PROBLEMS: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
@@ -44,7 +44,7 @@ _SILENT_VOTER_CAUSES: Final = {
 """The problems that explain why a running controller does not respond to the active one."""
 
 
-def stopped_nodes(facts: ClusterFacts) -> Iterator[Finding]:
+def stopped_node_findings(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the stopped nodes of a local cluster."""
     stopped = [node for node in facts.nodes if not node.process_alive]
     if stopped and len(stopped) == len(facts.nodes):
@@ -70,7 +70,7 @@ def _start_local_node_step(facts: ClusterFacts, node: NodeFacts) -> Step:
     return command_step(text, "restart", node.node_id, node_ids=[node.node_id])
 
 
-def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
+def reported_problem_findings(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the problems of the nodes. Equal problems of several nodes are one finding."""
     reporters: dict[ReportedProblem, dict[str, None]] = {}
     # Without an active controller, a dead broker is not fenced. Its followers then report it as
@@ -84,7 +84,7 @@ def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"{', '.join(names)}: {problem.cause}",
             problem.remedy,
-            procedure=procedure_for(problem.kind),
+            procedure=manual_section_for(problem.kind),
             kind=problem.kind,
             steps=problem.steps,
         )
@@ -107,18 +107,18 @@ def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> Rep
         and facts.stopped_nodes
         and is_intact
     ):
-        return problem.with_steps(start_step("node", facts.stopped_nodes))
+        return problem.with_steps(start_node_step("node", facts.stopped_nodes))
     return problem
 
 
-def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
+def fenced_broker_findings(facts: ClusterFacts) -> Iterator[Finding]:
     """Report fenced brokers, even those without replicas. Local nodes have their own findings."""
     local_ids = {node.node_id for node in facts.nodes}
     explaining_kinds = {
         kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED_PROBLEMS)
     }
     for broker_id, address in sorted(facts.fenced_brokers.items()):
-        if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining_kinds:
+        if broker_id in local_ids or facts.problem_kinds_reported_by(broker_id) & explaining_kinds:
             continue
         if facts.has_responded(broker_id):
             yield Finding.with_steps(
@@ -130,7 +130,7 @@ def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding.with_steps(
                 FindingKind.BROKER_DOWN,
                 f"broker {broker_id} at {address} does not answer the controller, and is fenced",
-                start_step("broker", [broker_id]),
+                start_node_step("broker", [broker_id]),
                 _check_log_step(broker_id),
                 *_lost_broker_steps(facts, broker_id),
             )
@@ -140,7 +140,7 @@ def _lost_broker_steps(facts: ClusterFacts, broker_id: int) -> list[Step]:
     """Return the step to take if the broker is permanently lost, or no step if none is safe.
 
     A broker that is also a voter gets no step to replace it here. Replacing a voter needs more than
-    an empty disk, so `silent_voters` describes it.
+    an empty disk, so `unresponsive_voter_findings` describes it.
     """
     if facts.active_controller_id is None:
         return []
@@ -171,11 +171,11 @@ def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
     )
 
 
-def silent_voters(facts: ClusterFacts) -> Iterator[Finding]:
+def unresponsive_voter_findings(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the controllers that do not respond to the active one."""
     for node_id in sorted(set(facts.silent_voters) - facts.stopped_nodes):
         if facts.has_responded(node_id):
-            is_explained = facts.kinds_reported_by(node_id) & _SILENT_VOTER_CAUSES
+            is_explained = facts.problem_kinds_reported_by(node_id) & _SILENT_VOTER_CAUSES
             yield Finding.with_steps(
                 FindingKind.VOTER_CUT_OFF,
                 f"node {node_id} runs, but its controller does not respond to the active one",
@@ -185,7 +185,7 @@ def silent_voters(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding.with_steps(
                 FindingKind.VOTER_SILENT,
                 f"controller {node_id} does not respond to the active controller",
-                start_step("controller", [node_id]),
+                start_node_step("controller", [node_id]),
                 _check_log_step(node_id),
                 *_lost_voter_steps(facts, node_id),
             )
@@ -215,7 +215,7 @@ def _lost_voter_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
     if responding_count >= _VOTERS_MIN and responding_count % 2 == 1:
         return [remove.only_if(condition)]
     text = "start a node with the same node.id on an empty disk"
-    if any(settings.get(AUTO_JOIN) == "true" for settings in facts.settings.values()):
+    if any(settings.get(AUTO_JOIN_SETTING) == "true" for settings in facts.settings.values()):
         text += ", which replaces the voter by itself"
         return [manual_step(Action.REPLACE_NODE, text, node_ids=[node_id]).only_if(condition)]
     text += " with --join, and follow what it reports"

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ottla.core.health.definitions import PartitionState, lagging_replicas, required_in_sync
+from ottla.core.health.definitions import PartitionState, effective_min_isr, lagging_replicas
 from ottla.core.health.problems import NAMES_MAX, ProblemKind
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.tools.local.diagnosis.facts import (
@@ -23,10 +23,10 @@ from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
     Finding,
     FindingKind,
-    named_partitions,
     nodes_text,
+    partitions_text,
     sort_user_topics_first,
-    start_step,
+    start_node_step,
 )
 
 UNCLEAN: Final = "unclean.leader.election.enable"
@@ -50,7 +50,7 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
             offline.append(partition)
         elif not dead.isdisjoint(partition.isr):
             stuck.append(partition)
-        elif len(partition.isr) < required_in_sync(partition, partition.min_insync_replicas):
+        elif len(partition.isr) < effective_min_isr(partition, partition.min_insync_replicas):
             under_min.append(partition)
         elif lagging_replicas(partition):
             with_lagging_replica.append(partition)
@@ -59,21 +59,21 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
     if stuck:
         yield Finding.with_steps(
             FindingKind.ISR_STUCK,
-            f"{named_partitions(stuck)} with an in-sync replica that does not respond and that no "
+            f"{partitions_text(stuck)} with an in-sync replica that does not respond and that no "
             "controller can remove, so writes with acks=all time out",
-            start_step("broker", dead & facts.brokers_with_records(stuck)),
+            start_node_step("broker", dead & facts.brokers_maybe_fully_caught_up(stuck)),
         )
     if under_min:
         yield Finding.with_steps(
             FindingKind.UNDER_MIN_ISR,
-            f"{named_partitions(under_min)} with fewer in-sync replicas than min.insync.replicas, "
+            f"{partitions_text(under_min)} with fewer in-sync replicas than min.insync.replicas, "
             "so writes with acks=all are refused",
             *_lagging_replica_steps(facts, under_min),
         )
     if with_lagging_replica:
         yield Finding.with_steps(
             FindingKind.REPLICA_LAGS,
-            f"{named_partitions(with_lagging_replica)} with a replica that is not in sync",
+            f"{partitions_text(with_lagging_replica)} with a replica that is not in sync",
             *_lagging_replica_steps(facts, with_lagging_replica),
         )
 
@@ -86,36 +86,44 @@ def _leaderless_findings(
     """
     live = facts.live_brokers
     waiting_for_broker = [
-        partition for partition in partitions if not facts.brokers_with_records([partition]) <= live
+        partition
+        for partition in partitions
+        if not facts.brokers_maybe_fully_caught_up([partition]) <= live
     ]
     others = [
-        partition for partition in partitions if facts.brokers_with_records([partition]) <= live
+        partition
+        for partition in partitions
+        if facts.brokers_maybe_fully_caught_up([partition]) <= live
     ]
     if waiting_for_broker:
         steps = [FIX_CAUSES_STEP]
-        if stopped := _stopped_brokers(facts, facts.brokers_with_records(waiting_for_broker)):
+        if stopped := _stopped_brokers(
+            facts, facts.brokers_maybe_fully_caught_up(waiting_for_broker)
+        ):
             verb = "has" if len(stopped) == 1 else "have"
-            steps = [start_step("broker", stopped, f", which {verb} the data")]
+            steps = [start_node_step("broker", stopped, f", which {verb} the data")]
             steps += _unclean_election_steps(facts, waiting_for_broker, stopped)
-        problem = f"{named_partitions(waiting_for_broker)} without a leader"
+        problem = f"{partitions_text(waiting_for_broker)} without a leader"
         yield Finding.with_steps(FindingKind.NO_LEADER, problem, *steps)
     if others and facts.active_controller_id is None:
         yield Finding.with_steps(
             FindingKind.NO_CONTROLLER,
-            f"{named_partitions(others)} without a leader",
+            f"{partitions_text(others)} without a leader",
             manual_step(
                 Action.START_NODE,
                 "only an active controller can elect one: start a majority of the controllers",
             ),
         )
-    elif others and not facts.has_problem(ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
-        holders = facts.brokers_with_records(others)
+    elif others and not facts.has_reported_problem(
+        ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED
+    ):
+        holders = facts.brokers_maybe_fully_caught_up(others)
         text = f"read the log of {nodes_text('broker', holders)}"
         yield Finding.with_steps(
             FindingKind.NO_LEADER,
-            f"{named_partitions(others)} without a leader, although the brokers with the data run",
+            f"{partitions_text(others)} without a leader, although the brokers with the data run",
             FIX_CAUSES_STEP
-            if facts.has_problem(ProblemKind.LOG_DIRECTORY_OFFLINE)
+            if facts.has_reported_problem(ProblemKind.LOG_DIRECTORY_OFFLINE)
             else manual_step(Action.INVESTIGATE, text, node_ids=holders),
         )
 
@@ -141,11 +149,11 @@ def _unclean_election_steps(
     usable = {
         broker_id
         for broker_id in live
-        if not facts.kinds_reported_by(broker_id) & disk_failure_kinds
+        if not facts.problem_kinds_reported_by(broker_id) & disk_failure_kinds
     }
     indexes_by_topic: dict[str, list[int]] = {}
     for partition in partitions:
-        is_automatic = _allows_unclean(facts, partition)
+        is_automatic = _allows_unclean_election(facts, partition)
         is_lost = {*(partition.isr or partition.replicas)} - usable <= lost_brokers
         if is_lost and not is_automatic and not usable.isdisjoint(partition.replicas):
             indexes_by_topic.setdefault(partition.topic, []).append(partition.index)
@@ -168,19 +176,19 @@ def _unclean_election_steps(
         command_step("run {}", "leader", "elect", "--unclean", *selection, loses_records=True)
         for selection in selections
     ]
-    if stale := _stale_brokers(facts) - facts.stopped_nodes:
-        steps.append(replace(start_step("broker", stale), loses_records=True))
+    if stale := _stopped_unclean_candidates(facts) - facts.stopped_nodes:
+        steps.append(replace(start_node_step("broker", stale), loses_records=True))
     if steps:
         disks = "its disk is" if len(stopped) == 1 else "all their disks are"
         steps[0] = steps[0].only_if(f"if {disks} lost for good and you accept the loss of records")
     return steps
 
 
-def _allows_unclean(facts: ClusterFacts, partition: PartitionState) -> bool:
+def _allows_unclean_election(facts: ClusterFacts, partition: PartitionState) -> bool:
     return facts.topic_settings.get(partition.topic, {}).get(UNCLEAN) == "true"
 
 
-def _stale_brokers(facts: ClusterFacts) -> set[int]:
+def _stopped_unclean_candidates(facts: ClusterFacts) -> set[int]:
     """Return the stopped brokers that would win an unclean election if they started first."""
     if facts.active_controller_id is None:
         return set()
@@ -188,21 +196,25 @@ def _stale_brokers(facts: ClusterFacts) -> set[int]:
     election_candidates = {
         replica
         for partition in leaderless
-        if _allows_unclean(facts, partition)
-        and _stopped_brokers(facts, facts.brokers_with_records([partition]))
+        if _allows_unclean_election(facts, partition)
+        and _stopped_brokers(facts, facts.brokers_maybe_fully_caught_up([partition]))
         for replica in partition.replicas
     }
-    return _stopped_brokers(facts, election_candidates - facts.brokers_with_records(leaderless))
+    return _stopped_brokers(
+        facts, election_candidates - facts.brokers_maybe_fully_caught_up(leaderless)
+    )
 
 
-def postpone_unsafe_starts(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
+def defer_stale_broker_start_steps(
+    facts: ClusterFacts, findings: Iterable[Finding]
+) -> Iterator[Finding]:
     """Yield the findings, with a step to wait in place of each remedy that would start a stale
     broker.
 
     A stale broker lacks the latest records of a partition without a leader. If it started first, it
     would win an unclean election, and those records would be lost.
     """
-    stale = _stale_brokers(facts)
+    stale = _stopped_unclean_candidates(facts)
     wait = manual_step(
         Action.WAIT,
         f"first mend the partitions without a leader, because with {UNCLEAN}, "
@@ -223,8 +235,8 @@ def _repeat_option(option: str, values: Sequence[object]) -> list[str]:
 def _lagging_replica_steps(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> list[Step]:
     lagging = {replica for partition in partitions for replica in lagging_replicas(partition)}
     if stopped := _stopped_brokers(facts, lagging):
-        return [start_step("broker", stopped)]
-    if any(map(facts.kinds_reported_by, lagging)) or lagging & facts.fenced_brokers.keys():
+        return [start_node_step("broker", stopped)]
+    if any(map(facts.problem_kinds_reported_by, lagging)) or lagging & facts.fenced_brokers.keys():
         return [FIX_CAUSES_STEP]
     check = manual_step(
         Action.INVESTIGATE, f"check {nodes_text('broker', lagging)}", node_ids=lagging

@@ -20,7 +20,7 @@ from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
     Finding,
     FindingKind,
-    named_partitions,
+    partitions_text,
 )
 
 _PLAN_FILE: Final = "plan.json"
@@ -34,7 +34,7 @@ def reassignment_steps(text: str, *options: str | int) -> list[Step]:
     ]
 
 
-def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+def shared_machine_findings(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
     """Report partitions with several replicas on one machine, if there are several machines."""
     machine_by_broker = {
         broker_id: machine_of(place.host) for broker_id, place in facts.places.items()
@@ -61,7 +61,7 @@ def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[
     ):
         text = "give the brokers of each machine a broker.rack of their own"
         steps.append(manual_step(Action.CHANGE_SETTINGS, text, node_ids=facts.places))
-    names = named_partitions(partition for partition, _ in crowded)
+    names = partitions_text(partition for partition, _ in crowded)
     yield Finding.with_steps(
         FindingKind.SHARED_MACHINE,
         f"{names} with several replicas on one machine",
@@ -69,7 +69,7 @@ def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[
     )
 
 
-def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+def shared_rack_findings(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
     """Report partitions with two replicas in one rack, although another usable rack has none."""
     racks = {broker_id: place.rack for broker_id, place in facts.places.items() if place.rack}
     usable = {rack for broker_id, rack in racks.items() if not facts.is_drained(broker_id)}
@@ -84,7 +84,7 @@ def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fin
     if crowded:
         yield Finding.with_steps(
             FindingKind.SHARED_RACK,
-            f"{named_partitions(crowded)} on fewer racks than possible, so one rack has several "
+            f"{partitions_text(crowded)} on fewer racks than possible, so one rack has several "
             "replicas",
             *_defer_during_outage(facts, [command_step("run {}", "reassign", "rebalance")]),
         )

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from broker.api.audit.changes import CHANGE_SPECS, changed_resources
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.security.access import Operation
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
@@ -505,7 +505,7 @@ def test_every_api_that_changes_something_has_a_row() -> None:
     changing = {Operation.CREATE, Operation.DELETE, Operation.ALTER, Operation.ALTER_CONFIGS}
     needed = {
         spec.api_key
-        for spec in load_all()
+        for spec in load_all_handlers()
         if any(one.operation in changing for one in spec.access)
         # A topic that these create on demand is not named in a list of changes.
         and spec.api_key not in (ApiKey.METADATA, ApiKey.STREAMS_GROUP_HEARTBEAT)

@@ -12,7 +12,7 @@ import pytest
 
 from broker.api.audit import journal as module
 from broker.api.audit.entry import AuditEntry
-from broker.api.audit.journal import WAITING_BYTES_MAX, Journal
+from broker.api.audit.journal import UNWRITTEN_BYTES_MAX, Journal
 from ottla.core.clock import ManualClock
 from tests.support.in_loop import in_loop, turns
 from tests.support.waiting import SECONDS_MAX, async_wait_until
@@ -100,7 +100,7 @@ async def test_a_full_disk_stops_nobody_and_the_loss_is_counted(
     disk = Disk()
     disk.error = OSError(errno.ENOSPC, "No space left on device")
     large = dataclasses.replace(CHANGE, change={"text": "x" * 60_000})
-    fitting = WAITING_BYTES_MAX // len(large.line(ManualClock().timestamp_ms(), 1))
+    fitting = UNWRITTEN_BYTES_MAX // len(large.line(ManualClock().timestamp_ms(), 1))
     async with running(disk) as journal:
         for _ in range(fitting + 7):
             journal.note(large)

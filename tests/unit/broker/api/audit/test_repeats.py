@@ -4,7 +4,7 @@ import dataclasses
 import json
 
 from broker.api.audit.entry import AuditEntry
-from broker.api.audit.journal import ENTRIES_MAX, ENTRIES_PER_CLIENT_MAX, RepeatCounter
+from broker.api.audit.journal import DISTINCT_ENTRIES_MAX, ENTRIES_PER_CLIENT_MAX, RepeatCounter
 
 REFUSED = AuditEntry(
     "User:eve", None, "10.0.0.9", "CLIENTS", "FETCH", "READ", "TOPIC", "secret", 29
@@ -40,6 +40,8 @@ def test_a_client_that_invents_names_does_not_push_out_others() -> None:
 
 def test_the_number_of_entries_is_bounded_for_all_clients_together() -> None:
     repeats = RepeatCounter()
-    noted = [repeats.note(named(0, f"User:{number}"), 0) for number in range(ENTRIES_MAX + 1)]
+    noted = [
+        repeats.note(named(0, f"User:{number}"), 0) for number in range(DISTINCT_ENTRIES_MAX + 1)
+    ]
     assert noted.count(False) == 1
-    assert len(repeats) == ENTRIES_MAX
+    assert len(repeats) == DISTINCT_ENTRIES_MAX

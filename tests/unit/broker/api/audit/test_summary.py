@@ -3,7 +3,7 @@ from __future__ import annotations
 import json
 import math
 
-from broker.api.audit.summary import ITEMS_MAX, summary
+from broker.api.audit.summary import SHOWN_LIST_ITEMS_MAX, summary
 from ottla.protocol.messages.alter_client_quotas_request import EntryData, OpData
 from ottla.protocol.messages.alter_user_scram_credentials_request import ScramCredentialUpsertion
 from ottla.protocol.messages.create_acls_request import AclCreation
@@ -44,7 +44,7 @@ def test_long_lists_and_texts_are_cut() -> None:
     topic = CreatableTopic("n" * 5_000, assignments=[CreatableReplicaAssignment(0, [1])] * 1_000)
     shown = summary(topic)
     assert len(shown["name"]) < 2_000
-    assert shown["assignments"][ITEMS_MAX:] == ["and 900 more"]
+    assert shown["assignments"][SHOWN_LIST_ITEMS_MAX:] == ["and 900 more"]
 
 
 def test_a_quota_that_is_no_number_is_still_json() -> None:

@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.audit import topic as module
-from broker.api.audit.topic import BATCH_BYTES_MAX, CONFIGS, AuditTopic
+from broker.api.audit.topic import AUDIT_TOPIC_CONFIGS, BATCH_BYTES_MAX, AuditTopic
 from broker.control.requests import NewPartitions, NewTopic, TopicResult
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -113,7 +113,9 @@ def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_the_first_broker_creates_the_topic_and_leads_it() -> None:
     cluster = Cluster()
     assert await cluster.topic.write([b"a\n", b"b\n"]) == 2
-    assert cluster.calls == [NewTopic("audit", assignments={0: [2, 3]}, configs=CONFIGS)]
+    assert cluster.calls == [
+        NewTopic("audit", assignments={0: [2, 3]}, configs=AUDIT_TOPIC_CONFIGS)
+    ]
     assert cluster.leads[0].values == [b"a", b"b"]
     await cluster.topic.write([b"c\n"])
     assert len(cluster.calls) == 1
@@ -216,7 +218,7 @@ async def test_a_drained_broker_gets_no_new_replica() -> None:
     cluster = Cluster([1, 3])
     cluster.leader_id, cluster.features = 1, {"metadata.version": 28}
     cluster.configs = {("broker", "2"): {"ottla.broker.drained": "true"}}
-    assert (await cluster.topic._find_leader(), cluster.calls) == (1, [])
+    assert (await cluster.topic._wait_for_led_partition(), cluster.calls) == (1, [])
     cluster.configs = {("broker", "3"): {"ottla.broker.drained": "true"}}
     await cluster.topic.write([b"entry"])
     assert cluster.layout[-1] == (2, 1)

@@ -7,7 +7,12 @@ from pathlib import Path
 import pytest
 
 import broker
-from broker.api.configs.loggers import ALIASES, KAFKA_LOGGER_NAME, alter_loggers, describe_loggers
+from broker.api.configs.loggers import (
+    KAFKA_LOGGER_ALIASES,
+    KAFKA_LOGGER_NAME,
+    alter_loggers,
+    describe_loggers,
+)
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -18,7 +23,10 @@ CLEANER = logging.getLogger("storage.compaction.compactor")
 
 @pytest.fixture(autouse=True)
 def restored_levels() -> Iterator[None]:
-    loggers = [logging.getLogger(), *map(logging.getLogger, (KAFKA_LOGGER_NAME, *ALIASES.values()))]
+    loggers = [
+        logging.getLogger(),
+        *map(logging.getLogger, (KAFKA_LOGGER_NAME, *KAFKA_LOGGER_ALIASES.values())),
+    ]
     before = [one.level for one in loggers]
     logging.getLogger().setLevel(logging.INFO)
     yield
@@ -86,9 +94,9 @@ def test_a_broker_has_only_its_own_loggers(name: str) -> None:
         alter_loggers(1, name, [], validate_only=False)
 
 
-@pytest.mark.parametrize("alias", ALIASES)
+@pytest.mark.parametrize("alias", KAFKA_LOGGER_ALIASES)
 def test_an_alias_names_code_that_logs_and_is_in_the_manual(alias: str) -> None:
-    path = REPOSITORY / ALIASES[alias].replace(".", "/")
+    path = REPOSITORY / KAFKA_LOGGER_ALIASES[alias].replace(".", "/")
     files = path.rglob("*.py") if path.is_dir() else [path.with_suffix(".py")]
     assert any("getLogger(__name__)" in one.read_text() for one in files)
     assert f"`{alias}`" in (REPOSITORY / "docs/operate/operating.md").read_text()

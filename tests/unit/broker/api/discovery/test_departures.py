@@ -8,7 +8,7 @@ import pytest
 from broker.api.discovery.departures import (
     FENCED_BROKER_LISTED_MS,
     PRESUMED_DEAD_MS_MAX,
-    Departures,
+    DepartedBrokerTracker,
 )
 
 
@@ -26,13 +26,13 @@ def state(**fenced: bool) -> Any:
 
 
 @pytest.fixture
-def departures() -> Departures:
-    departures = Departures()
+def departures() -> DepartedBrokerTracker:
+    departures = DepartedBrokerTracker()
     departures.note_metadata(state(b1=False, b2=False), [1, 2], 0)
     return departures
 
 
-def test_who_is_fenced_lingers_for_a_while(departures: Departures) -> None:
+def test_who_is_fenced_lingers_for_a_while(departures: DepartedBrokerTracker) -> None:
     assert departures.lingering(100) == frozenset()
     departures.note_metadata(state(b1=False, b2=True), [2], 100)
     assert departures.lingering(100) == {2}
@@ -41,26 +41,28 @@ def test_who_is_fenced_lingers_for_a_while(departures: Departures) -> None:
 
 
 def test_a_second_change_of_a_fenced_broker_does_not_start_the_time_anew(
-    departures: Departures,
+    departures: DepartedBrokerTracker,
 ) -> None:
     departures.note_metadata(state(b2=True), [2], 100)
     departures.note_metadata(state(b2=True), [2], 100 + FENCED_BROKER_LISTED_MS - 1)
     assert departures.lingering(100 + FENCED_BROKER_LISTED_MS) == frozenset()
 
 
-def test_who_is_back_does_not_linger(departures: Departures) -> None:
+def test_who_is_back_does_not_linger(departures: DepartedBrokerTracker) -> None:
     departures.note_metadata(state(b2=True), [2], 100)
     departures.note_metadata(state(b2=False), [2], 200)
     assert departures.lingering(200) == frozenset()
 
 
 def test_who_was_never_seen_alive_does_not_linger() -> None:
-    departures = Departures()
+    departures = DepartedBrokerTracker()
     departures.note_metadata(state(b3=True), [3], 100)
     assert departures.lingering(100) == frozenset()
 
 
-def test_a_dead_process_counts_until_it_is_fenced_or_replaced(departures: Departures) -> None:
+def test_a_dead_process_counts_until_it_is_fenced_or_replaced(
+    departures: DepartedBrokerTracker,
+) -> None:
     departures.note_dead(2, 20, 100)
     assert departures.dead(state(b1=False, b2=False), 101) == {2}
     assert departures.dead(state(b1=False, b2=True), 102) == frozenset()
@@ -70,7 +72,7 @@ def test_a_dead_process_counts_until_it_is_fenced_or_replaced(departures: Depart
     assert departures.dead(state(b2=False), 106) == frozenset()
 
 
-def test_a_refusal_is_not_believed_for_ever(departures: Departures) -> None:
+def test_a_refusal_is_not_believed_for_ever(departures: DepartedBrokerTracker) -> None:
     departures.note_dead(2, 20, 100)
     assert departures.dead(state(b2=False), 100 + PRESUMED_DEAD_MS_MAX - 1) == {2}
     assert departures.dead(state(b2=False), 100 + PRESUMED_DEAD_MS_MAX) == frozenset()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from broker.api.discovery import peer_check
-from broker.api.discovery.peer_check import ADDRESS_TTL_MS, CachingRefusalProbe
+from broker.api.discovery.peer_check import DNS_CACHE_TTL_MS, CachingRefusalProbe
 from ottla.core.clock import ManualClock
 from tests.support.in_loop import in_loop
 
@@ -43,7 +43,7 @@ async def test_a_name_is_looked_up_once_in_some_seconds(monkeypatch: pytest.Monk
     for _ in range(5):
         assert not await names.refuses("broker", 9)
     assert names.look_ups == 1
-    names.clock.advance(ADDRESS_TTL_MS)
+    names.clock.advance(DNS_CACHE_TTL_MS)
     assert not await names.refuses("broker", 9)
     assert names.look_ups == 2
 

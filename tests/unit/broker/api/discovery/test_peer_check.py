@@ -6,8 +6,12 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, RECOVERED_AFTER_MS, Departures
-from broker.api.discovery.peer_check import CHECK_VALID_MS, FENCE_WAIT_MS_MAX, PeerCheck
+from broker.api.discovery.departures import (
+    PRESUMED_DEAD_MS_MAX,
+    RECOVERED_AFTER_MS,
+    DepartedBrokerTracker,
+)
+from broker.api.discovery.peer_check import CHECK_VALID_MS, FENCE_WAIT_MS_MAX, LeaderLivenessCheck
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -19,7 +23,7 @@ class Peers:
         self.clock = ManualClock()
         self.refusing: set[int] = set()
         self.dialed: list[int] = []
-        self.departures = Departures()
+        self.departures = DepartedBrokerTracker()
         brokers = {
             broker_id: SimpleNamespace(
                 fenced=False,
@@ -33,7 +37,7 @@ class Peers:
         self.offset = 7
         self.waits: list[tuple[int, int]] = []
         self.fenced_meanwhile: set[int] = set()
-        self.peers = PeerCheck(
+        self.peers = LeaderLivenessCheck(
             1,
             cast(Any, self),
             self.departures,

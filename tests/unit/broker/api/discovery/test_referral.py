@@ -9,7 +9,7 @@ from broker.api.discovery.referral import (
     refer_client_to_other_brokers,
 )
 from broker.api.security.session import Session
-from broker.confirmation.verdict import Report, Verdict
+from broker.confirmation.verdict import PeerReport, Verdict
 from ottla.protocol.messages.metadata_response import (
     MetadataResponse,
     MetadataResponseBroker,
@@ -18,8 +18,10 @@ from ottla.protocol.messages.metadata_response import (
 )
 from tests.support.controller.cluster_states import Cluster
 
-ALONE = Verdict(1, 10, {}, silent=frozenset({2, 3}), has_few_responses=True, is_cut_off=True)
-WITH_THIRD = Verdict(1, 10, {3: Report(10)}, silent=frozenset({2}))
+ALONE = Verdict(
+    1, 10, {}, silent=frozenset({2, 3}), has_minority_of_responses=True, is_cut_off=True
+)
+WITH_THIRD = Verdict(1, 10, {3: PeerReport(10)}, silent=frozenset({2}))
 
 
 def refer(verdict, requested, **replicas):

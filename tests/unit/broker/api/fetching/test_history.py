@@ -31,7 +31,9 @@ def fetch(cache, now_ms, indexes=(), *, session=(0, FINAL_EPOCH), forgotten=()):
 
 
 def silent_ms(cache, index, fetcher=APP):
-    return cache.silent_ms(fetcher, cache.by_fetcher().get(fetcher, ()), [("t", index)], 1_000)
+    return cache.silent_ms(
+        fetcher, cache.sessions_by_fetcher().get(fetcher, ()), [("t", index)], 1_000
+    )
 
 
 def test_a_fetch_without_a_session_counts_for_its_client_and_partition(cache):

@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.handlers.api_versions import unsupported_version_response
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
@@ -13,7 +13,7 @@ from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
 from tests.support.broker.fake_broker import CLUSTER_ID, FakeBroker
 
-HANDLER = next(spec for spec in load_all() if spec.api_key == ApiKey.API_VERSIONS)
+HANDLER = next(spec for spec in load_all_handlers() if spec.api_key == ApiKey.API_VERSIONS)
 
 
 def call(
@@ -52,16 +52,16 @@ def test_every_handler_is_told_once_and_within_what_the_codec_knows(
 ) -> None:
     subscribe(fake_broker, has_subscriptions=True)
     told = {k.api_key: (k.min_version, k.max_version) for k in call(fake_broker, 4).api_keys}
-    of_kafka = [spec for spec in load_all() if spec.api_key is not ApiKey.OTTLA_CALL]
+    of_kafka = [spec for spec in load_all_handlers() if spec.api_key is not ApiKey.OTTLA_CALL]
     assert told == {int(s.api_key): (s.min_version, s.max_version) for s in of_kafka}
     assert len(told) == len(of_kafka)
-    for spec in load_all():
+    for spec in load_all_handlers():
         codec = api_spec(spec.api_key)
         assert codec.min_version <= spec.min_version <= spec.max_version <= codec.max_version
 
 
 def test_produce_is_told_from_version_0() -> None:
-    assert next(s for s in load_all() if s.api_key == ApiKey.PRODUCE).min_version == 0
+    assert next(s for s in load_all_handlers() if s.api_key == ApiKey.PRODUCE).min_version == 0
 
 
 @pytest.mark.parametrize("version", range(6))

@@ -12,11 +12,11 @@ import pytest
 from broker.api.audit.audit import Audit
 from broker.api.audit.entry import AuditEntry
 from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX
-from broker.api.handlers import load_all, sasl
+from broker.api.handlers import load_all_handlers, sasl
 from broker.api.handlers.spec import CloseConnection
 from broker.api.security.access import CLUSTER_NAME, Operation
 from broker.api.security.sasl.authentication import Authentication, SaslListener
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.settings import SaslSettings
 from broker.control.requests import TopicResult
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -243,7 +243,7 @@ def test_a_request_that_changes_and_refuses_nothing_leaves_no_entry(
 def test_handlers_of_records_stay_as_they_are(entries: Entries) -> None:
     """Without an authorizer, Produce and Fetch do not know of the audit log."""
     audit = Audit(cast(Any, entries))
-    specs = {spec.api_key: spec for spec in load_all()}
+    specs = {spec.api_key: spec for spec in load_all_handlers()}
     for key in (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.HEARTBEAT):
         assert audit.wrap(specs[key], has_authorizer=False) is specs[key]
     assert audit.wrap(specs[ApiKey.PRODUCE], has_authorizer=True) is specs[ApiKey.PRODUCE]
@@ -253,7 +253,7 @@ def test_a_change_whose_client_is_gone_is_still_heard(
     fake_broker: FakeBroker, entries: Entries
 ) -> None:
     fake_broker.controller.respond = made
-    spec = next(spec for spec in load_all() if spec.api_key is ApiKey.CREATE_TOPICS)
+    spec = next(spec for spec in load_all_handlers() if spec.api_key is ApiKey.CREATE_TOPICS)
     heard = Audit(cast(Any, entries)).wrap(spec, has_authorizer=False)
     context = fake_broker.context(ApiKey.CREATE_TOPICS, 7)
 
@@ -271,7 +271,7 @@ def test_a_wrong_password_is_heard_although_its_client_is_gone(
         "SAFE",
         "SASL_SSL",
         offered,
-        Mechanisms(credentials({"alice": "secret"})).offered(offered),
+        SaslMechanismFactory(credentials({"alice": "secret"})).offered(offered),
     )
     context = fake_broker.context(ApiKey.SASL_AUTHENTICATE, 2)
     context.session.sasl = Authentication(listener, context.session)
@@ -335,7 +335,9 @@ def test_the_end_of_a_token_names_the_token(fake_broker: FakeBroker, entries: En
     make_willing(fake_broker)
     token = SimpleNamespace(token_id=TOKEN)
     cast(Any, fake_broker.services).tokens = SimpleNamespace(find_by_hmac={b"hmac": token}.get)
-    spec = next(spec for spec in load_all() if spec.api_key is ApiKey.EXPIRE_DELEGATION_TOKEN)
+    spec = next(
+        spec for spec in load_all_handlers() if spec.api_key is ApiKey.EXPIRE_DELEGATION_TOKEN
+    )
     spec = dataclasses.replace(spec, handle=lambda *_: api_spec(spec.api_key).response_type())
     heard = Audit(cast(Any, entries)).wrap(spec, has_authorizer=False)
     request = api_spec(spec.api_key).request_type(b"hmac", -1)

@@ -6,7 +6,7 @@ import pytest
 
 from broker.api.handlers import incremental_alter_configs
 from broker.api.security.access import CLUSTER_NAME, Operation
-from broker.confirmation.verdict import Report, Verdict
+from broker.confirmation.verdict import PeerReport, Verdict
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.extensions.archive_names import CONFIRMATION
@@ -21,7 +21,9 @@ OFFSET = 10
 
 class InDoubt:
     def __init__(self, reports, is_isolated):
-        self.verdict = Verdict(1, OFFSET, reports, has_few_responses=True, is_cut_off=is_isolated)
+        self.verdict = Verdict(
+            1, OFFSET, reports, has_minority_of_responses=True, is_cut_off=is_isolated
+        )
         self.has_operator_override = False
 
     def is_confirmed(self):
@@ -58,9 +60,9 @@ def test_the_change_needs_alter_on_the_cluster_and_a_trial_needs_describe(fake_b
 def test_a_broker_refuses_if_it_is_fenced_or_not_isolated(fake_broker):
     refused = (ErrorCode.INVALID_REQUEST, False)
     assert call(fake_broker, is_isolated=False) == refused
-    assert call(fake_broker, reports={2: Report(OFFSET, is_fenced=True)}) == refused
+    assert call(fake_broker, reports={2: PeerReport(OFFSET, is_fenced=True)}) == refused
     assert call(fake_broker, "other") == refused
 
 
 def test_the_older_metadata_of_another_broker_does_not_prove_a_fencing(fake_broker):
-    assert call(fake_broker, reports={2: Report(OFFSET - 1, is_fenced=True)}) == (0, True)
+    assert call(fake_broker, reports={2: PeerReport(OFFSET - 1, is_fenced=True)}) == (0, True)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
-from broker.api.handlers.deadlines import CHECK_INTERVAL_SECONDS_MAX, Deadlines
+from broker.api.handlers.deadlines import CHECK_INTERVAL_SECONDS_MAX, RequestDeadlines
 from tests.support.broker.fetching import on_still_time, settle
 from tests.support.in_loop import in_loop
 from tests.support.waiting import SECONDS_MAX
@@ -15,7 +15,7 @@ class Request(asyncio.Event):
 
 @in_loop
 async def test_requests_share_a_timer_and_only_those_that_still_wait_expire() -> None:
-    deadlines, served, waiting, later = Deadlines(), Request(), Request(), Request()
+    deadlines, served, waiting, later = RequestDeadlines(), Request(), Request(), Request()
     deadlines.add(served, 0)
     deadlines.add(waiting, 0)
     deadlines.add(later, 3_600_000)
@@ -32,7 +32,7 @@ async def test_requests_share_a_timer_and_only_those_that_still_wait_expire() ->
 
 @in_loop
 async def test_deadlines_before_and_after_that_of_a_served_request_expire() -> None:
-    deadlines, now_s = Deadlines(), asyncio.get_running_loop().time()
+    deadlines, now_s = RequestDeadlines(), asyncio.get_running_loop().time()
     deadlines.add(Request(), 3_600_000)
     served, later = Request(), Request()
     deadlines.add(served, 0)
@@ -45,7 +45,7 @@ async def test_deadlines_before_and_after_that_of_a_served_request_expire() -> N
 
 @on_still_time
 async def test_time_outs_for_which_nobody_waits_are_forgotten() -> None:
-    deadlines, request = Deadlines(), Request()
+    deadlines, request = RequestDeadlines(), Request()
     for timeout_ms in range(3_600_000, 3_601_000):
         deadlines.add(request, timeout_ms)
         deadlines.discard(request, timeout_ms)

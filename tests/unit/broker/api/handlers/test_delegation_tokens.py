@@ -10,17 +10,17 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.sasl.authentication import Authentication, SaslListener
-from broker.api.security.sasl.credentials import Credentials
+from broker.api.security.sasl.credentials import CredentialLookup
 from broker.api.security.sasl.exchange import VerifiedIdentity
 from broker.api.security.sasl.scram import ScramExchange
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
-from broker.control.security_admin import TokenAdmin
+from broker.control.security_admin import DelegationTokenAdmin
 from controller.metadata.state import Account, AclAdded
 from ottla.core.errors import ErrorCode
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
@@ -56,7 +56,7 @@ REQUESTS = {
 def versions(*keys: ApiKey) -> Sequence[Any]:
     return [
         pytest.param(spec.api_key, version, id=f"{spec.api_key.name}-{version}")
-        for spec in load_all()
+        for spec in load_all_handlers()
         if spec.api_key in keys
         for version in range(spec.min_version, spec.max_version + 1)
     ]
@@ -71,7 +71,7 @@ def user(name: str, *, by_token: bool = False) -> Session:
 @pytest.fixture
 def controller(fake_broker: FakeBroker) -> DecidingController:
     controller = DecidingController()
-    admin = TokenAdmin(cast(Any, controller), controller.cache, random.Random(1))
+    admin = DelegationTokenAdmin(cast(Any, controller), controller.cache, random.Random(1))
     fake_broker.services.controller.tokens = admin
     fake_broker.services.metadata = controller.cache
     fake_broker.services.tokens = DelegationTokens(controller.cache, "key", controller.clock)
@@ -254,7 +254,7 @@ def test_a_token_has_the_groups_of_an_owner_who_created_it(
     )
     mechanism = ScramMechanism.SCRAM_SHA_256
     proof = converse(
-        ScramExchange(mechanism, Credentials(controller.cache, fake_broker.services.tokens)),
+        ScramExchange(mechanism, CredentialLookup(controller.cache, fake_broker.services.tokens)),
         scram_client(mechanism, token.token_id, base64.b64encode(token.hmac).decode()),
         extensions=",tokenauth=true",
     )

@@ -16,7 +16,7 @@ from controller.metadata.state import (
     DeletedPartitions,
     DeletedTopic,
     PartitionMetadata,
-    Undeletion,
+    UndeletionInfo,
 )
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import uuid_text
@@ -34,7 +34,7 @@ REFUSED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 def prepare(fake_broker: FakeBroker, without: Operation | None = None) -> None:
     state = fake_broker.services.metadata.state = ClusterState()
-    state.replay(DeletedTopic(ID, "gone", (1,), Undeletion(5, 9, {})))
+    state.replay(DeletedTopic(ID, "gone", (1,), UndeletionInfo(5, 9, {})))
     state.replay(DeletedPartitions(ID, (PartitionMetadata(ID, 0, (1,), (1,), 1, 0, 0),)))
     refused = [] if without is None else [(without, "gone")]
     fake_broker.services.authorizer = Refusing(CLUSTER_NAME, *refused)

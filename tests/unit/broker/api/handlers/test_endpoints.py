@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from broker.api.discovery.endpoints import controller_for_clients, leader_hint, live_endpoint
+from broker.api.discovery.endpoints import advertised_controller_id, leader_hint, live_endpoint
 from tests.support.broker.fake_broker import FakeBroker
 
 
@@ -22,10 +22,10 @@ def test_a_controller_that_clients_cannot_reach_is_replaced_by_the_lowest_broker
 ) -> None:
     state = cast(Any, fake_broker.state)
     fake_broker.state.controller_id = 3
-    assert controller_for_clients(state, "CLIENTS") == 3
-    assert controller_for_clients(state, "OTHER") == -1
+    assert advertised_controller_id(state, "CLIENTS") == 3
+    assert advertised_controller_id(state, "OTHER") == -1
     fake_broker.state.controller_id = 100
-    assert controller_for_clients(state, "CLIENTS") == 1
+    assert advertised_controller_id(state, "CLIENTS") == 1
 
 
 def test_the_leader_of_committed_metadata_is_the_hint(fake_broker: FakeBroker) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.handlers.spec import HandlerSpec
 from ottla.protocol.api import api_spec
 from ottla.protocol.generation.schema import MessageSchema, Structure
@@ -33,7 +33,7 @@ def marks(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
+@pytest.mark.parametrize("spec", load_all_handlers(), ids=lambda spec: spec.api_key.name)
 def test_the_marks_are_those_of_apache_kafka(spec: HandlerSpec) -> None:
     api = api_spec(spec.api_key)
     for name in (api.request_type.__name__, api.response_type.__name__):

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import init_producer_id
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -51,7 +51,7 @@ def test_a_transactional_producer_is_the_coordinators_business(
             raise ProtocolError(ErrorCode.PRODUCER_FENCED)
         return ProducerIdentity(7, 3)
 
-    transactions = SimpleNamespace(init_producer_id=init, connections=ProducerConnections())
+    transactions = SimpleNamespace(init_producer_id=init, connections=NewestProducerConnections())
     fake_broker.services.transactions = cast(Any, transactions)
     fields = {"transactional_id": "tx", "transaction_timeout_ms": 9}
     assert call(fake_broker, version, **fields, producer_id=7, producer_epoch=2) == (0, 7, 3)

@@ -14,7 +14,7 @@ from broker.api.handlers import (
     create_topics,
     incremental_alter_configs,
 )
-from controller.decisions.bounds import ITEMS_MAX
+from controller.decisions.bounds import ITEMS_PER_COMMAND_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import alter_client_quotas_request as quotas
 from ottla.protocol.messages import alter_configs_request as old_configs
@@ -23,7 +23,7 @@ from ottla.protocol.messages import create_topics_request as topics
 from ottla.protocol.messages import incremental_alter_configs_request as configs
 from tests.support.broker.fake_broker import FakeBroker
 
-TOO_MANY = ITEMS_MAX + 1
+TOO_MANY = ITEMS_PER_COMMAND_MAX + 1
 
 
 @pytest.mark.parametrize(

@@ -18,9 +18,9 @@ from broker.api.handlers import (
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.security.session import Session
 from broker.coordinators.transactions.connections import (
-    LATE_REQUESTS_MAX,
-    RETRIES_MAX,
-    ProducerConnections,
+    POOLED_PRODUCER_RETRIES_MAX,
+    REFUSALS_BEFORE_POOLED,
+    NewestProducerConnections,
 )
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -57,7 +57,7 @@ class Coordinators(Broker):
         self.committed.set()
         self.old, self.new = Session("old", "L"), Session("new", "L")
         self.errors = ErrorCounts()
-        self.offset_connections = ProducerConnections()
+        self.offset_connections = NewestProducerConnections()
         self.groups.wait_partition = self._wait_partition
         self.groups.commit_in_transaction = self._commit_offsets
 
@@ -139,7 +139,7 @@ async def test_a_broker_that_verifies_a_partition_replaces_no_connection() -> No
 
 async def reveal_pool(broker: Coordinators, handler: Any, request: Any) -> None:
     await broker.serve(broker.new, handler, request)
-    for _ in range(LATE_REQUESTS_MAX):
+    for _ in range(REFUSALS_BEFORE_POOLED):
         with pytest.raises(CloseConnection):
             await broker.serve(broker.old, handler, request)
 
@@ -179,7 +179,7 @@ async def test_a_pool_that_never_uses_the_newest_connection_loses_its_old_ones()
     await reveal_pool(broker, *REQUESTS["end"])
     for _ in range(2):
         await broker.serve(broker.new, *REQUESTS["end"])
-        for _ in range(RETRIES_MAX):
+        for _ in range(POOLED_PRODUCER_RETRIES_MAX):
             response = await broker.serve(broker.old, *REQUESTS["end"])
             assert response.error_code == ErrorCode.CONCURRENT_TRANSACTIONS
     for _ in range(2):

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from broker.api.handlers import librdkafka
-from broker.api.handlers.librdkafka import OFFSETS_WAITS_MAX, AwaitedOffsets, is_librdkafka
+from broker.api.handlers.librdkafka import TXN_OFFSETS_WAITS_MAX, TxnOffsetsWatchdog, is_librdkafka
 from broker.api.security.session import Session
 
 
@@ -34,12 +34,12 @@ def ends(monkeypatch, has_coordinator, *, sends_offsets=False):
     session.end = ended.append
 
     async def run():
-        awaited = AwaitedOffsets()
+        awaited = TxnOffsetsWatchdog()
         for _ in range(2):
             awaited.expect("worker", session, has_coordinator)
         if sends_offsets:
             awaited.forget("worker")
-        for _ in range(3 * OFFSETS_WAITS_MAX):
+        for _ in range(3 * TXN_OFFSETS_WAITS_MAX):
             await asyncio.sleep(0)
         assert not awaited._timers
 

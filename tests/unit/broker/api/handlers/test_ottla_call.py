@@ -8,7 +8,7 @@ import pytest
 from broker.api.audit.changes import CHANGE_SPECS, changed_resources
 from broker.api.handlers import ottla_call
 from broker.api.handlers.calls import serving
-from broker.api.network.needs import ConfirmationNeed, need_of
+from broker.api.network.needs import RequiredConfirmation, need_of
 from broker.api.security.access import CLUSTER_NAME, Operation
 from broker.http.site.read_only import is_read_only_request
 from ottla.core.errors import ErrorCode
@@ -121,10 +121,10 @@ def test_an_isolated_broker_serves_the_probe_and_the_call_that_ends_its_isolatio
     names = (PROBE, "/confirmation/serve-reads", "/deleted/list", "/moves/reassign")
     needs = [need_of(KEY, 0, OttlaCallRequest(name), None) for name in names]
     assert needs == [
-        ConfirmationNeed.NOTHING,
-        ConfirmationNeed.NOTHING,
-        ConfirmationNeed.METADATA,
-        ConfirmationNeed.COMMAND,
+        RequiredConfirmation.NOTHING,
+        RequiredConfirmation.NOTHING,
+        RequiredConfirmation.METADATA,
+        RequiredConfirmation.COMMAND,
     ]
 
 

@@ -8,9 +8,9 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import produce
-from broker.api.handlers.produce_batches import Produce
+from broker.api.handlers.produce_batches import PendingProduce
 from broker.api.handlers.spec import CloseConnection
-from broker.coordinators.transactions.admission import BatchOrigin
+from broker.coordinators.transactions.admission import BatchProducerInfo
 from ottla.core.errors import ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import ProduceRequest
@@ -225,7 +225,7 @@ def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
         assert len(fake_broker.services.deadlines) == 0
 
     def count_pending() -> int:
-        return sum(type(one) is Produce for one in gc.get_objects())
+        return sum(type(one) is PendingProduce for one in gc.get_objects())
 
     gc.disable()
     try:
@@ -310,11 +310,11 @@ class WaitingAdmissions:
     """The coordinator is being asked."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[BatchOrigin, int]] = []
+        self.asked: list[tuple[BatchProducerInfo, int]] = []
         self.appended: list[asyncio.Future[Any]] = []
 
     def append(
-        self, _: object, batch: memoryview, origin: BatchOrigin, sequence: int, prepared: Any
+        self, _: object, batch: memoryview, origin: BatchProducerInfo, sequence: int, prepared: Any
     ) -> Any:
         self.asked.append((origin, sequence))
         self.appended.append(asyncio.get_running_loop().create_future())
@@ -340,7 +340,7 @@ def test_the_first_batch_of_a_transaction_gets_its_response_once_admitted_and_co
         (partition,) = fake_broker.add_topic("t")
         fake_broker.services.admissions = admissions = cast(Any, WaitingAdmissions())
         reply = call(fake_broker, first_of_a_transaction(), version)
-        origin = BatchOrigin("tx", 7, 2, bool(implicit), bool(abortable))
+        origin = BatchProducerInfo("tx", 7, 2, bool(implicit), bool(abortable))
         assert admissions.asked == [(origin, 30)]
         admissions.appended[0].set_result(partition.append(memoryview(b""), acks=-1))
         await asyncio.sleep(0)

@@ -12,7 +12,7 @@ from broker.api.handlers import (
     fetch,
     find_coordinator,
     list_groups,
-    load_all,
+    load_all_handlers,
     offset_commit,
     offset_delete,
     offset_fetch,
@@ -82,7 +82,7 @@ from tests.support.in_loop import in_loop
 
 OF_THE_CLUSTER = [
     spec
-    for spec in load_all()
+    for spec in load_all_handlers()
     if any(
         one.resource is ResourceType.CLUSTER and not one.checked_by_handler for one in spec.access
     )

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers import load_all
-from broker.api.security.access import CLUSTER_NAME, Access, ResourceType
-from broker.api.security.permissions import REFUSAL_CODES
+from broker.api.handlers import load_all_handlers
+from broker.api.security.access import CLUSTER_NAME, RequiredAccess, ResourceType
+from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entity_table import PATHS
 from tests.support.broker.authorizer import Refusing
@@ -30,7 +30,7 @@ KINDS = {
 NOT_FROM_THE_BEGINNING = (ApiKey.PRODUCE, ResourceType.TRANSACTIONAL_ID)
 CASES = [
     pytest.param(spec, one, id=f"{spec.api_key.name}-{one.resource.name}")
-    for spec in load_all()
+    for spec in load_all_handlers()
     for one in spec.access
     if one.resource in KINDS and not one.checked_by_handler
 ]
@@ -64,13 +64,13 @@ def _item_type(hint: Any) -> Any:
 
 @pytest.mark.parametrize(("spec", "access"), CASES)
 def test_a_refused_name_is_reported_with_its_code(
-    fake_broker: FakeBroker, spec: Any, access: Access
+    fake_broker: FakeBroker, spec: Any, access: RequiredAccess
 ) -> None:
     fake_broker.add_topic(NAME)
     fake_broker.services.authorizer = Refusing(NAME, CLUSTER_NAME)
     request_type = api_spec(spec.api_key).request_type
     kinds = KINDS[access.resource]
-    code = REFUSAL_CODES[access.resource]
+    code = AUTHORIZATION_ERROR_CODES[access.resource]
     for version in range(spec.min_version, spec.max_version + 1):
         paths = [row for row in PATHS[request_type.__name__] if row[2] <= version <= row[3]]
         named = [(kinds[kind], path) for kind, path, _, _ in paths if kind in kinds]

@@ -12,8 +12,8 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.handlers import load_all
-from broker.api.security.access import Access
+from broker.api.handlers import load_all_handlers
+from broker.api.security.access import RequiredAccess
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
@@ -142,17 +142,17 @@ def test_the_table_of_rights_is_that_of_apache_kafka() -> None:
             required.setdefault(case.key, set()).update(right[:2] for right in need.rights)
     listed = {
         spec.api_key: {right for access in spec.access for right in rights_of(access)}
-        for spec in load_all()
+        for spec in load_all_handlers()
         if spec.access
     }
     del listed[ApiKey.OTTLA_CALL]  # Kafka lacks it
     assert listed == required
 
 
-def rights_of(access: Access) -> list[tuple[Operation, ResourceType]]:
+def rights_of(access: RequiredAccess) -> list[tuple[Operation, ResourceType]]:
     rights = [(access.operation, access.resource)]
-    if access.or_cluster is not None:
-        rights.append((access.or_cluster, ResourceType.CLUSTER))
-    if access.or_any_topic is not None:
-        rights.append((access.or_any_topic, ResourceType.TOPIC))
+    if access.or_cluster_operation is not None:
+        rights.append((access.or_cluster_operation, ResourceType.CLUSTER))
+    if access.or_any_topic_operation is not None:
+        rights.append((access.or_any_topic_operation, ResourceType.TOPIC))
     return rights

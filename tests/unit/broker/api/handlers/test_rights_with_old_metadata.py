@@ -11,9 +11,9 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.network.dispatch import Dispatcher
-from broker.api.security.forwarded import FORWARDED
+from broker.api.security.forwarded import FORWARDED_APIS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.protocol.api import ApiKey
@@ -29,7 +29,7 @@ from tests.support.security.required_rights import (
     allowed_all_but,
 )
 
-VERSIONS_MAX = {spec.api_key: spec.max_version for spec in load_all()}
+VERSIONS_MAX = {spec.api_key: spec.max_version for spec in load_all_handlers()}
 
 
 def newest(case: Case) -> Case:
@@ -75,7 +75,7 @@ def test_every_request_that_names_topics_by_id_is_sent() -> None:
 def test_the_table_has_the_requests_that_reach_the_controller() -> None:
     on_demand = {ApiKey.METADATA, ApiKey.STREAMS_GROUP_HEARTBEAT}
     forwarded = {case.key for case in CASES if is_forwarded(case)}
-    assert forwarded | {ApiKey.OTTLA_CALL} == FORWARDED | on_demand
+    assert forwarded | {ApiKey.OTTLA_CALL} == FORWARDED_APIS | on_demand
 
 
 @pytest.mark.parametrize("arrives", [False, True], ids=["unknown", "known-after-dispatch"])

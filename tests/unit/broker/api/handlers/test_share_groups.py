@@ -13,7 +13,7 @@ from broker.api.handlers import (
     share_group_describe,
     share_group_heartbeat,
 )
-from broker.shares.state.interfaces import DeliveryState, ShareKey, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, StateBatch
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.share_group_describe_request import ShareGroupDescribeRequest
 from tests.support.coordinators.group_handlers import call
@@ -96,7 +96,7 @@ async def test_lag_counts_the_unfinished_offsets_in_the_log(
 ) -> None:
     async with ShareGroupCluster() as cluster:
         await cluster.reset(T, 0, 10)
-        key = ShareKey(GROUP, T, 0)
+        key = SharePartitionKey(GROUP, T, 0)
         batches = [
             StateBatch(12, 15, DeliveryState.ACKNOWLEDGED, 1),
             StateBatch(16, 17, DeliveryState.AVAILABLE, 2),

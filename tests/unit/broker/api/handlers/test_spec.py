@@ -3,7 +3,7 @@ from typing import get_args
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.handlers.spec import HandlerSpec
 from ottla.protocol.api import api_spec
 from ottla.protocol.message import Message
@@ -15,7 +15,7 @@ def _messages(annotation: object) -> set[type]:
     return {one for argument in get_args(annotation) for one in _messages(argument)}
 
 
-@pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
+@pytest.mark.parametrize("spec", load_all_handlers(), ids=lambda spec: spec.api_key.name)
 def test_a_handler_is_annotated_with_the_response_of_its_api(spec: HandlerSpec) -> None:
     """mypy checks a function against its annotation, but cannot know the API of an annotation."""
     for function in filter(None, (spec.handle, spec.fail)):

@@ -20,7 +20,7 @@ from broker.api.handlers import streams_group_topology_description_update as upd
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
 from broker.control.requests import NewTopic, TopicResult
-from broker.control.topic_creation import TopicCreation
+from broker.control.topic_creation import AutoTopicCreator
 from broker.coordinators.groups.settings import GroupSettings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import streams_group_heartbeat_request as sent
@@ -56,7 +56,7 @@ class Broker:
         self.audited: list[AuditEntry] = []
         self.refusal: str | None = None
         self.services: Any = services_of(cluster)
-        vars(self.services).update(controller=self, topic_creation=TopicCreation(), quotas=None)
+        vars(self.services).update(controller=self, topic_creation=AutoTopicCreator(), quotas=None)
 
     async def create_topics(self, topics: Sequence[NewTopic], **_: object) -> list[TopicResult]:
         await asyncio.sleep(0)

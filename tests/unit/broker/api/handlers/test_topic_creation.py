@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from broker.control import topic_creation
-from broker.control.topic_creation import TopicCreation
+from broker.control.topic_creation import AutoTopicCreator
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.broker.fake_broker import FakeBroker
 
@@ -25,7 +25,7 @@ def test_clients_that_want_the_same_topic_share_one_creation(fake_broker: FakeBr
     async def test() -> None:
         fake_broker.controller.respond = created
         fake_broker.controller.gate = asyncio.Event()
-        creation = TopicCreation()
+        creation = AutoTopicCreator()
         controller = cast(Any, fake_broker.controller)
         async with asyncio.TaskGroup() as tasks:
             waiting = [tasks.create_task(creation.create(controller, ["t"])) for _ in range(5)]
@@ -44,7 +44,7 @@ def test_clients_that_want_the_same_topic_share_one_creation(fake_broker: FakeBr
 
 def test_a_failed_creation_is_told_and_does_not_stay(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        creation = TopicCreation()
+        creation = AutoTopicCreator()
         fake_broker.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER)
         codes = await creation.create(cast(Any, fake_broker.controller), ["t", "a/b"])
         assert codes == {
@@ -65,7 +65,7 @@ def test_creations_at_once_are_bounded(
     fake_broker.controller.respond = created
 
     async def test() -> None:
-        codes = await TopicCreation().create(cast(Any, fake_broker.controller), ["a", "b", "c"])
+        codes = await AutoTopicCreator().create(cast(Any, fake_broker.controller), ["a", "b", "c"])
         assert codes == {"c": ErrorCode.LEADER_NOT_AVAILABLE}
 
     run(test())

@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import txn_offset_commit
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import NewestProducerConnections
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.txn_offset_commit_request import (
     TxnOffsetCommitRequest,
@@ -65,7 +65,7 @@ async def test_an_offset_is_rejected_if_the_topic_lacks_its_partition(version: i
     parts = {
         "replicas": SimpleNamespace(partition=lambda *_: partition),
         "admissions": SimpleNamespace(verifies=True),
-        "transactions": SimpleNamespace(offset_connections=ProducerConnections()),
+        "transactions": SimpleNamespace(offset_connections=NewestProducerConnections()),
     }
     async with await ready_cluster() as cluster:
         await cluster.lead()

@@ -6,7 +6,7 @@ import pytest
 from scramp import ScramClient
 from scramp import ScramMechanism as ScrampMechanism
 
-from broker.control.security_admin import UserAdmin
+from broker.control.security_admin import ScramUserAdmin
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramMechanism, salted_password
 from ottla.protocol.api import ApiKey
@@ -37,7 +37,7 @@ def upsertion(
 @pytest.fixture
 def controller(fake_broker: FakeBroker) -> DecidingController:
     controller = DecidingController()
-    fake_broker.services.controller.users = UserAdmin(cast(Any, controller), controller.cache)
+    fake_broker.services.controller.users = ScramUserAdmin(cast(Any, controller), controller.cache)
     fake_broker.services.metadata = controller.cache
     return controller
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
@@ -37,7 +37,7 @@ def versions(*keys: ApiKey) -> Sequence[Any]:
     """Every version that the broker offers of these APIs."""
     return [
         pytest.param(spec.api_key, version, id=f"{spec.api_key.name}-{version}")
-        for spec in load_all()
+        for spec in load_all_handlers()
         if spec.api_key in keys
         for version in range(spec.min_version, spec.max_version + 1)
     ]

@@ -13,7 +13,7 @@ import pytest
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network import order
 from broker.api.network.framing import READ_BYTES_PER_LOOP_ITERATION
-from broker.api.quotas.table import Client, QuotaKind
+from broker.api.quotas.table import QuotaClient, QuotaKind
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
@@ -237,7 +237,7 @@ def test_a_client_over_its_quota_is_told_at_once_and_not_served_for_a_while() ->
         await async_wait_until(lambda: len(f.responded) == 2)
         assert loop.time() - begun_s >= 0.02
         assert f.transport.is_reading_
-        assert quotas.charged == [Client("ANONYMOUS", "")] * 2
+        assert quotas.charged == [QuotaClient("ANONYMOUS", "")] * 2
 
     run(test)
 

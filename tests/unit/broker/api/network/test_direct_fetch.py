@@ -9,17 +9,17 @@ import pytest
 
 from broker.api import resolved
 from broker.api.fetching import wire
-from broker.api.fetching.sessions import EVICTION_MS, FetchSessionCache
+from broker.api.fetching.sessions import SESSION_EVICTABLE_AFTER_MS, FetchSessionCache
 from broker.api.handlers import fetch
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.quotas.table import QuotaKind
-from broker.replication.feed import BatchCacheBudget, RecentBatches, next_offset_of
+from broker.replication.feed import BatchCacheBudget, ConsumerBatchCache, next_offset_of
 from broker.replication.leader.replica_selector import RACK_AWARE
 from broker.replication.replica.consumer_view import ConsumerView
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.fetch_request import FetchRequest
 from storage.log.log import Log
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from tests.support.broker.fetching import WAIT_MS, Broker, Consumer, id_of, on_still_time, settle
 from tests.support.broker.partitions import batch_of, fill
 
@@ -46,7 +46,7 @@ async def test_a_fetch_touches_only_the_partition_that_changed(idle, options):
         broker.partitions[id_of("idle"), index] = broker.replicas["idle", 0]
     consumer = Consumer(broker, [BUSY, *(("idle", index) for index in range(idle))], **options)
     if not consumer.has_session:  # its first requests would do this, and take long
-        codec = wire.codec_of(16)
+        codec = wire.codec_for_version(16)
         *_, topics = codec.decode(consumer.request().encode(16))
         assert any(
             broker.services.fetch_sessions.implicit(consumer.session, codec, False, topics, 0)
@@ -73,21 +73,21 @@ async def test_all_groups_receive_a_new_batch_from_memory_until_it_is_old(monkey
     fill(broker.replicas[BUSY], b"one", b"two")
     (batches,) = {bytes((await one.fetch())[BUSY].records) for one in quick}
     assert (reads, broker.replicas[BUSY].traffic.records_out) == ([], 6)
-    await broker.pass_time(UNCHECKED_AFTER_APPEND_MS + 1)
+    await broker.pass_time(SKIP_CRC_AFTER_APPEND_MS + 1)
     assert (await late.fetch())[BUSY].records == batches
     assert reads
 
 
 def test_recent_batches_keep_a_quarter_of_the_budget_at_most():
     budget = BatchCacheBudget(40_000)
-    first, second = RecentBatches(budget), RecentBatches(budget)
+    first, second = ConsumerBatchCache(budget), ConsumerBatchCache(budget)
     first.append(0, 1, bytes(1_000), now_ms=0)
     for offset in range(100):
         second.append(offset, offset + 1, bytes(1_000), now_ms=0)
         assert 0 <= budget.recent_free_bytes < 10_000
     assert first.read(0, 1, 9_999, now_ms=0) is None
     assert second.read(98, 100, 9_999, now_ms=0) == bytes(2_000)
-    first.append(1, 2, b"later", now_ms=2 * UNCHECKED_AFTER_APPEND_MS + 1)
+    first.append(1, 2, b"later", now_ms=2 * SKIP_CRC_AFTER_APPEND_MS + 1)
     assert budget.recent_free_bytes > 9_000
 
 
@@ -147,7 +147,7 @@ async def test_an_unused_implicit_session_yields_its_partitions():
     broker.services.fetch_sessions = FetchSessionCache(random.Random(1), partitions_max=3)
     quiet = await caught_up(broker, has_session=False)
     assert not (await caught_up(broker, has_session=True)).session_id
-    broker.clock.advance(EVICTION_MS)
+    broker.clock.advance(SESSION_EVICTABLE_AFTER_MS)
     assert (await caught_up(broker, has_session=True)).session_id
     fill(broker.replicas["t", 1], b"new")
     assert (await quiet.fetch())["t", 1].records
@@ -179,10 +179,10 @@ def from_memory(monkeypatch):
 async def test_a_fetch_waits_for_its_minimum_and_reads_each_batch_twice(
     has_session, from_memory, monkeypatch
 ):
-    broker, reads, read = Broker({"t": 20}), [], RecentBatches.read
+    broker, reads, read = Broker({"t": 20}), [], ConsumerBatchCache.read
     consumer = await caught_up(broker, has_session=has_session, min_bytes=20 * len(batch_of(b"a")))
     from_memory()
-    monkeypatch.setattr(RecentBatches, "read", lambda *a: reads.append(1) or read(*a))
+    monkeypatch.setattr(ConsumerBatchCache, "read", lambda *a: reads.append(1) or read(*a))
     consumer.send()
     for replica in broker.replicas.values():
         assert consumer.receive() is None
@@ -285,7 +285,7 @@ def test_the_direct_decoder_accepts_only_what_the_codec_reads_alike(version):
         Consumer(None, keys, has_session=False).request().encode(version),
         random.Random(version),
     )
-    codec, accepted = wire.codec_of(version), 0
+    codec, accepted = wire.codec_for_version(version), 0
     assert not any(codec.decode(body[:end]) for end in range(len(body)))
     for at in [*range(len(body))] * 3:
         changed = body[:at] + bytes([chance.choice([0, 1, 2, 128, 255])]) + body[at + 1 :]

@@ -15,7 +15,7 @@ from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
 from broker.api.network.dispatch import Dispatcher, Exchange
 from broker.api.network.transfer import INLINE_SLICE_BYTES_MAX
-from broker.api.quotas.table import Client, QuotaKind
+from broker.api.quotas.table import QuotaClient, QuotaKind
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -358,12 +358,12 @@ class FakeQuotas:
 
     def __init__(self, *kinds: QuotaKind) -> None:
         self.kinds = frozenset(kinds)
-        self.charged: list[tuple[QuotaKind, Client, float]] = []
+        self.charged: list[tuple[QuotaKind, QuotaClient, float]] = []
 
-    def limits(self, kind: QuotaKind, client: Client) -> bool:
+    def limits(self, kind: QuotaKind, client: QuotaClient) -> bool:
         return kind in self.kinds
 
-    def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
+    def charge(self, kind: QuotaKind, client: QuotaClient, amount: float) -> int:
         self.charged.append((kind, client, amount))
         return {QuotaKind.PRODUCE: 30, QuotaKind.REQUEST: 40}[kind]
 
@@ -397,7 +397,7 @@ def test_a_produce_is_charged_for_its_bytes_and_its_time(
     by_kind = {kind: amount for kind, _, amount in quotas.charged}
     assert by_kind.keys() == {QuotaKind.PRODUCE, QuotaKind.REQUEST}.intersection(kinds)
     assert by_kind.get(QuotaKind.PRODUCE, len(frame)) == len(frame)
-    assert all(client == Client("ANONYMOUS", "client") for _, client, _ in quotas.charged)
+    assert all(client == QuotaClient("ANONYMOUS", "client") for _, client, _ in quotas.charged)
     out = bytearray()
     dispatcher.encode(exchange, out)
     assert ProduceResponse.decode(out, 9, 9).throttle_time_ms == throttle_ms

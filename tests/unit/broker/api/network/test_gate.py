@@ -8,14 +8,14 @@ import pytest
 
 from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.handlers import handlers
-from broker.api.handlers.share_requests import share_request
+from broker.api.handlers.share_requests import parse_share_request
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network import gate
-from broker.api.network.needs import CONFIRMATION_NEED_BY_API, ConfirmationNeed
-from broker.api.security.forwarded import FORWARDED
+from broker.api.network.needs import REQUIRED_CONFIRMATION_BY_API, RequiredConfirmation
+from broker.api.security.forwarded import FORWARDED_APIS
 from broker.api.security.session import Session
-from broker.coordinators.transactions.transaction_coordinator import ProducerIds
-from broker.shares.state.interfaces import ShareKey
+from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entities import EntityType, paths
@@ -27,16 +27,18 @@ from tests.support.virtual_time import on_virtual_time
 
 COORDINATED = [
     key
-    for key, need in CONFIRMATION_NEED_BY_API.items()
-    if need in (ConfirmationNeed.COORDINATOR_READ, ConfirmationNeed.COORDINATOR_WRITE)
+    for key, need in REQUIRED_CONFIRMATION_BY_API.items()
+    if need in (RequiredConfirmation.COORDINATOR_READ, RequiredConfirmation.COORDINATOR_WRITE)
 ]
 
 
 def test_every_api_says_which_confirmation_it_needs():
-    assert CONFIRMATION_NEED_BY_API.keys() == {
+    assert REQUIRED_CONFIRMATION_BY_API.keys() == {
         handler.api_key for handler in handlers(telemetry=True)
     }
-    assert {CONFIRMATION_NEED_BY_API[key] for key in FORWARDED} == {ConfirmationNeed.COMMAND}
+    assert {REQUIRED_CONFIRMATION_BY_API[key] for key in FORWARDED_APIS} == {
+        RequiredConfirmation.COMMAND
+    }
 
 
 @pytest.mark.parametrize("key", COORDINATED, ids=lambda key: key.name)
@@ -54,7 +56,7 @@ class Request:
         coordinator = SimpleNamespace(
             partition_of=lambda name: broker.state.topic_named(name).partitions[0]
         )
-        self.producer_ids = ProducerIds()
+        self.producer_ids = ProducerIdBlock()
         self._services = SimpleNamespace(
             node_id=1,
             confirmation=broker.confirmation,
@@ -151,7 +153,7 @@ async def test_an_isolated_broker_responds_to_a_first_request_before_it_closes_t
             await request.admit()
         assert (refusal.value.code, reasons) == (ErrorCode.COORDINATOR_NOT_AVAILABLE, [])
         await asyncio.sleep(1)
-        assert reasons == [gate.UNCONFIRMED]
+        assert reasons == [gate.UNCONFIRMED_BROKER_MESSAGE]
 
 
 @pytest.mark.parametrize("key", [ApiKey.DESCRIBE_ACLS, ApiKey.CREATE_TOPICS, ApiKey.LIST_GROUPS])
@@ -227,10 +229,10 @@ async def test_a_share_request_is_checked_only_for_the_partitions_that_it_uses()
         request = Request(broker, ApiKey.SHARE_FETCH, group_id="g", member_id="m")
         services = await request.admit()
         services.authorizer = SimpleNamespace(allows_all=True)
-        check = share_request(services, request.context, request.body).check_leader
-        check(ShareKey("g", broker.state.topic_ids["pair"], 0))
+        check = parse_share_request(services, request.context, request.body).check_leader
+        check(SharePartitionKey("g", broker.state.topic_ids["pair"], 0))
         with pytest.raises(ProtocolError) as refusal:
-            check(ShareKey("g", broker.state.topic_ids["t"], 0))
+            check(SharePartitionKey("g", broker.state.topic_ids["t"], 0))
         assert refusal.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.network import transfer
-from broker.api.network.transfer import ResponseWriter, read_cached
+from broker.api.network.transfer import ResponseWriter, read_if_in_page_cache
 from ottla.core.clock import ManualClock
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.build import build_batch
@@ -20,7 +20,7 @@ from storage.process.slicing import Work
 from storage.process.threads import reader_pool
 from storage.segments import checking
 from storage.segments.checking import check_slice
-from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
+from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS, LogSlice
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
 from tests.support.storage.page_cache import FakePageCache
@@ -74,9 +74,9 @@ async def test_the_loop_does_not_wait_for_the_disk(slice_of, monkeypatch):
 def test_a_small_slice_is_copied_only_while_its_check_counts(slice_of):
     found, data, _ = slice_of([10])
     found = check_slice(found)
-    assert read_cached(found) == data
-    found.origin.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
-    assert read_cached(found) is None
+    assert read_if_in_page_cache(found) == data
+    found.origin.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
+    assert read_if_in_page_cache(found) is None
 
 
 @pytest.mark.parametrize("has_sendfile", sorted({False, transfer.HAS_SENDFILE}))
@@ -88,7 +88,7 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
 ):
     monkeypatch.setattr(transfer, "HAS_SENDFILE", has_sendfile)
     monkeypatch.setattr(budget, "response_bytes_max", bytes_max)
-    found, data, reports = slice_of([*[9_000] * 100, checking.INLINE_PIECE_BYTES_MAX, 10, 300_000])
+    found, data, reports = slice_of([*[9_000] * 100, checking.ON_LOOP_CHECK_BYTES_MAX, 10, 300_000])
     loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
     ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32_768)
 
@@ -108,7 +108,7 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
     writer = ResponseWriter(loop, transport, reader_pool, on_drained=close, on_failure=close)
     writer.write_parts([b"head", await Work(partial(check_slice, found)), b"end"])
     assert writer.held_bytes <= transfer.TLS_CHUNK_BYTES
-    found.origin.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
+    found.origin.clock.advance(SKIP_CRC_AFTER_APPEND_MS + 1)
     if is_damaged:
         flip_at(found.file.path, len(data) - (400_000 if has_sendfile else 100))
     reader, peer = await asyncio.open_connection(sock=theirs)

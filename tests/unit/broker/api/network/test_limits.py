@@ -1,4 +1,4 @@
-from broker.api.network.accounts import NodeAccount
+from broker.api.network.accounts import NodeInFlightBudget
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 
 
@@ -25,7 +25,7 @@ def test_the_pool_keeps_no_more_than_its_bound() -> None:
 
 
 def test_requests_and_bytes_are_bounded_and_given_back() -> None:
-    account = NodeAccount(requests_max=2, bytes_max=100).of("user")
+    account = NodeInFlightBudget(requests_max=2, bytes_max=100).of("user")
     account.enter(10)
     assert account.has_capacity()
     account.enter(10)
@@ -39,7 +39,7 @@ def test_requests_and_bytes_are_bounded_and_given_back() -> None:
 
 
 def test_bytes_beyond_the_bound_are_granted_to_the_only_one_who_asks() -> None:
-    account = NodeAccount(requests_max=2, bytes_max=100).of("user")
+    account = NodeInFlightBudget(requests_max=2, bytes_max=100).of("user")
     assert account.try_reserve_bytes(1_000)
     assert not account.try_reserve_bytes(1)
     account.release_bytes(1_000)
@@ -48,7 +48,7 @@ def test_bytes_beyond_the_bound_are_granted_to_the_only_one_who_asks() -> None:
 
 
 def test_a_connection_that_waits_for_capacity_is_called_once_and_in_turn() -> None:
-    account = NodeAccount(requests_max=1, bytes_max=100).of("user")
+    account = NodeInFlightBudget(requests_max=1, bytes_max=100).of("user")
     account.enter(1)
     called: list[str] = []
     account.call_when_capacity(lambda: called.append("first"))
@@ -62,7 +62,7 @@ def test_a_connection_that_waits_for_capacity_is_called_once_and_in_turn() -> No
 
 
 def test_nobody_is_called_while_there_is_no_capacity() -> None:
-    account = NodeAccount(requests_max=1, bytes_max=100).of("user")
+    account = NodeInFlightBudget(requests_max=1, bytes_max=100).of("user")
     for _ in range(3):
         account.enter(1)
     called: list[bool] = []

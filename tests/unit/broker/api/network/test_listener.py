@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers.services import BrokerServices
-from broker.api.network.address_limits import AddressLimits
+from broker.api.network.address_limits import ConnectionLimitsByAddress
 from broker.api.network.connection import Connection
 from broker.api.network.descriptors import GUARANTEED_CONNECTIONS, reserved_descriptors
 from broker.api.network.dispatch import Dispatcher
@@ -45,7 +45,7 @@ class FakeConnection:
     def abort(self) -> None:
         self.ended.append("aborted")
 
-    def maybe_expire(self, now_ms: int) -> None:
+    def close_if_credential_expired(self, now_ms: int) -> None:
         pass
 
 
@@ -88,7 +88,7 @@ def test_connections_are_counted_in_total_and_by_address() -> None:
     ],
 )
 def test_an_address_can_have_its_own_limit(overrides: str, peer: str, accepted: int) -> None:
-    node, _ = server(connections_per_address_max=1, connections_by_host=overrides)
+    node, _ = server(connections_per_address_max=1, per_host_connection_overrides=overrides)
     assert [admit(node, FakeConnection(), peer) for _ in range(5)].count(None) == accepted
 
 
@@ -97,7 +97,7 @@ def test_an_address_can_have_its_own_limit(overrides: str, peer: str, accepted: 
 )
 def test_overrides_in_another_form_are_refused(overrides: str) -> None:
     with pytest.raises(ConfigError, match="max.connections.per.ip.overrides: .* is not a host"):
-        NetworkLimits(connections_by_host=overrides)
+        NetworkLimits(per_host_connection_overrides=overrides)
 
 
 def test_a_name_has_its_current_addresses_and_keeps_them_if_a_look_up_fails() -> None:
@@ -110,7 +110,7 @@ def test_a_name_has_its_current_addresses_and_keeps_them_if_a_look_up_fails() ->
 
     async def story() -> None:
         asyncio.get_running_loop().getaddrinfo = getaddrinfo  # type: ignore[method-assign]
-        limits = AddressLimits("gateway:5,10.0.0.2:1")
+        limits = ConnectionLimitsByAddress("gateway:5,10.0.0.2:1")
         for addresses, expected in [
             ([], [None, 1, None]),
             (["10.0.0.1", "10.0.0.2"], [5, 1, None]),
@@ -119,9 +119,11 @@ def test_a_name_has_its_current_addresses_and_keeps_them_if_a_look_up_fails() ->
         ]:
             known[:] = addresses
             await limits.look_up()
-            assert [limits.limit_of(one) for one in ("10.0.0.1", "10.0.0.2", "::3")] == expected
+            assert [
+                limits.connection_limit_of(one) for one in ("10.0.0.1", "10.0.0.2", "::3")
+            ] == expected
         limits.configure("")
-        assert limits.limit_of("::3") is None
+        assert limits.connection_limit_of("::3") is None
 
     asyncio.run(story())
 
@@ -143,16 +145,16 @@ def test_without_spare_descriptors_only_the_first_clients_are_accepted(
     monkeypatch.setattr("broker.api.network.descriptors.RESERVE_MIN", 2**40)
     for _ in range(GUARANTEED_CONNECTIONS):
         assert not [*node.problems()]
-        assert node.descriptor_refusal(0) is None
-        assert node.descriptor_refusal(GUARANTEED_CONNECTIONS) is not None
+        assert node.descriptor_shortage_reason(0) is None
+        assert node.descriptor_shortage_reason(GUARANTEED_CONNECTIONS) is not None
         clock.advance(3_000)
         admit(node, FakeConnection(), "a")
-    assert "reserved for logs" in (node.descriptor_refusal(0) or "")
+    assert "reserved for logs" in (node.descriptor_shortage_reason(0) or "")
     monkeypatch.undo()
     (problem,) = node.problems()
     assert problem.kind is ProblemKind.OUT_OF_DESCRIPTORS
     assert "32 of 32 client connections are from a" in problem.cause
-    assert node.descriptor_refusal(0) is None
+    assert node.descriptor_shortage_reason(0) is None
     clock.advance(3_000)
     assert not [*node.problems()]
 
@@ -189,7 +191,7 @@ def test_an_idle_time_of_minus_one_closes_nothing_and_sweeps_no_more_often() -> 
     clock.advance(10**9)
     node._sweep()
     assert connection.ended == []
-    assert node._sweep_ms() == server()[0]._sweep_ms()
+    assert node._idle_check_interval_ms() == server()[0]._idle_check_interval_ms()
 
 
 def test_a_connection_that_was_active_or_waits_for_a_response_starts_anew() -> None:
@@ -210,7 +212,7 @@ def test_a_connection_that_was_active_or_waits_for_a_response_starts_anew() -> N
 
 
 def test_half_a_request_has_a_shorter_time() -> None:
-    node, clock = server(idle_ms_max=100_000, partial_frame_ms_max=500)
+    node, clock = server(idle_ms_max=100_000, mid_frame_pause_ms_max=500)
     connection = FakeConnection()
     connection.has_partial_frame = True
     admit(node, connection, "a")

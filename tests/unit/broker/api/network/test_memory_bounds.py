@@ -3,11 +3,11 @@
 import struct
 
 from broker.api.handlers.spec import EncodedResponse
-from broker.api.network.accounts import NodeAccount
+from broker.api.network.accounts import NodeInFlightBudget
 from broker.api.network.buffer_pool import SMALL_BUFFER_BYTES, BufferPool
 from broker.api.network.connection import Connection
 from broker.api.network.framing import FrameBuffer
-from broker.api.network.unsent import RESPONSE_LIMIT_BYTES_MIN, UNCOUNTED_BYTES_PER_CONNECTION
+from broker.api.network.unsent import EXEMPT_UNSENT_BYTES, RESPONSE_LIMIT_BYTES_MIN
 from storage.process.memory import MIB, budget
 from tests.support.broker.connection_fakes import Fixture
 from tests.support.broker.transport import FakeTransport
@@ -36,7 +36,7 @@ def test_without_a_pooled_buffer_all_but_small_frames_need_the_account():
 
 
 def test_the_assured_parts_of_many_users_have_a_bound():
-    node = NodeAccount(1000, 128 * MIB)
+    node = NodeInFlightBudget(1000, 128 * MIB)
     for number in range(1000):
         node.of(f"user-{number}").try_reserve_bytes(900_000)
     assert 128 * MIB < node.bytes < 193 * MIB
@@ -44,7 +44,7 @@ def test_the_assured_parts_of_many_users_have_a_bound():
 
 @in_loop
 async def test_a_response_counts_until_it_is_sent_and_the_slowest_client_yields():
-    f = Fixture(lambda _: EncodedResponse(bytes(UNCOUNTED_BYTES_PER_CONNECTION + 100_000)))
+    f = Fixture(lambda _: EncodedResponse(bytes(EXEMPT_UNSENT_BYTES + 100_000)))
     unsent, clients = f.host.unsent, []
     unsent.bytes_max = 250_000
     for _ in range(3):

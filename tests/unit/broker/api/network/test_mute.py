@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from broker.api.network.mute import Mute
+from broker.api.network.mute import ThrottlePause
 from tests.support.waiting import SECONDS_MAX
 
 
@@ -31,10 +31,10 @@ class FakeLoop:
             callback()
 
 
-def muted() -> tuple[FakeLoop, Mute, list[bool]]:
+def muted() -> tuple[FakeLoop, ThrottlePause, list[bool]]:
     loop, ended = FakeLoop(), list[bool]()
     fake: Any = loop
-    mute = Mute(fake, lambda: ended.append(mute.is_on))
+    mute = ThrottlePause(fake, lambda: ended.append(mute.is_on))
     return loop, mute, ended
 
 
@@ -64,7 +64,7 @@ def test_it_can_be_cancelled() -> None:
 def test_it_runs_on_a_real_loop() -> None:
     async def test() -> None:
         over = asyncio.Event()
-        mute = Mute(asyncio.get_running_loop(), over.set)
+        mute = ThrottlePause(asyncio.get_running_loop(), over.set)
         mute.extend(1)
         async with asyncio.timeout(SECONDS_MAX):
             await over.wait()

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from broker.api.network.pending import Failed, catch_failure
+from broker.api.network.pending import CapturedException, result_or_captured_exception
 
 
 @pytest.mark.parametrize("is_failing", [False, True])
@@ -12,6 +12,10 @@ def test_an_error_of_a_task_is_its_result(is_failing: bool) -> None:
             raise ValueError("x")
         return 5
 
-    result = asyncio.run(catch_failure(respond()))
-    assert isinstance(result.error, ValueError) if isinstance(result, Failed) else result == 5
-    assert isinstance(result, Failed) == is_failing
+    result = asyncio.run(result_or_captured_exception(respond()))
+    assert (
+        isinstance(result.error, ValueError)
+        if isinstance(result, CapturedException)
+        else result == 5
+    )
+    assert isinstance(result, CapturedException) == is_failing

@@ -4,7 +4,7 @@ import socket
 import pytest
 
 from broker.api.network.proxy_protocol import (
-    TRUSTED_PROXIES,
+    TRUSTED_PROXIES_SETTING,
     ProxySettings,
     is_trusted,
     read_client_address,
@@ -94,6 +94,6 @@ def test_a_listener_trusts_its_own_proxies_or_else_the_general_ones():
     settings = ProxySettings(("10.0.0.0/24", "fe80::/10"))
     hosts = ("10.0.0.7", "::ffff:10.0.0.7", "fe80::1%eth0", "10.0.1.7")
     assert [is_trusted(one, settings.networks({})) for one in hosts] == [True, True, True, False]
-    assert not is_trusted("10.0.0.7", settings.networks({TRUSTED_PROXIES: ()}))
-    with pytest.raises(ConfigError, match=TRUSTED_PROXIES):
+    assert not is_trusted("10.0.0.7", settings.networks({TRUSTED_PROXIES_SETTING: ()}))
+    with pytest.raises(ConfigError, match=TRUSTED_PROXIES_SETTING):
         ProxySettings(("balancer.example",)).networks({})

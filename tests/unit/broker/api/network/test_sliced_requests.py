@@ -16,7 +16,7 @@ from broker.api.network import dispatch
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
 from broker.api.quotas.table import QuotaKind
-from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.authorizer import AllowAll
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -75,7 +75,7 @@ async def connected(handle: Any, quotas: Any = None, **parts: Any) -> AsyncItera
         13,
         lambda services, context, request: handle(request),
         lambda request, version, code, message: echo(request, code),
-        access=(Access(Operation.DESCRIBE, ResourceType.TOPIC),),
+        access=(RequiredAccess(Operation.DESCRIBE, ResourceType.TOPIC),),
         quota=QuotaKind.PRODUCE,
     )
     defaults = {"errors": ErrorCounts(), "authorizer": AllowAll(), "confirmation": None}

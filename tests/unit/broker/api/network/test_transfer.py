@@ -14,7 +14,7 @@ from broker.api.network.transfer import (
     INLINE_SLICE_BYTES_MAX,
     TLS_CHUNK_BYTES,
     ResponseWriter,
-    read_cached,
+    read_if_in_page_cache,
 )
 
 
@@ -224,10 +224,10 @@ def test_small_cached_slices_are_read_and_others_left(
 ) -> None:
     content = log.read_bytes()
     assert (
-        read_cached(Slice(log, 7, INLINE_SLICE_BYTES_MAX))
+        read_if_in_page_cache(Slice(log, 7, INLINE_SLICE_BYTES_MAX))
         == content[7 : 7 + INLINE_SLICE_BYTES_MAX]
     )
-    assert read_cached(Slice(log, 7, INLINE_SLICE_BYTES_MAX + 1)) is None
-    assert read_cached(Slice(log, len(content) - 3, 10)) is None
+    assert read_if_in_page_cache(Slice(log, 7, INLINE_SLICE_BYTES_MAX + 1)) is None
+    assert read_if_in_page_cache(Slice(log, len(content) - 3, 10)) is None
     monkeypatch.setattr(transfer, "read_if_cached", lambda *_: None)
-    assert read_cached(Slice(log, 7, 10)) is None
+    assert read_if_in_page_cache(Slice(log, 7, 10)) is None

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from broker.api.quotas import connection_rates
-from broker.api.quotas.connection_rates import ConnectionRates
+from broker.api.quotas.connection_rates import ConnectionRateLimiter
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import QuotasChanged
 from ottla.core.clock import ManualClock
@@ -17,7 +17,7 @@ class Limited:
     def __init__(self, limits: dict[str | None, float]) -> None:
         self.clock = ManualClock()
         self.cache = MetadataCache()
-        self.rates = ConnectionRates(self.cache, self.clock, windows=3, window_ms=1_000)
+        self.rates = ConnectionRateLimiter(self.cache, self.clock, windows=3, window_ms=1_000)
         for name, limit in limits.items():
             self.set(name, limit)
 

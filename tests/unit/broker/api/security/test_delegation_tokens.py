@@ -6,7 +6,7 @@ import base64
 import pytest
 
 from broker.api.security.delegation_tokens import DelegationTokens
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -63,7 +63,7 @@ def log_in(
     cache: MetadataCache, tokens: DelegationTokens, mechanism: ScramMechanism, password: bytes
 ) -> VerifiedIdentity:
     client = scram_client(mechanism, "a", base64.b64encode(password).decode())
-    exchange = ScramExchange(mechanism, Credentials(cache, tokens))
+    exchange = ScramExchange(mechanism, CredentialLookup(cache, tokens))
     return converse(exchange, client, extensions=",tokenauth=true")
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers import load_all
+from broker.api.handlers import load_all_handlers
 from broker.api.handlers.spec import HandlerSpec
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.authorizer import AclAuthorizer
@@ -65,11 +65,13 @@ def all_but(name: str) -> AclAuthorizer:
     return AclAuthorizer(cache)
 
 
-@pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
+@pytest.mark.parametrize("spec", load_all_handlers(), ids=lambda spec: spec.api_key.name)
 def test_what_a_client_may_not_use_is_refused(spec: HandlerSpec) -> None:
     schema = SCHEMAS[api_spec(spec.api_key).request_type.__name__]
     asked = {
-        one.resource for one in spec.access if not one.checked_by_handler and not one.or_cluster
+        one.resource
+        for one in spec.access
+        if not one.checked_by_handler and not one.or_cluster_operation
     }
     for version in range(spec.min_version, spec.max_version + 1):
         tree = project(schema, schema.root, full(schema, schema.root, count(1)), version)

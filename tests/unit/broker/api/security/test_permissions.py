@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
+from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import access_checks, is_fully_authorized, split_by_permission
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
@@ -20,12 +20,14 @@ from ottla.protocol.messages.offset_commit_request import (
 )
 from tests.support.broker.authorizer import Refusing
 
-READ_GROUP = Access(Operation.READ, ResourceType.GROUP)
-READ_TOPIC = Access(Operation.READ, ResourceType.TOPIC)
+READ_GROUP = RequiredAccess(Operation.READ, ResourceType.GROUP)
+READ_TOPIC = RequiredAccess(Operation.READ, ResourceType.TOPIC)
 KNOWN, UNKNOWN = b"k" * 16, b"u" * 16
 
 
-def ask(authorizer: Refusing, access: tuple[Access, ...], request: Any, version: int) -> Any:
+def ask(
+    authorizer: Refusing, access: tuple[RequiredAccess, ...], request: Any, version: int
+) -> Any:
     session, names = Session("c", "L"), {KNOWN: "t"}
     found = split_by_permission(authorizer, session, access, request, version, names.get)
     asked = tuple(access_checks(access, type(request), version))
@@ -58,7 +60,9 @@ def test_a_refused_group_is_the_end_of_the_request() -> None:
 def test_topic_ids_are_looked_up_and_unknown_ones_are_left_to_the_handler() -> None:
     states = [DeleteTopicState(None, one) for one in (KNOWN, UNKNOWN)]
     states.append(DeleteTopicState("u", NIL_UUID))
-    access = (Access(Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE),)
+    access = (
+        RequiredAccess(Operation.DELETE, ResourceType.TOPIC, or_cluster_operation=Operation.DELETE),
+    )
     refusing = Refusing("t", (Operation.DELETE, CLUSTER_NAME))
     left, refused = ask(refusing, access, DeleteTopicsRequest(states), 6)
     assert left.topics == states[1:]
@@ -68,7 +72,7 @@ def test_topic_ids_are_looked_up_and_unknown_ones_are_left_to_the_handler() -> N
 
 def test_the_cluster_is_asked_for_as_a_whole() -> None:
     request = ElectLeadersRequest()
-    access = (Access(Operation.ALTER, ResourceType.CLUSTER),)
+    access = (RequiredAccess(Operation.ALTER, ResourceType.CLUSTER),)
     assert ask(Refusing((Operation.READ, CLUSTER_NAME)), access, request, 2) == (request, [])
     left, refused = ask(Refusing(CLUSTER_NAME), access, request, 2)
     assert left is None
@@ -76,7 +80,7 @@ def test_the_cluster_is_asked_for_as_a_whole() -> None:
 
 
 def test_what_a_handler_checks_is_not_asked_here() -> None:
-    access = (Access(Operation.READ, ResourceType.GROUP, checked_by_handler=True),)
+    access = (RequiredAccess(Operation.READ, ResourceType.GROUP, checked_by_handler=True),)
     assert ask(Refusing("g"), access, commit(), 8)[1] == []
 
 

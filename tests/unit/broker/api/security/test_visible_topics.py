@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.security.session import Session
-from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, VisibleTopics
+from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, TopicNameMasker
 from ottla.core.health.problems import Problem, ProblemKind, decode_problems, encode_problems, named
 from ottla.core.health.steps import command_step
 
@@ -20,7 +20,7 @@ from ottla.core.health.steps import command_step
 )
 def test_a_report_names_only_topics_that_the_user_may_see(sentence, shown):
     authorizer = SimpleNamespace(allows_all=False, allows=lambda *asked: asked[-1] == "open")
-    visible = VisibleTopics(authorizer, Session("1", "SAFE"), {"open", "pay-2"})
+    visible = TopicNameMasker(authorizer, Session("1", "SAFE"), {"open", "pay-2"})
     assert visible.text(sentence) == shown
 
 
@@ -36,7 +36,7 @@ def test_a_report_names_only_topics_that_the_user_may_see(sentence, shown):
 )
 def test_no_step_names_a_topic_that_the_user_may_not_see(cause, words, is_shown):
     authorizer = SimpleNamespace(allows_all=False, allows=lambda *asked: asked[-1] == "open")
-    visible = VisibleTopics(authorizer, Session("1", "SAFE"), {"open", "pay-2"})
+    visible = TopicNameMasker(authorizer, Session("1", "SAFE"), {"open", "pay-2"})
     step = command_step("run {}", "restore", *words)
     problem = Problem.with_steps(ProblemKind.ARCHIVE_BEHIND, cause, step)
     report = visible.report(encode_problems([problem]))

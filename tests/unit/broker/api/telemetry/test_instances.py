@@ -30,7 +30,7 @@ class Fixture:
         return self.instances.find(uuid(number), APP, now_ms)
 
     def get(self, now_ms: int) -> ErrorCode:
-        return outcome(lambda: self.find(now_ms=now_ms).check_get(now_ms))
+        return outcome(lambda: self.find(now_ms=now_ms).check_subscription_request_rate(now_ms))
 
     def push(self, now_ms: int, *, terminating: bool = False) -> ErrorCode:
         instance = self.find(now_ms=now_ms)
@@ -113,16 +113,16 @@ def test_silent_instances_are_forgotten() -> None:
     fixture = Fixture()
     fixture.find(1, 0)
     fixture.find(2, 40_000)
-    assert fixture.instances.maybe_sweep(60_000)
+    assert fixture.instances.maybe_remove_expired(60_000)
     assert fixture.forgotten == []
-    assert not fixture.instances.maybe_sweep(60_001)  # looked at a moment ago
-    assert fixture.instances.maybe_sweep(70_001)
+    assert not fixture.instances.maybe_remove_expired(60_001)  # looked at a moment ago
+    assert fixture.instances.maybe_remove_expired(70_001)
     assert fixture.forgotten == [uuid(1)]
     fixture.subscribe(metrics="*", interval=100_000)
     fixture.find(2, 80_000)
-    assert fixture.instances.maybe_sweep(380_000)
+    assert fixture.instances.maybe_remove_expired(380_000)
     assert len(fixture.instances) == 1
-    assert fixture.instances.maybe_sweep(390_001)
+    assert fixture.instances.maybe_remove_expired(390_001)
     assert len(fixture.instances) == 0
 
 

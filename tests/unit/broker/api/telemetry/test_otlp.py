@@ -6,7 +6,7 @@ import pytest
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, MetricsData
 
 from broker.api.telemetry import otlp
-from broker.api.telemetry.otlp import DecodedPush, Point, decode_push
+from broker.api.telemetry.otlp import DataPoint, DecodedPush, decode_push
 from ottla.core.errors import DecodeError
 from ottla.record.compression import Compression, TooLarge, compress
 from tests.support.broker.telemetry_payloads import DELTA, gauge, payload, total
@@ -33,10 +33,10 @@ def test_gauges_and_sums_are_read_in_every_codec(codec: Compression) -> None:
     )
     reading = decode_push(compress(data, codec), codec, MEGABYTE, lambda _: True, 100)
     assert reading.points == [
-        Point("g", (("topic", "t"),), 1.5, False, False),
-        Point("c.total", (), 7, True, False),
-        Point("d.total", (), 8, True, True),
-        Point("s", (), -3, False, False),
+        DataPoint("g", (("topic", "t"),), 1.5, False, False),
+        DataPoint("c.total", (), 7, True, False),
+        DataPoint("d.total", (), 8, True, True),
+        DataPoint("s", (), -3, False, False),
     ]
     assert reading.resource == {"group_id": "billing"}
     assert reading.left_out == 0

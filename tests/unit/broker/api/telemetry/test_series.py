@@ -7,29 +7,29 @@ from prometheus_client.openmetrics.exposition import generate_latest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from broker.api.telemetry import series
-from broker.api.telemetry.otlp import Point
-from broker.api.telemetry.series import ClientSeries
-from broker.http.metrics.exposition import encode_in_pieces
+from broker.api.telemetry.otlp import DataPoint
+from broker.api.telemetry.series import ClientSeriesStore
+from broker.http.metrics.exposition import encode_page_in_chunks
 from broker.http.metrics.network import client_families
 
 ONE, TWO = b"1" * 16, b"2" * 16
 
 
-def gauge(name: str, value: float, **attributes: str) -> Point:
-    return Point(name, tuple(attributes.items()), value, False, False)
+def gauge(name: str, value: float, **attributes: str) -> DataPoint:
+    return DataPoint(name, tuple(attributes.items()), value, False, False)
 
 
-def total(name: str, value: float, *, is_delta: bool = False) -> Point:
-    return Point(name, (), value, True, is_delta)
+def total(name: str, value: float, *, is_delta: bool = False) -> DataPoint:
+    return DataPoint(name, (), value, True, is_delta)
 
 
-def put(shown: ClientSeries, client: bytes, points: Iterable[Point]) -> None:
+def put(shown: ClientSeriesStore, client: bytes, points: Iterable[DataPoint]) -> None:
     shown.put(client, {"client_id": client.decode()[0]}, {"group_id": "g"}, points)
 
 
-def values(shown: ClientSeries) -> dict[str, float]:
+def values(shown: ClientSeriesStore) -> dict[str, float]:
     """By name and labels, as Prometheus' own parser reads the page."""
-    text = b"".join(encode_in_pieces(client_families(shown), generate_latest)).decode()
+    text = b"".join(encode_page_in_chunks(client_families(shown), generate_latest)).decode()
     return {
         f"{sample.name}{sorted(sample.labels.items())}": sample.value
         for family in text_string_to_metric_families(text)  # type: ignore[no-untyped-call]
@@ -39,7 +39,7 @@ def values(shown: ClientSeries) -> dict[str, float]:
 
 
 def test_each_client_has_series_of_its_own() -> None:
-    shown = ClientSeries()
+    shown = ClientSeriesStore()
     put(shown, ONE, [gauge("org.apache.kafka.a.max", 1, **{"node-id": "7"}), total("my.total", 5)])
     put(shown, TWO, [gauge("org.apache.kafka.a.max", 2)])
     assert values(shown) == {
@@ -54,7 +54,7 @@ def test_each_client_has_series_of_its_own() -> None:
 
 
 def test_a_push_replaces_what_was_there_and_adds_up_differences() -> None:
-    shown = ClientSeries()
+    shown = ClientSeriesStore()
     put(shown, ONE, [gauge("a", 1), total("b", 2), total("c", 3, is_delta=True)])
     put(shown, ONE, [total("b", 5), total("c", 4, is_delta=True)])
     put(shown, ONE, [total("b", 6)])
@@ -74,8 +74,8 @@ def test_a_push_replaces_what_was_there_and_adds_up_differences() -> None:
         [gauge("x", 1), gauge("x", 2)],
     ],
 )
-def test_whatever_a_client_sends_the_page_can_be_read(points: list[Point]) -> None:
-    shown = ClientSeries()
+def test_whatever_a_client_sends_the_page_can_be_read(points: list[DataPoint]) -> None:
+    shown = ClientSeriesStore()
     put(shown, ONE, points)
     found = values(shown)
     assert found
@@ -85,7 +85,7 @@ def test_whatever_a_client_sends_the_page_can_be_read(points: list[Point]) -> No
 
 
 def test_the_first_kind_of_a_name_holds() -> None:
-    shown = ClientSeries()
+    shown = ClientSeriesStore()
     put(shown, ONE, [gauge("x", 1)])
     put(shown, TWO, [total("x", 2)])
     assert list(values(shown).values()) == [1]
@@ -96,7 +96,7 @@ def test_everything_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(series, "SERIES_MAX", 5)
     monkeypatch.setattr(series, "CLIENT_SERIES_MAX", 3)
     monkeypatch.setattr(series, "CLIENTS_MAX", 2)
-    shown = ClientSeries()
+    shown = ClientSeriesStore()
     for client in (ONE, TWO, b"3" * 16):
         put(shown, client, [gauge(f"g{n}", n) for n in range(4)])
     assert (len(shown), shown.clients) == (5, 2)
@@ -107,6 +107,6 @@ def test_everything_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_client_cannot_set_the_labels_that_name_a_node() -> None:
-    shown = ClientSeries()
+    shown = ClientSeriesStore()
     put(shown, ONE, [gauge("a", 1, instance="other")])
     assert values(shown) == {"client_a[('client_id', '1'), ('exported_instance', 'other')]": 1}

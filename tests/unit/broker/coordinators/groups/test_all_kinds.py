@@ -15,11 +15,11 @@ from broker.shares.lazy import load_share_kind
 
 PROGRAM = """
 import sys
-from broker.coordinators.groups.group_coordinator import GroupMachine, GroupSettings
+from broker.coordinators.groups.group_coordinator import GroupStateMachine, GroupSettings
 from broker.coordinators.groups.all_kinds import register_kind
 from broker.shares.lazy import load_share_kind
 register_kind(load_share_kind)
-machine = GroupMachine(GroupSettings())
+machine = GroupStateMachine(GroupSettings())
 assert "broker.shares.groups.kind" not in sys.modules
 machine.replay(machine.decode(*{stored}))
 assert machine.groups["g"].kind == "share"

@@ -15,7 +15,7 @@ from controller.metadata.state import (
     Record,
     TopicCreated,
     TopicRemoved,
-    Undeletion,
+    UndeletionInfo,
 )
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
@@ -29,7 +29,7 @@ INDEX = index_of("g")
 def deletion(topic_id: bytes = OLD) -> list[Record]:
     return [
         TopicRemoved(topic_id),
-        DeletedTopic(topic_id, "t", (1,), Undeletion(0, 1, {})),
+        DeletedTopic(topic_id, "t", (1,), UndeletionInfo(0, 1, {})),
         DeletedPartitions(topic_id, (PartitionMetadata(topic_id, 0, (1,), (1,), 1, 0, 0),)),
     ]
 
@@ -146,7 +146,7 @@ async def test_offsets_neither_expire_nor_vanish_until_their_topic_is_purged() -
     async with GroupCluster() as cluster:
         await begin(cluster)
         cluster.apply(*deletion())
-        machine = cluster.groups.runtime.machine_at(INDEX)
+        machine = cluster.groups.runtime.active_state_machine(INDEX)
         assert machine is not None
         for _ in range(2):
             cluster.clock.advance(30 * 86_400_000)

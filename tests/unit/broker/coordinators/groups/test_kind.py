@@ -13,7 +13,7 @@ import pytest
 from broker.coordinators.groups import machine as module
 from broker.coordinators.groups import records
 from broker.coordinators.groups.group import Group
-from broker.coordinators.groups.kind import GroupKind, KindRequest
+from broker.coordinators.groups.kind import GroupTypeHandler, KindSpecificRequest
 from broker.coordinators.groups.requests import LeavingMember
 from broker.coordinators.groups.stored import GroupStateRecord
 from ottla.core.errors import ErrorCode
@@ -75,12 +75,12 @@ class Queue(Group):
 
 
 @dataclass(frozen=True, slots=True)
-class Enter(KindRequest[int]):
+class Enter(KindSpecificRequest[int]):
     group_id: str
     member_id: str
 
 
-class QueueKind(GroupKind[Queue]):
+class QueueKind(GroupTypeHandler[Queue]):
     name = "queue"
     states = ("Empty", "Busy")
     record_format: Any = SimpleNamespace(
@@ -104,7 +104,7 @@ class QueueKind(GroupKind[Queue]):
         turn.append(QueueRecord(group.group_id, ()))
 
     @property
-    def requests(self) -> Mapping[type[KindRequest[Any]], Any]:
+    def requests(self) -> Mapping[type[KindSpecificRequest[Any]], Any]:
         return {Enter: self.enter}
 
     def enter(self, request: Enter, ticket: int, turn: Any) -> None:
@@ -118,8 +118,8 @@ class QueueKind(GroupKind[Queue]):
 def driver(monkeypatch: pytest.MonkeyPatch) -> GroupDriver:
     """The one registration is the tuple of all kinds; the formats are made from it."""
     monkeypatch.setattr(module, "all_kinds", lambda: (QueueKind,))
-    monkeypatch.setitem(records._FORMATS, "queue", QueueKind.record_format)
-    monkeypatch.setitem(records._FORMAT_OF_KEY, 99, QueueKind.record_format)
+    monkeypatch.setitem(records._RECORD_FORMAT_BY_KIND, "queue", QueueKind.record_format)
+    monkeypatch.setitem(records._RECORD_FORMAT_BY_KEY_VERSION, 99, QueueKind.record_format)
     driver = GroupDriver()
     assert driver.response(driver.decide(lambda m, t, turn: m.ask(Enter(GROUP, "a"), t, turn))) == 1
     return driver

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.machine import GroupMachine
-from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.coordinators.groups.machine import GroupStateMachine
+from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.group_driver import GROUP, SETTINGS, GroupDriver, offset
@@ -27,16 +27,18 @@ class Mirror(GroupDriver):
             )
         )
 
-    def new_machine(self) -> GroupMachine:
-        return GroupMachine(
+    def new_machine(self) -> GroupStateMachine:
+        return GroupStateMachine(
             self.settings,
             lambda: TopicsView({"t": (ID, 2)}, mirror_period_by_topic=self.periods),
             has_mirrors=lambda: True,
         )
 
     def copy(self, value, *, end=100, partition=0, period=1, metadata=""):
-        copies = [OffsetCopy("t", partition, period, value, metadata, end)]
-        return self.response(self.decide(lambda m, *rest: m.copy_offsets(GROUP, copies, *rest)))
+        copies = [MirroredOffsetUpdate("t", partition, period, value, metadata, end)]
+        return self.response(
+            self.decide(lambda m, *rest: m.store_mirrored_offsets(GROUP, copies, *rest))
+        )
 
 
 @pytest.fixture

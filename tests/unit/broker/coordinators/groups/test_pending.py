@@ -1,6 +1,9 @@
 from __future__ import annotations
 
-from broker.coordinators.groups.pending import OFFSETS_PER_TRANSACTION_END_CALL, PendingOffsets
+from broker.coordinators.groups.pending import (
+    OFFSETS_PER_TRANSACTION_END_CALL,
+    PendingTransactionalOffsets,
+)
 from broker.coordinators.groups.requests import OffsetToCommit
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.errors import ErrorCode
@@ -18,7 +21,7 @@ def offsets(found: list[tuple[int, OffsetRecord]]) -> list[int]:
 
 
 def test_the_last_offset_of_a_transaction_counts() -> None:
-    pending = PendingOffsets()
+    pending = PendingTransactionalOffsets()
     pending.replay(record(1), 7)
     pending.replay(record(2), 7)
     pending.replay(record(3, partition=1), 7)
@@ -29,7 +32,7 @@ def test_the_last_offset_of_a_transaction_counts() -> None:
 
 
 def test_what_comes_later_in_the_log_wins_whoever_ends_first() -> None:
-    pending = PendingOffsets()
+    pending = PendingTransactionalOffsets()
     pending.replay(record(1), 7)
     pending.replay(record(2), 8)
     ((number, last),) = pending.end(8)
@@ -44,7 +47,7 @@ def test_what_comes_later_in_the_log_wins_whoever_ends_first() -> None:
 
 
 def test_a_commit_without_transaction_overwrites_what_is_pending_which_stays_unstable() -> None:
-    pending = PendingOffsets()
+    pending = PendingTransactionalOffsets()
     pending.replay(record(1), 7)
     pending.overwrite(record(5))
     assert set(pending.of_group("g")) == {("t", 0)}

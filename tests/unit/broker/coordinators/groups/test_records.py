@@ -59,7 +59,7 @@ def test_an_offset_has_the_bytes_of_the_generated_codec(offset: CommittedOffset,
     offset = replace(offset, metadata=note)
     key, value = encode(OffsetRecord(note, "t", 3, offset))
     assert key[2:] == records.OffsetCommitKey(note, "t", 3).encode(1)
-    assert value == records._encode_any_offset(offset)
+    assert value == records._encode_offset_slow(offset)
 
 
 def text(value: str) -> bytes:

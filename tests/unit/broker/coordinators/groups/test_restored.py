@@ -9,7 +9,7 @@ import pytest
 
 from broker.control.restore_mark import RESTORE_MARK_KEY
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.restoring import RestoredCoordinators
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.group_driver import GroupDriver, offset
@@ -18,9 +18,9 @@ TOPIC_ID = b"restored topic 1"
 
 
 class Restored(GroupDriver):
-    def new_machine(self) -> GroupMachine:
+    def new_machine(self) -> GroupStateMachine:
         view = TopicsView({"t": (TOPIC_ID, 1), "reused": (b"another topic 12", 1)})
-        return GroupMachine(self.settings, lambda: view)
+        return GroupStateMachine(self.settings, lambda: view)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest, HeartbeatRequest
 from broker.coordinators.groups.stored import OffsetRecord
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import DecisionEffects
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause
@@ -28,7 +28,7 @@ def occupy(cluster: GroupCluster) -> asyncio.Event:
     """Begin a step that commits an offset once the returned event is set."""
     done = asyncio.Event()
 
-    def decide(machine: Any, turn: Turn[Any]) -> None:
+    def decide(machine: Any, turn: DecisionEffects[Any]) -> None:
         for _ in attempts("the end of the step", pause_seconds=0):
             if done.is_set():
                 break

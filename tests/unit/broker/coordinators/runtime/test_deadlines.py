@@ -7,11 +7,11 @@ from itertools import islice
 from hypothesis import given
 from hypothesis import strategies as st
 
-from broker.coordinators.runtime.deadlines import Deadlines, Sweep
+from broker.coordinators.runtime.deadlines import DeadlineQueue, PeriodicKeyScan
 
 
 def test_the_earliest_comes_first() -> None:
-    deadlines: Deadlines[str] = Deadlines()
+    deadlines: DeadlineQueue[str] = DeadlineQueue()
     assert deadlines.next_deadline() is None
     deadlines.schedule_no_later_than("b", 20)
     deadlines.schedule_no_later_than("a", 10)
@@ -22,7 +22,7 @@ def test_the_earliest_comes_first() -> None:
 
 
 def test_only_an_earlier_time_replaces_an_entry() -> None:
-    deadlines: Deadlines[str] = Deadlines()
+    deadlines: DeadlineQueue[str] = DeadlineQueue()
     deadlines.schedule_no_later_than("a", 20)
     deadlines.schedule_no_later_than("a", 30)
     assert deadlines.next_deadline() == 20
@@ -32,7 +32,7 @@ def test_only_an_earlier_time_replaces_an_entry() -> None:
 
 
 def test_a_forgotten_key_does_not_wake() -> None:
-    deadlines: Deadlines[str] = Deadlines()
+    deadlines: DeadlineQueue[str] = DeadlineQueue()
     deadlines.schedule_no_later_than("a", 20)
     deadlines.forget("a")
     deadlines.forget("b")
@@ -43,7 +43,7 @@ def test_a_forgotten_key_does_not_wake() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 100)), max_size=300))
 def test_as_a_dictionary_would_have_it(calls: list[tuple[int, int]]) -> None:
-    deadlines: Deadlines[int] = Deadlines()
+    deadlines: DeadlineQueue[int] = DeadlineQueue()
     slow: dict[int, int] = {}
     for key, due in calls:
         deadlines.schedule_no_later_than(key, due)
@@ -57,7 +57,7 @@ def test_as_a_dictionary_would_have_it(calls: list[tuple[int, int]]) -> None:
 
 
 def test_a_round_looks_at_every_key_in_parts() -> None:
-    sweep = Sweep(interval_ms=100)
+    sweep = PeriodicKeyScan(interval_ms=100)
     assert not sweep.is_due(1_000)
     sweep.start(0)
     assert (sweep.is_due(99), sweep.is_due(100)) == (False, True)
@@ -68,14 +68,14 @@ def test_a_round_looks_at_every_key_in_parts() -> None:
 
 
 def test_keys_that_are_not_taken_come_in_the_next_part() -> None:
-    sweep = Sweep(interval_ms=100)
+    sweep = PeriodicKeyScan(interval_ms=100)
     sweep.start(0)
     assert list(islice(sweep.part(lambda: "abc", 3, 100), 1)) == ["a"]
     assert list(sweep.part(lambda: "", 3, 100)) == ["b", "c"]
 
 
 def test_a_round_without_keys_ends_at_once() -> None:
-    sweep = Sweep(interval_ms=100)
+    sweep = PeriodicKeyScan(interval_ms=100)
     sweep.start(0)
     assert list(sweep.part(lambda: "", 3, 100)) == []
     assert sweep.due_ms == 200

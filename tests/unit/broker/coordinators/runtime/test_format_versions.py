@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.loading import LoadResult, replay_log
-from broker.coordinators.runtime.machine import Coordinator
-from broker.coordinators.transactions.machine import TransactionMachine
+from broker.coordinators.runtime.machine import CoordinatorStateMachine
+from broker.coordinators.transactions.machine import TransactionStateMachine
 from broker.coordinators.transactions.settings import TransactionSettings
 from ottla.core.errors import DecodeError
 from ottla.protocol.message import Message
@@ -53,8 +53,8 @@ KEYS: list[tuple[int, Message]] = [
 TRANSACTION = TransactionLogKey("id")
 
 
-def machines() -> list[Coordinator[Any]]:
-    return [GroupMachine(GroupSettings()), TransactionMachine(TransactionSettings())]
+def machines() -> list[CoordinatorStateMachine[Any]]:
+    return [GroupStateMachine(GroupSettings()), TransactionStateMachine(TransactionSettings())]
 
 
 def versioned(version: int, message: Message) -> bytes:
@@ -70,7 +70,9 @@ def log_of(key: bytes, value: bytes) -> MemoryPartition:
 
 @pytest.mark.parametrize("machine", machines(), ids=lambda one: type(one).__name__)
 @in_loop
-async def test_a_key_of_an_unknown_kind_is_passed_over(machine: Coordinator[Any]) -> None:
+async def test_a_key_of_an_unknown_kind_is_passed_over(
+    machine: CoordinatorStateMachine[Any],
+) -> None:
     partition = log_of(struct.pack(">h", NEWER) + b"whatever it is", b"\0\0...")
     assert await replay_log(machine, partition, 1) == LoadResult(1, 1, skipped_count=1)
     assert partition.log_end_offset == 1
@@ -83,7 +85,7 @@ async def test_a_key_of_an_unknown_kind_is_passed_over(machine: Coordinator[Any]
 )
 @in_loop
 async def test_a_value_of_an_unknown_version_is_refused(
-    machine: Coordinator[Any], key: bytes
+    machine: CoordinatorStateMachine[Any], key: bytes
 ) -> None:
     partition = log_of(key, struct.pack(">h", NEWER) + bytes(100))
     with pytest.raises(DecodeError, match=r"has no version 99, in the batch at offset 0: .* start"):

@@ -8,9 +8,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from broker.coordinators.groups import records
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
-from broker.coordinators.runtime.latest_records import LatestRecords
+from broker.coordinators.runtime.latest_records import LatestRecordsByKey
 from broker.coordinators.runtime.loading import replay_log
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import DecodeError
@@ -31,8 +31,8 @@ def end(log: MemoryPartition, producer_id: int, *, is_commit: bool) -> None:
     log.append_marker(TransactionMarker(producer_id, 0, 0, is_commit=is_commit))
 
 
-async def loaded(log: Any, *, is_compacted: bool) -> GroupMachine:
-    machine = GroupMachine(SETTINGS)
+async def loaded(log: Any, *, is_compacted: bool) -> GroupStateMachine:
+    machine = GroupStateMachine(SETTINGS)
     await replay_log(machine, log, 1, is_compacted=is_compacted)
     return machine
 
@@ -81,7 +81,7 @@ def test_each_key_is_kept_once_in_the_order_of_its_latest_record(codec: Any, unu
     pairs = [(b"a", b"1"), (b"b" * 200, b"2" * 20_000), (b"c", b""), (b"a", None)]
     extra = [unusual] if unusual else []
     batch = build_batch([*[(*pair, (), 0) for pair in pairs], *extra], compression=codec)
-    latest = LatestRecords()
+    latest = LatestRecordsByKey()
     assert latest.add(bytes(batch), 0) == latest.record_count == 4 + len(extra)
     assert [entry[1:3] for entry in latest.entries()] == pairs[1:] + [one[:2] for one in extra]
 
@@ -89,17 +89,17 @@ def test_each_key_is_kept_once_in_the_order_of_its_latest_record(codec: Any, unu
 def test_a_damaged_record_is_reported_although_a_later_one_replaces_it() -> None:
     batch = bytearray(build_batch([(b"key", b"1", (), 0), (b"key", b"2", (), 0)]))
     with pytest.raises(DecodeError):
-        LatestRecords().add(bytes(batch[:-1]), 0)
+        LatestRecordsByKey().add(bytes(batch[:-1]), 0)
     batch[HEADER_SIZE + 4] += 40  # the length of the key
     with pytest.raises(DecodeError):
-        LatestRecords().add(bytes(batch), 0)
+        LatestRecordsByKey().add(bytes(batch), 0)
 
 
 def test_bytes_after_the_last_counted_record_are_reported() -> None:
     batch = bytearray(build_batch([(b"key", b"1", (), 0), (b"key", b"2", (), 0)]))
     batch[HEADER_SIZE - 1] = 1  # the record count
     with pytest.raises(DecodeError, match="left over"):
-        LatestRecords().add(bytes(batch), 0)
+        LatestRecordsByKey().add(bytes(batch), 0)
 
 
 class LongLog:

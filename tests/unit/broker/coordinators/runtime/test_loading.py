@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_loaded
+from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_replayed_committed
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from tests.support.coordinators.counting_machine import CountingMachine
@@ -82,10 +82,10 @@ async def test_serving_waits_for_the_commit() -> None:
     partition = MemoryPartition(commits_at_once=False)
     append(partition, (b"a", b"1"))
     result = await replay_log(CountingMachine(), partition, 1)
-    task = asyncio.create_task(wait_loaded(partition, 1, result))
+    task = asyncio.create_task(wait_replayed_committed(partition, 1, result))
     await turns()
     assert not task.done()
     partition.commit()
     await task
     with pytest.raises(ProtocolError):
-        await wait_loaded(partition, 0, result)
+        await wait_replayed_committed(partition, 0, result)

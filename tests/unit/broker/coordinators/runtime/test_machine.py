@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.runtime.machine import DecisionTime, Turn, read_version
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, read_version
 from ottla.core.errors import DecodeError
 
 
 def test_a_turn_keeps_the_order_of_its_effects() -> None:
-    turn: Turn[str] = Turn(DecisionTime(1, 2))
+    turn: DecisionEffects[str] = DecisionEffects(DecisionTime(1, 2))
     turn.append("a")
     turn.append("b")
     turn.respond(7, "later")

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from broker.coordinators.runtime import internal_topic
-from broker.coordinators.runtime.router import Router
+from broker.coordinators.runtime.router import ShardRouter
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop, turns
@@ -22,7 +22,7 @@ class Broker:
         self.name = "__consumer_offsets"
         self.metadata: TopicMetadata | None = None
         self.active: set[int] = set()
-        self.router: Router[Any] = Router(cast(Any, self), cast(Any, self), HERE)
+        self.router: ShardRouter[Any] = ShardRouter(cast(Any, self), cast(Any, self), HERE)
 
     def hear_of_topic(self, leader_id: int, leader_epoch: int = 0) -> None:
         partition = PartitionMetadata(bytes(16), 0, (1, 2), (1, 2), leader_id, leader_epoch, 0)

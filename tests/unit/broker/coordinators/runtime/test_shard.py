@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.runtime.machine import Turn
-from broker.coordinators.runtime.shard import Shard, ShardLimits
+from broker.coordinators.runtime.machine import DecisionEffects
+from broker.coordinators.runtime.shard import CoordinatorShard, ShardLimits
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -26,7 +26,7 @@ class Fixture:
         self.machine = CountingMachine()
         limits = ShardLimits(commit_timeout_ms=5_000, batch_bytes_max=batch_bytes_max)
         self.counts: Counter[tuple[str, str]] = Counter()
-        self.shard: Shard[CountingMachine] = Shard(
+        self.shard: CoordinatorShard[CountingMachine] = CoordinatorShard(
             7, 1, self.partition, self.clock, limits, self.counts
         )
         if is_active:
@@ -37,7 +37,7 @@ class Fixture:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.ticket += 1
 
-        def decide(machine: CountingMachine, ticket: int, turn: Turn[Any]) -> None:
+        def decide(machine: CountingMachine, ticket: int, turn: DecisionEffects[Any]) -> None:
             getattr(machine, name)(ticket, turn, *arguments)
 
         self.shard.submit(self.ticket, future, decide)
@@ -184,7 +184,7 @@ async def test_an_epoch_that_begins_while_deciding_gets_no_records_of_the_former
     fixture = Fixture()
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
-    def decide(machine: CountingMachine, ticket: int, turn: Turn[Any]) -> None:
+    def decide(machine: CountingMachine, ticket: int, turn: DecisionEffects[Any]) -> None:
         machine.add(ticket, turn)
         fixture.partition.change_epoch()
 
@@ -287,10 +287,10 @@ async def test_while_it_loads() -> None:
     fixture = Fixture(is_active=False)
     assert code_of(fixture.submit("read")) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     assert not fixture.shard.tell(lambda machine, turn: None)
-    assert fixture.shard.wants_load(1_000)
+    assert fixture.shard.is_load_due(1_000)
     assert fixture.shard.next_deadline() == 1_000
     fixture.shard.is_loading = True
-    assert not fixture.shard.wants_load(1_000)
+    assert not fixture.shard.is_load_due(1_000)
     assert fixture.shard.next_deadline() is None
 
 

@@ -7,7 +7,7 @@ import pytest
 from broker.coordinators.runtime.topic_settings import (
     OFFSETS_TOPIC,
     TRANSACTIONS_TOPIC,
-    TopicSettings,
+    MissingTopicSettingsAdder,
     settings_of,
 )
 from controller.generated import metadata_pb2 as pb
@@ -60,9 +60,9 @@ async def test_transactions_of_an_earlier_version_stop_following_the_cluster() -
     cluster.topic(TRANSACTIONS_TOPIC, [2, 1, 3], configs=OLD)
     state = cluster.state
     assert state.unclean_election_allowed(TRANSACTIONS_TOPIC)
-    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
+    await MissingTopicSettingsAdder(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
     assert cluster.asked == [], "another broker leads it"
-    settings = TopicSettings(2, cluster, cluster)
+    settings = MissingTopicSettingsAdder(2, cluster, cluster)
     await settings.complete(TRANSACTIONS_TOPIC)
     assert not state.unclean_election_allowed(TRANSACTIONS_TOPIC)
     assert state.min_insync_replicas(TRANSACTIONS_TOPIC) == 2
@@ -75,7 +75,7 @@ async def test_transactions_of_an_earlier_version_stop_following_the_cluster() -
 async def test_offsets_follow_the_cluster_in_elections_but_not_in_sizes() -> None:
     cluster = OldCluster()
     cluster.topic(OFFSETS_TOPIC, [1, 2, 3], configs=OLD)
-    await TopicSettings(1, cluster, cluster).complete(OFFSETS_TOPIC)
+    await MissingTopicSettingsAdder(1, cluster, cluster).complete(OFFSETS_TOPIC)
     assert cluster.state.unclean_election_allowed(OFFSETS_TOPIC)
     assert cluster.state.min_insync_replicas(OFFSETS_TOPIC) == 1
     assert "max.message.bytes" in cluster.state.configs[TOPIC, OFFSETS_TOPIC]
@@ -85,14 +85,14 @@ async def test_offsets_follow_the_cluster_in_elections_but_not_in_sizes() -> Non
 async def test_what_somebody_has_set_for_the_topic_stays() -> None:
     cluster = OldCluster()
     cluster.topic(TRANSACTIONS_TOPIC, [1, 2, 3], configs={**OLD, "min.insync.replicas": "3"})
-    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
+    await MissingTopicSettingsAdder(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
     assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == 3
 
 
 @in_loop
 async def test_a_controller_that_cannot_be_asked_is_asked_again() -> None:
     cluster = OldCluster()
-    settings = TopicSettings(1, cluster, cluster)
+    settings = MissingTopicSettingsAdder(1, cluster, cluster)
     await settings.complete(TRANSACTIONS_TOPIC)
     assert cluster.asked == [], "there is no such topic"
     cluster.topic(TRANSACTIONS_TOPIC, [1, 2, 3], configs=OLD)
@@ -126,7 +126,7 @@ async def test_a_replica_that_is_being_added_does_not_raise_the_minimum(target, 
     command = pb.ReassignPartitions(partitions=[move], replication_factor_may_change=True)
     cluster.do(reassign_partitions=command)
     assert cluster.partition(TRANSACTIONS_TOPIC).adding_replicas == (3,)
-    settings = TopicSettings(1, cluster, cluster)
+    settings = MissingTopicSettingsAdder(1, cluster, cluster)
     await settings.complete(TRANSACTIONS_TOPIC)
     assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == 1
     cluster.set_isr(1, 2, 3, name=TRANSACTIONS_TOPIC)

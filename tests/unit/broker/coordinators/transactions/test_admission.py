@@ -10,20 +10,20 @@ from typing import Any, cast
 import pytest
 
 from broker.coordinators.transactions.admission import (
-    ATTEMPTS_MAX,
+    VERIFICATION_ATTEMPTS_MAX,
     WAITING_BATCHES_MAX,
-    BatchOrigin,
+    BatchProducerInfo,
     TransactionVerifier,
     VerifyingPartition,
     producer_error_code,
 )
 from broker.coordinators.transactions.interfaces import TopicPartition
-from broker.replication.interfaces import Appended, TransactionVerification
+from broker.replication.interfaces import LeaderAppendResult, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop
 
-ORIGIN = BatchOrigin("tx", 7, 1, is_implicit=True, is_abortable=True)
-OLD = BatchOrigin("tx", 7, 1, is_implicit=False, is_abortable=False)
+ORIGIN = BatchProducerInfo("tx", 7, 1, is_implicit=True, is_abortable=True)
+OLD = BatchProducerInfo("tx", 7, 1, is_implicit=False, is_abortable=False)
 
 
 class FakePartition:
@@ -46,7 +46,7 @@ class FakePartition:
         acks: int,
         expected_leader_epoch: int | None = None,
         prepared: Any = None,
-    ) -> Appended:
+    ) -> LeaderAppendResult:
         if expected_leader_epoch not in (None, self.leader_epoch):
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         error, self.error = self.error, None
@@ -54,7 +54,9 @@ class FakePartition:
             raise error
         self.batches.append(bytes(batch))
         self.producers[ORIGIN.producer_id] = SimpleNamespace(producer_epoch=-1)
-        return Appended(len(self.batches), len(self.batches), -1, 0, self.leader_epoch, False)
+        return LeaderAppendResult(
+            len(self.batches), len(self.batches), -1, 0, self.leader_epoch, False
+        )
 
     def begin_admission(
         self, producer_id: int, producer_epoch: int
@@ -106,7 +108,7 @@ class AdmittingLeader:
         for admission in self.partition.pending:
             admission.is_valid = False
 
-    def append(self, batch: bytes, origin: BatchOrigin = ORIGIN, sequence: int = 0) -> Any:
+    def append(self, batch: bytes, origin: BatchProducerInfo = ORIGIN, sequence: int = 0) -> Any:
         partition = cast(VerifyingPartition, self.partition)
         return self.admissions.append(partition, memoryview(bytearray(batch)), origin, sequence)
 
@@ -145,7 +147,7 @@ async def test_what_is_waiting_stays_in_front_even_if_the_transaction_opens_mean
 async def test_a_marker_meanwhile_invalidates_the_response_and_the_request_is_repeated() -> None:
     leader = AdmittingLeader()
     first, second = leader.append(b"1"), leader.append(b"2")
-    for asked in range(1, ATTEMPTS_MAX):
+    for asked in range(1, VERIFICATION_ATTEMPTS_MAX):
         leader.marker_comes()
         await leader.gate.response(ErrorCode.NONE)
         assert leader.partition.batches == []
@@ -171,10 +173,10 @@ async def test_what_a_marker_ended_is_refused_by_the_coordinator_that_is_asked_a
 async def test_the_coordinator_is_asked_so_often_and_no_more() -> None:
     leader = AdmittingLeader()
     waiting = leader.append(b"1")
-    for _ in range(ATTEMPTS_MAX):
+    for _ in range(VERIFICATION_ATTEMPTS_MAX):
         leader.marker_comes()
         await leader.gate.response(ErrorCode.NONE)
-    assert len(leader.gate.asked) == ATTEMPTS_MAX
+    assert len(leader.gate.asked) == VERIFICATION_ATTEMPTS_MAX
     assert leader.partition.batches == []
     assert waiting.exception().code is ErrorCode.CONCURRENT_TRANSACTIONS
     assert leader.partition.pending == set()

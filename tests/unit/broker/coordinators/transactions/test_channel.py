@@ -12,7 +12,7 @@ import pytest
 
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.interfaces import MarkerWrite, TopicPartition
-from broker.coordinators.transactions.service import PARTITIONS_MAX, TransactionService
+from broker.coordinators.transactions.service import PARTITIONS_PER_RPC_MAX, TransactionService
 from broker.replication.interfaces import TransactionMarker
 from broker.rpc.channels import InternalChannels
 from broker.rpc.server import GrpcServer
@@ -133,7 +133,7 @@ async def test_strangers_and_calls_without_measure_are_refused() -> None:
             await channel.write_markers(2, [MarkerWrite(MARKER, (A,))])
         assert two.written == []
     async with nodes() as (channel, _, two):
-        many = tuple(("t", index) for index in range(PARTITIONS_MAX + 1))
+        many = tuple(("t", index) for index in range(PARTITIONS_PER_RPC_MAX + 1))
         with pytest.raises(ProtocolError, match="more than"):
             await channel.write_markers(2, [MarkerWrite(MARKER, many)])
         assert two.written == []

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from broker.coordinators.transactions.commit_hold import HOLD_MS_MAX
+from broker.coordinators.transactions.commit_hold import PAUSE_MS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.unit.broker.coordinators.transactions.coordinator_with_leaders import (
     CoordinatorWithLeaders,
@@ -43,7 +43,7 @@ async def test_a_later_commit_waits_for_the_release_and_an_abort_does_not(
 async def test_a_hold_lapses_and_cannot_be_begun_again(cluster: CoordinatorWithLeaders) -> None:
     await cluster.commits.hold("t")
     await cluster.end("a")
-    await asyncio.sleep(HOLD_MS_MAX / 1000 + 0.02)
+    await asyncio.sleep(PAUSE_MS_MAX / 1000 + 0.02)
     assert cluster.markers == [("a", True)]
     with pytest.raises(ProtocolError, match="used before"):
         await cluster.commits.hold("t")

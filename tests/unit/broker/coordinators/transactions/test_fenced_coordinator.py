@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.runtime.shard import Shard, ShardLimits
-from broker.coordinators.transactions.machine import TransactionMachine
+from broker.coordinators.runtime.shard import CoordinatorShard, ShardLimits
+from broker.coordinators.transactions.machine import TransactionStateMachine
 from broker.coordinators.transactions.records import (
     TRANSACTION_VERSION_0,
     TRANSACTION_VERSION_2,
@@ -17,9 +17,9 @@ from broker.coordinators.transactions.records import (
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import (
-    AddRequest,
-    EndRequest,
-    InitRequest,
+    AddPartitionsRequest,
+    EndTransactionRequest,
+    InitProducerRequest,
     ProducerIdentity,
 )
 from broker.coordinators.transactions.settings import TransactionSettings
@@ -36,20 +36,40 @@ PRESENT = ProducerIdentity(100, 5)
 LATER = ProducerIdentity(100, 6)
 """Either a successor gave out this epoch, or a power cut has lost it."""
 REQUESTS = [
-    ("end", EndRequest("x", LATER, True, TRANSACTION_VERSION_2), ErrorCode.PRODUCER_FENCED),
-    ("add", AddRequest("x", LATER, (("t", 0),), 2), ErrorCode.PRODUCER_FENCED),
-    ("add", AddRequest("x", LATER, (("t", 0),), 2, verify_only=True), ErrorCode.PRODUCER_FENCED),
-    ("init", InitRequest("x", 1_000, LATER), ErrorCode.PRODUCER_FENCED),
     (
         "end",
-        EndRequest("new", NEW, True, TRANSACTION_VERSION_2),
+        EndTransactionRequest("x", LATER, True, TRANSACTION_VERSION_2),
+        ErrorCode.PRODUCER_FENCED,
+    ),
+    ("add", AddPartitionsRequest("x", LATER, (("t", 0),), 2), ErrorCode.PRODUCER_FENCED),
+    (
+        "add",
+        AddPartitionsRequest("x", LATER, (("t", 0),), 2, verify_only=True),
+        ErrorCode.PRODUCER_FENCED,
+    ),
+    ("init", InitProducerRequest("x", 1_000, LATER), ErrorCode.PRODUCER_FENCED),
+    (
+        "end",
+        EndTransactionRequest("new", NEW, True, TRANSACTION_VERSION_2),
         ErrorCode.INVALID_PRODUCER_ID_MAPPING,
     ),
-    ("add", AddRequest("new", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
-    ("add", AddRequest("x", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
-    ("end", EndRequest("x", OLD, True, TRANSACTION_VERSION_2), ErrorCode.PRODUCER_FENCED),
-    ("init", InitRequest("x", 1_000, NEW), ErrorCode.PRODUCER_FENCED),
-    ("end", EndRequest("x", PRESENT, True, TRANSACTION_VERSION_0), ErrorCode.INVALID_TXN_STATE),
+    (
+        "add",
+        AddPartitionsRequest("new", NEW, (("t", 0),), 2),
+        ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+    ),
+    ("add", AddPartitionsRequest("x", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
+    (
+        "end",
+        EndTransactionRequest("x", OLD, True, TRANSACTION_VERSION_2),
+        ErrorCode.PRODUCER_FENCED,
+    ),
+    ("init", InitProducerRequest("x", 1_000, NEW), ErrorCode.PRODUCER_FENCED),
+    (
+        "end",
+        EndTransactionRequest("x", PRESENT, True, TRANSACTION_VERSION_0),
+        ErrorCode.INVALID_TXN_STATE,
+    ),
 ]
 
 
@@ -59,9 +79,9 @@ class Coordinator:
     def __init__(self) -> None:
         self.clock = ManualClock(now_ms=1_000)
         self.partition = MemoryPartition(commits_at_once=False)
-        machine = TransactionMachine(TransactionSettings())
+        machine = TransactionStateMachine(TransactionSettings())
         machine.replay(Record("x", StoredTransaction(100, 5, 1_000, TransactionState.EMPTY, 0)))
-        self.shard: Shard[TransactionMachine] = Shard(
+        self.shard: CoordinatorShard[TransactionStateMachine] = CoordinatorShard(
             0, 1, self.partition, self.clock, ShardLimits(COMMIT_MS), Counter()
         )
         self.shard.activate(machine, 0)
@@ -106,7 +126,9 @@ def test_it_refuses_no_producer_for_good(method: str, request_: Any, code: Error
 @in_loop
 async def test_it_does_not_tell_a_leader_that_a_transaction_lacks_its_partition() -> None:
     fenced = Coordinator()
-    response = fenced.ask("add", AddRequest("x", PRESENT, (("t", 0),), 2, verify_only=True))
+    response = fenced.ask(
+        "add", AddPartitionsRequest("x", PRESENT, (("t", 0),), 2, verify_only=True)
+    )
     await turns()
     assert not response.done()
     fenced.partition.commit()

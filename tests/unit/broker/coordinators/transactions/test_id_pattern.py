@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.transactions.requests import PATTERN_LENGTH_MAX, compile_id_pattern
+from broker.coordinators.transactions.requests import ID_PATTERN_LENGTH_MAX, compile_id_pattern
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -40,4 +40,4 @@ def test_a_pattern_has_a_length_and_an_empty_one_filters_nothing() -> None:
     assert compile_id_pattern("") is None
     assert compile_id_pattern(None) is None
     with pytest.raises(ProtocolError):
-        compile_id_pattern("a" * (PATTERN_LENGTH_MAX + 1))
+        compile_id_pattern("a" * (ID_PATTERN_LENGTH_MAX + 1))

@@ -168,7 +168,7 @@ def test_a_producer_goes_on_after_its_transaction_timed_out() -> None:
 @pytest.mark.parametrize("ahead_ms", [100_000, 10**10])
 def test_a_transaction_stamped_in_the_future_times_out(ahead_ms: int, is_reloaded: bool) -> None:
     driver = holding(State.ONGOING)
-    driver.clock.set_wall(driver.clock.timestamp_ms() - ahead_ms)
+    driver.clock.set_wall_time(driver.clock.timestamp_ms() - ahead_ms)
     if is_reloaded:
         driver.reload()
     driver.advance(59_999)

@@ -7,13 +7,13 @@ from typing import Any, cast
 
 from broker.coordinators.transactions.interfaces import MarkerWrite, TopicPartition
 from broker.coordinators.transactions.marker_sender import (
-    PARTITIONS_PER_CALL,
-    PARTITIONS_PER_WRITE,
+    PARTITIONS_PER_MARKER_WRITE,
+    PARTITIONS_PER_RPC,
     MarkerSender,
 )
 from broker.coordinators.transactions.records import StoredTransaction
 from broker.coordinators.transactions.requests import PreparedTransaction
-from broker.coordinators.transactions.service import PARTITIONS_MAX
+from broker.coordinators.transactions.service import PARTITIONS_PER_RPC_MAX
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop, turns
@@ -91,11 +91,11 @@ async def test_what_goes_to_one_broker_at_one_time_goes_in_one_call() -> None:
 @in_loop
 async def test_no_call_has_more_partitions_than_its_receiver_takes() -> None:
     cluster = SenderWithLeaders()
-    wide = [("wide", index) for index in range(2 * PARTITIONS_PER_WRITE + 1)]
+    wide = [("wide", index) for index in range(2 * PARTITIONS_PER_MARKER_WRITE + 1)]
     cluster.set_leaders("wide", *[3] * len(wide))
     assert all(await asyncio.gather(*(cluster.write(*wide) for _ in range(20))))
     counts = [sum(len(w.partitions) for w in writes) for _, writes in cluster.calls]
-    assert max(counts) <= PARTITIONS_PER_CALL < PARTITIONS_MAX
+    assert max(counts) <= PARTITIONS_PER_RPC < PARTITIONS_PER_RPC_MAX
     assert sum(counts) == 20 * len(wide)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from broker.coordinators.transactions.transaction_coordinator import (
     PRODUCER_IDS_PREFETCH_THRESHOLD,
-    ProducerIds,
+    ProducerIdBlock,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -20,7 +20,7 @@ def test_ids_of_a_block_are_handed_out_once_each_and_then_a_new_block_is_asked_f
             await asyncio.sleep(0)
             return blocks.pop(0)
 
-        ids = ProducerIds()
+        ids = ProducerIdBlock()
         assert ids.maybe_take() is None
         taken = await asyncio.gather(*(ids.take(allocate) for _ in range(4)))
         assert sorted(taken) == [100, 101, 102, 500]
@@ -39,7 +39,7 @@ def test_an_error_of_the_controller_passes_and_the_next_one_tries_again() -> Non
         async def allocate() -> tuple[int, int]:
             return 7, 1
 
-        ids = ProducerIds()
+        ids = ProducerIdBlock()
         with pytest.raises(ProtocolError):
             await ids.take(fail)
         assert await ids.take(allocate) == 7
@@ -70,7 +70,7 @@ async def settle() -> None:
 
 @contextlib.asynccontextmanager
 async def keeping(controller, is_wanted=lambda: True):
-    ids = ProducerIds(lambda: not controller.has_drawn)
+    ids = ProducerIdBlock(lambda: not controller.has_drawn)
     task = asyncio.create_task(ids.prefetch_blocks(controller.allocate, is_wanted))
     await settle()
     yield ids

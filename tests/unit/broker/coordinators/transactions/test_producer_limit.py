@@ -6,7 +6,10 @@ from typing import Any, cast
 
 import pytest
 
-from broker.coordinators.transactions.producer_limit import PROBLEM_DURATION_MS, ProducerLimit
+from broker.coordinators.transactions.producer_limit import (
+    PROBLEM_REPORT_DURATION_MS,
+    ProducerStateLimit,
+)
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.http.metrics.replicas import producer_families
 from ottla.core.clock import ManualClock
@@ -46,7 +49,7 @@ class Broker:
         self.producer_expiration_ms = 86_400_000
         self.replicas: list[Any] = [Replica(0), Replica(1)]
         settings = TransactionSettings(producer_entries_max=100)
-        self.limit = ProducerLimit(lambda: self.replicas, self, settings, self.clock)
+        self.limit = ProducerStateLimit(lambda: self.replicas, self, settings, self.clock)
 
     async def count_producers(self):
         return sum(len(replica.producers) for replica in self.replicas)
@@ -89,7 +92,7 @@ def test_the_producers_that_were_idle_longest_are_forgotten_in_all_replicas() ->
     metrics = values(producer_families(broker.limit))
     assert metrics["ottla_producer_state_entries",] == 90
     assert metrics["ottla_producer_state_forgotten_entries_total",] == 15
-    broker.enforce(PROBLEM_DURATION_MS)
+    broker.enforce(PROBLEM_REPORT_DURATION_MS)
     assert not [*broker.limit.problems()]
 
 

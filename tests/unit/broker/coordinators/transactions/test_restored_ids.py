@@ -8,9 +8,9 @@ from functools import partial
 import pytest
 from crc32c import crc32c
 
-from broker.coordinators.restoring import read_outcomes
-from broker.coordinators.runtime.machine import DecisionTime, Turn
-from broker.coordinators.transactions.records import Record, RestoreMark
+from broker.coordinators.restoring import read_transaction_outcomes
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime
+from broker.coordinators.transactions.records import BackupRestoreMarker, Record
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode
 from ottla.record.build import build_batch
@@ -51,12 +51,14 @@ def restored(
     manifest.points.add(generation=1 if "set aside" in point else 2)
     if "aborts" in point:
         orders.open_transactions.add(producer_id=OLD.producer_id)
-    records = [Record(*item) for item in asyncio.run(read_outcomes(store, manifest)).items()]
+    records = [
+        Record(*item) for item in asyncio.run(read_transaction_outcomes(store, manifest)).items()
+    ]
     if new is None:
         new = TransactionDriver()
         new.advance(30 * DAY_MS)
-    turn: Turn[Record] = Turn(new.moment)
-    new.machine.adopt(1, turn, new=[*records, Record("", None, RestoreMark(100, "point"))])
+    turn: DecisionEffects[Record] = DecisionEffects(new.moment)
+    new.machine.adopt(1, turn, new=[*records, Record("", None, BackupRestoreMarker(100, "point"))])
     new.records += map(new.machine.encode, turn.records)
     new.reload()
     return new
@@ -107,7 +109,9 @@ def test_the_expiry_of_an_id_begins_at_the_restore() -> None:
 
 def test_no_id_expires_by_a_time_that_is_not_confirmed() -> None:
     old, year_ms = lost("committed", bumps=False), 365 * DAY_MS
-    turn: Turn[Record] = Turn(DecisionTime(DAY_MS, old.moment.timestamp_ms + year_ms, year_ms))
+    turn: DecisionEffects[Record] = DecisionEffects(
+        DecisionTime(DAY_MS, old.moment.timestamp_ms + year_ms, year_ms)
+    )
     old.machine.on_deadline(turn)
     assert not turn.records
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from broker.coordinators.transactions import waiting_requests
-from broker.coordinators.transactions.admission import BatchOrigin, TransactionVerifier
+from broker.coordinators.transactions.admission import BatchProducerInfo, TransactionVerifier
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.service import TransactionService
@@ -80,7 +80,9 @@ class Producer:
             base_sequence=self.sequence,
             transactional=True,
         )
-        origin = BatchOrigin("tx", producer_id, producer_epoch, self.is_implicit, is_abortable=True)
+        origin = BatchProducerInfo(
+            "tx", producer_id, producer_epoch, self.is_implicit, is_abortable=True
+        )
         await self.admissions.append(self.partition, memoryview(batch), origin, self.sequence)
         await asyncio.sleep(TRIP_SECONDS)
         self.sequence += not self.is_implicit

@@ -12,16 +12,16 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families as plain_text
 
 from broker.http.metrics.exposition import (
-    LONG_LINES_PER_PIECE,
-    SAMPLES_PER_PIECE,
+    HIGH_CARDINALITY_CHUNK_LINES,
+    SAMPLES_PER_CHUNK,
     Encoder,
-    encode_in_pieces,
+    encode_page_in_chunks,
     negotiate_format,
 )
 from broker.http.metrics.families import (
     Family,
+    FixedFamiliesCollector,
     HighCardinalityFamily,
-    Registry,
     add_duration_histograms,
     add_samples,
     label_text,
@@ -29,7 +29,7 @@ from broker.http.metrics.families import (
 from storage.process.measures import DurationHistogram
 
 USERS_TEXT = 'x"\\\n{} 1 # EOF'
-MANY = 3 * SAMPLES_PER_PIECE + 1
+MANY = 3 * SAMPLES_PER_CHUNK + 1
 ENCODERS = [generate_latest, generate_open_metrics]
 
 
@@ -55,7 +55,9 @@ def test_pieces_make_the_page_of_the_library(encode: Encoder) -> None:
     for family in whole:
         if family.name in ("a_bytes", "c_seconds"):  # type: ignore[union-attr]
             family.unit = family.name.rpartition("_")[2]  # type: ignore[union-attr]
-    assert b"".join(encode_in_pieces(families(), encode)) == encode(Registry(*whole))  # type: ignore[arg-type]
+    assert b"".join(encode_page_in_chunks(families(), encode)) == encode(
+        FixedFamiliesCollector(*whole)
+    )  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("encode", ENCODERS)
@@ -71,7 +73,9 @@ def test_a_long_family_reads_like_one_of_the_library(encode: Encoder) -> None:
         short = kind("x_seconds", "An x.", labels=["a", "b"])
         for labels, number in series:
             short.add_metric(labels, number)
-        assert read(encode_in_pieces([long], encode)) == read(encode_in_pieces([short], encode))
+        assert read(encode_page_in_chunks([long], encode)) == read(
+            encode_page_in_chunks([short], encode)
+        )
 
 
 def read(page: Iterable[bytes]) -> list[tuple[object, ...]]:
@@ -85,24 +89,24 @@ def read(page: Iterable[bytes]) -> list[tuple[object, ...]]:
 
 
 def test_a_place_to_pause_is_an_empty_piece() -> None:
-    made = list(encode_in_pieces([None, GaugeMetricFamily("a", "An a.", 1)], generate_latest))
+    made = list(encode_page_in_chunks([None, GaugeMetricFamily("a", "An a.", 1)], generate_latest))
     assert made == [b"", b"# HELP a An a.\n# TYPE a gauge\na 1.0\n", b""]
 
 
 def test_a_piece_has_few_lines() -> None:
     series = [([number], number) for number in range(MANY)]
     short = add_samples(GaugeMetricFamily("a", "An a.", labels=["n"]), series)
-    made = list(encode_in_pieces([short], generate_latest))
+    made = list(encode_page_in_chunks([short], generate_latest))
     assert [piece.count(b"\na{") + piece.startswith(b"a{") for piece in made[:-1]] == [
-        *[SAMPLES_PER_PIECE] * 3,
+        *[SAMPLES_PER_CHUNK] * 3,
         1,
     ]
     long = HighCardinalityFamily(
         GaugeMetricFamily("a", "An a."),
-        (('n="1"', number) for number in range(2 * LONG_LINES_PER_PIECE + 1)),
+        (('n="1"', number) for number in range(2 * HIGH_CARDINALITY_CHUNK_LINES + 1)),
     )
-    made = list(encode_in_pieces([long], generate_latest))
-    assert [piece.count(b"\n") for piece in made[1:-1]] == [LONG_LINES_PER_PIECE] * 2 + [1]
+    made = list(encode_page_in_chunks([long], generate_latest))
+    assert [piece.count(b"\n") for piece in made[1:-1]] == [HIGH_CARDINALITY_CHUNK_LINES] * 2 + [1]
 
 
 OPEN_METRICS = "application/openmetrics-text; version=1.0.0"
@@ -139,6 +143,6 @@ PLAIN_TEXT = "text/plain; version=0.0.4"
 def test_the_format_is_negotiated(accept: str | None, expected: str) -> None:
     encode, content_type = negotiate_format(accept)
     assert content_type.startswith(expected)
-    assert encode(Registry()) == (b"# EOF\n" if expected is OPEN_METRICS else b"")
+    assert encode(FixedFamiliesCollector()) == (b"# EOF\n" if expected is OPEN_METRICS else b"")
     family = GaugeMetricFamily("a_b", "Names are written as they are.", 1)
-    assert b"\na_b 1.0\n" in encode(Registry(family))
+    assert b"\na_b 1.0\n" in encode(FixedFamiliesCollector(family))

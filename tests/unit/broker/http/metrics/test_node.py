@@ -3,12 +3,12 @@ from __future__ import annotations
 from broker.http.metrics.node import node_families
 from broker.http.readiness import Readiness
 from ottla import __version__
-from storage.process.measures import LoopLag
+from storage.process.measures import LoopLagMonitor
 from tests.support.broker.metrics_page import values
 
 
 def test_a_node_tells_its_version_readiness_and_lag() -> None:
-    readiness, lag = Readiness(), LoopLag()
+    readiness, lag = Readiness(), LoopLagMonitor()
     for ms in (1.0, 700.0, 20.0):
         lag.note(ms)
     found = values(node_families(3, readiness, lag))

@@ -9,7 +9,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
 
 from broker.http.metrics import page
-from broker.http.metrics.exposition import LONG_LINES_PER_PIECE
+from broker.http.metrics.exposition import HIGH_CARDINALITY_CHUNK_LINES
 from broker.http.metrics.families import Family, HighCardinalityFamily
 from broker.http.metrics.page import MetricsPage
 from broker.http.server import HttpRequest
@@ -41,8 +41,8 @@ def run_turns(made: MetricsPage) -> int:
 def test_a_page_is_made_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page, "SLICE_NS", 0)
     made = MetricsPage([many], 0)
-    assert run_turns(made) >= 1_000 // LONG_LINES_PER_PIECE
-    assert made.loop_time.count > 1_000 // LONG_LINES_PER_PIECE
+    assert run_turns(made) >= 1_000 // HIGH_CARDINALITY_CHUNK_LINES
+    assert made.loop_time.count > 1_000 // HIGH_CARDINALITY_CHUNK_LINES
 
 
 def test_what_takes_little_is_one_slice(monkeypatch: pytest.MonkeyPatch) -> None:

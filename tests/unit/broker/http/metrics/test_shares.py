@@ -8,14 +8,14 @@ import pytest
 from broker.http.metrics import shares
 from broker.http.metrics.families import OmittedSeriesCounts
 from broker.shares.delivery.machine import RecordCounts
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from tests.support.broker.metrics_page import values
 
 JOBS, DELETED = bytes([1] * 16), bytes([2] * 16)
 BOUNDS = {0: (0, 10), 1: (6, 10), 2: (0, 10)}
 
 
-def lags(states: dict[ShareKey, ShareState]) -> dict[tuple[str, ...], float]:
+def lags(states: dict[SharePartitionKey, ShareState]) -> dict[tuple[str, ...], float]:
     machines: Any = [SimpleNamespace(states={key: state}) for key, state in states.items()]
     cluster: Any = SimpleNamespace(topics={JOBS: SimpleNamespace(name="jobs")})
     left_out = OmittedSeriesCounts()
@@ -30,11 +30,11 @@ def test_finished_and_deleted_records_are_no_lag() -> None:
     )
     found = lags(
         {
-            ShareKey("g", JOBS, 0): ShareState(0, 2, batches),
-            ShareKey("g", JOBS, 1): ShareState(0, 2, batches),
-            ShareKey("g", JOBS, 2): ShareState(0, None),
-            ShareKey("g", JOBS, 3): ShareState(0, 0),
-            ShareKey("g", DELETED, 0): ShareState(0, 0),
+            SharePartitionKey("g", JOBS, 0): ShareState(0, 2, batches),
+            SharePartitionKey("g", JOBS, 1): ShareState(0, 2, batches),
+            SharePartitionKey("g", JOBS, 2): ShareState(0, None),
+            SharePartitionKey("g", JOBS, 3): ShareState(0, 0),
+            SharePartitionKey("g", DELETED, 0): ShareState(0, 0),
         }
     )
     assert {key: value for key, value in found.items() if "g" in key} == {
@@ -45,7 +45,9 @@ def test_finished_and_deleted_records_are_no_lag() -> None:
 
 def test_the_cap_never_cuts_the_lag_of_a_shown_group(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shares, "GROUP_TOPICS_MAX", 1)
-    found = lags({ShareKey(g, JOBS, index): ShareState(0, 0) for index in (0, 2) for g in "abc"})
+    found = lags(
+        {SharePartitionKey(g, JOBS, index): ShareState(0, 0) for index in (0, 2) for g in "abc"}
+    )
     assert found["ottla_share_lag_records", "a", "jobs"] == 20
     assert ("ottla_share_lag_records", "b", "jobs") not in found
     assert found["ottla_metrics_left_out", "share_lags"] == 2

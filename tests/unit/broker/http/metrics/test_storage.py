@@ -4,12 +4,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from broker.http.metrics.storage import storage_families
-from storage.directories.free_space import UNLIMITED, FreeSpace
+from storage.directories.free_space import UNLIMITED_FREE_BYTES, FreeSpace
 from storage.work_counts import WorkCounts
 from tests.support.broker.metrics_page import values
 
 
-def directory(path: str, *, offline: bool = False, free: int = UNLIMITED, reserve: int = 0) -> Any:
+def directory(
+    path: str, *, offline: bool = False, free: int = UNLIMITED_FREE_BYTES, reserve: int = 0
+) -> Any:
     free_space = FreeSpace(path, measure=lambda: free, reserve=reserve)
     free_space.note(free)
     writer = SimpleNamespace(unwritten_bytes=11)

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from broker.node.recovery.cli import app
-from controller.quorum.replacement import read_voter
+from controller.quorum.replacement import read_voter_metadata
 from ottla.core.errors import OttlaError
 from storage.directories import marks
 from storage.vfs import OsVfs
@@ -19,7 +19,9 @@ def node(folder: Path, node_id: int, roles: str = "broker,controller") -> str:
     """Write the settings and the log directory of a node. Returns the option that names it."""
     log = folder / f"log-{node_id}"
     log.mkdir()
-    marks.write_meta(OsVfs(), str(log), marks.MetaProperties("c", node_id, bytes([node_id] * 16)))
+    marks.write_meta_properties(
+        OsVfs(), str(log), marks.MetaProperties("c", node_id, bytes([node_id] * 16))
+    )
     file = folder / f"{node_id}.toml"
     file.write_text(
         f'"node.id" = {node_id}\n"cluster.id" = "c"\n"process.roles" = "{roles}"\n'
@@ -40,7 +42,7 @@ def test_only_the_first_controller_is_written_and_gets_the_added_user(tmp_path: 
     assert "Controller 2 becomes" in recover("brokers", *nodes, *user, "--execute").output
 
     assert [path.name for path in tmp_path.glob("metadata-*")] == ["metadata-2"]
-    stored = read_voter(OsVfs(), str(tmp_path / "metadata-2"))
+    stored = read_voter_metadata(OsVfs(), str(tmp_path / "metadata-2"))
     assert stored is not None
     assert {name for name, _ in stored.state.scram_credentials} == {"admin"}
     assert sorted(stored.state.brokers) == [1, 2, 3]

@@ -10,10 +10,10 @@ import pytest
 from broker.control.metadata_cache import MetadataCache
 from broker.node.recovery.copy_writer import MetadataCopyWriter
 from broker.node.recovery.metadata_copy import (
-    COPY_NAME,
-    PREVIOUS_NAME,
+    COPY_FILE_NAME,
+    PREVIOUS_COPY_FILE_NAME,
     read_copy,
-    write_quorum_mark,
+    write_min_controller_epoch,
 )
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
@@ -60,7 +60,7 @@ def cluster() -> Cluster:
     return cluster
 
 
-def stored(vfs: MemoryVfs, path: str = "/a", name: str = COPY_NAME) -> ClusterState | None:
+def stored(vfs: MemoryVfs, path: str = "/a", name: str = COPY_FILE_NAME) -> ClusterState | None:
     copy = read_copy(vfs, path, name)
     return None if copy is None else copy.state()
 
@@ -78,7 +78,7 @@ def test_the_next_process_knows_the_highest_controller_epoch(
 ) -> None:
     Broker(vfs).write(cluster)
     assert Broker(vfs).writer.controller_epoch_min == 5
-    write_quorum_mark(vfs, "/b", 9)
+    write_min_controller_epoch(vfs, "/b", 9)
     assert Broker(vfs).writer.controller_epoch_min == 9
 
 
@@ -103,7 +103,10 @@ def test_a_copy_with_topics_that_the_quorum_lacks_is_kept(vfs: MemoryVfs, cluste
     emptier.do(9, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     for emptier.index in (100, 200):
         Broker(vfs).write(emptier)
-    assert (stored(vfs), stored(vfs, name=PREVIOUS_NAME)) == (emptier.state, cluster.state)
+    assert (stored(vfs), stored(vfs, name=PREVIOUS_COPY_FILE_NAME)) == (
+        emptier.state,
+        cluster.state,
+    )
 
 
 def test_a_process_without_metadata_writes_nothing(vfs: MemoryVfs) -> None:
@@ -112,7 +115,7 @@ def test_a_process_without_metadata_writes_nothing(vfs: MemoryVfs) -> None:
 
 
 def test_a_damaged_copy_is_replaced(vfs: MemoryVfs, cluster: Cluster) -> None:
-    replace_file(vfs, f"/a/{COPY_NAME}", b"damaged")
+    replace_file(vfs, f"/a/{COPY_FILE_NAME}", b"damaged")
     Broker(vfs).write(cluster)
     assert stored(vfs) == cluster.state
 

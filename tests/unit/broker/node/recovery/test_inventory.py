@@ -6,8 +6,13 @@ import struct
 
 import pytest
 
-from broker.node.recovery.inventory import Inventory, export_line, parse_lines, read_inventory
-from broker.node.recovery.metadata_copy import COPY_NAME, PREVIOUS_NAME
+from broker.node.recovery.inventory import (
+    BrokerDiskInventory,
+    encode_inventory_line,
+    parse_inventory_lines,
+    read_inventory,
+)
+from broker.node.recovery.metadata_copy import COPY_FILE_NAME, PREVIOUS_COPY_FILE_NAME
 from ottla.core.errors import ConfigError
 from storage.vfs import read_file, replace_file
 from tests.support.controller.cluster_states import Cluster
@@ -26,7 +31,7 @@ def vfs() -> MemoryVfs:
     return vfs
 
 
-def taken(vfs: MemoryVfs) -> Inventory:
+def taken(vfs: MemoryVfs) -> BrokerDiskInventory:
     inventory = read_inventory(vfs, ["/log"])
     assert inventory is not None
     return inventory
@@ -65,8 +70,8 @@ def test_the_end_of_a_log_is_found_behind_a_damaged_batch(vfs: MemoryVfs) -> Non
 
 def test_what_cannot_be_used_is_reported(vfs: MemoryVfs) -> None:
     content = copy_of(Cluster(1)).encode()
-    replace_file(vfs, f"/log/{COPY_NAME}", content[:-9] + b"?" + content[-8:])
-    replace_file(vfs, f"/log/{PREVIOUS_NAME}", content)
+    replace_file(vfs, f"/log/{COPY_FILE_NAME}", content[:-9] + b"?" + content[-8:])
+    replace_file(vfs, f"/log/{PREVIOUS_COPY_FILE_NAME}", content)
     vfs.unlink("/log/t-0/partition.metadata")
     inventory = read_inventory(vfs, ["/log", "/unmounted"])
 
@@ -80,14 +85,17 @@ def test_what_cannot_be_used_is_reported(vfs: MemoryVfs) -> None:
 
 
 def test_exported_lines_can_be_joined(vfs: MemoryVfs) -> None:
-    replace_file(vfs, f"/log/{COPY_NAME}", copy_of(Cluster(1)).encode())
+    replace_file(vfs, f"/log/{COPY_FILE_NAME}", copy_of(Cluster(1)).encode())
     inventory = taken(vfs)
-    assert parse_lines(f"{export_line(inventory)}\r\n\n" * 2, "file") == [inventory] * 2
+    assert (
+        parse_inventory_lines(f"{encode_inventory_line(inventory)}\r\n\n" * 2, "file")
+        == [inventory] * 2
+    )
 
 
 def test_an_export_that_is_cut_short_or_changed_is_refused(vfs: MemoryVfs) -> None:
-    line = export_line(taken(vfs))
+    line = encode_inventory_line(taken(vfs))
     changed = line[:60] + ("A" if line[60] != "A" else "B") + line[61:]
     for text in ("", "error: no such pod", line[:-8], line[:-5], changed):
         with pytest.raises(ConfigError, match="file is no whole inventory"):
-            parse_lines(text, "file")
+            parse_inventory_lines(text, "file")

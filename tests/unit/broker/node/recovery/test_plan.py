@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from broker.node.recovery import report
-from broker.node.recovery.inventory import Inventory
-from broker.node.recovery.plan import OperatorChoices, Plan, plan_recovery
+from broker.node.recovery.inventory import BrokerDiskInventory
+from broker.node.recovery.plan import OperatorChoices, RecoveryPlan, plan_recovery
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import TOPIC, PartitionMetadata, TopicMetadata
-from controller.quorum.replacement import StoredVoter
+from controller.quorum.replacement import StoredVoterMetadata
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid
 from tests.support.controller.cluster_states import CLUSTER, Cluster
@@ -26,7 +26,9 @@ OTHER_ID = b"o" * 16
 NOW_MS = 1_000_000
 
 
-def plan_of(*inventories: Inventory, voters: Sequence[StoredVoter] = (), **choices: Any) -> Plan:
+def plan_of(
+    *inventories: BrokerDiskInventory, voters: Sequence[StoredVoterMetadata] = (), **choices: Any
+) -> RecoveryPlan:
     named = [("controller 1", voter) for voter in voters]
     plan = plan_recovery(
         CLUSTER,
@@ -40,22 +42,22 @@ def plan_of(*inventories: Inventory, voters: Sequence[StoredVoter] = (), **choic
     return plan
 
 
-def voter_of(cluster: Cluster) -> StoredVoter:
+def voter_of(cluster: Cluster) -> StoredVoterMetadata:
     state = copy_of(cluster).state()
-    return StoredVoter(state, cluster.index, state.controller_epoch, cluster.index)
+    return StoredVoterMetadata(state, cluster.index, state.controller_epoch, cluster.index)
 
 
-def topic_of(plan: Plan, name: str = "t") -> TopicMetadata:
+def topic_of(plan: RecoveryPlan, name: str = "t") -> TopicMetadata:
     topic = plan.state.topic_named(name)
     assert topic is not None
     return topic
 
 
-def partition_of(plan: Plan, index: int = 0) -> PartitionMetadata:
+def partition_of(plan: RecoveryPlan, index: int = 0) -> PartitionMetadata:
     return topic_of(plan).partitions[index]
 
 
-def text_of(plan: Plan) -> str:
+def text_of(plan: RecoveryPlan) -> str:
     return "\n".join([*report.describe_actions(plan, [1]), *report.describe_risks(plan)])
 
 
@@ -64,7 +66,7 @@ def with_topic(*replicas: Sequence[int], **options: Any) -> tuple[Cluster, Uuid]
     return cluster, cluster.topic("t", *replicas, **options).topic_id
 
 
-def all_with_log(cluster: Cluster, topic_id: Uuid) -> list[Inventory]:
+def all_with_log(cluster: Cluster, topic_id: Uuid) -> list[BrokerDiskInventory]:
     return [inventory(node_id, [found(topic_id)], copy_of(cluster)) for node_id in (1, 2, 3)]
 
 
@@ -299,7 +301,7 @@ def test_a_deleted_topic_is_not_purged_by_old_metadata() -> None:
 @pytest.mark.parametrize(
     ("inventories", "choices", "message"),
     [
-        ([Inventory("other", 1, ())], {}, "broker 1 belongs to cluster other"),
+        ([BrokerDiskInventory("other", 1, ())], {}, "broker 1 belongs to cluster other"),
         ([inventory(1), inventory(1)], {}, "two inventories of broker 1"),
         ([inventory(1)], {"lost_brokers": frozenset({1})}, "broker 1 has its logs"),
         ([inventory(1)], {"lost_brokers": frozenset({7})}, "has no broker 7"),
@@ -307,7 +309,7 @@ def test_a_deleted_topic_is_not_purged_by_old_metadata() -> None:
     ],
 )
 def test_inputs_that_contradict_each_other_are_refused(
-    inventories: list[Inventory], choices: dict[str, Any], message: str
+    inventories: list[BrokerDiskInventory], choices: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(ConfigError, match=message):
         plan_of(*inventories, **choices)
@@ -333,6 +335,6 @@ def test_a_mirror_returns_paused_and_a_broker_has_no_copy_of_its_secret() -> Non
     assert "The mirror old is paused. Its password or key is lost" in text_of(plan)
     assert plan.state.next_producer_id < 1 << 48  # local ids stay apart from mirrored ones
 
-    plan = plan_of(voters=[StoredVoter(cluster.state, cluster.index, 1, cluster.index)])
+    plan = plan_of(voters=[StoredVoterMetadata(cluster.state, cluster.index, 1, cluster.index)])
     assert plan.state.mirror_links["old"].security.password == SECRET
     assert "key is lost" not in text_of(plan)

@@ -7,12 +7,17 @@ import random
 
 import pytest
 
-from broker.node.recovery.metadata_copy import COPY_NAME, read_quorum_mark
-from broker.node.recovery.plan import Plan
-from broker.node.recovery.recovery import NodeFolders, execute, lock_stopped_nodes, read_plan
+from broker.node.recovery.metadata_copy import COPY_FILE_NAME, read_min_controller_epoch
+from broker.node.recovery.plan import RecoveryPlan
+from broker.node.recovery.recovery import (
+    NodeFolders,
+    execute,
+    lock_stopped_nodes,
+    plan_recovery_from_disks,
+)
 from controller.generated import metadata_pb2 as pb
 from controller.quorum import library
-from controller.quorum.bootstrap import format_voter, open_voter, read_mark
+from controller.quorum.bootstrap import format_initial_voter, open_voter_files, read_mark
 from controller.quorum.commands import encode_command
 from controller.quorum.snapshot import load_snapshot
 from ottla.core.errors import ConfigError
@@ -29,7 +34,7 @@ TOPIC_ID = b"t" * 16
 def survivor(seed: int = 0) -> NodeFolders:
     """Controller 1 of three. It does not know that the entry with topic "t" is committed."""
     vfs = MemoryVfs(seed)
-    format_voter("/metadata", CLUSTER, 1, (1, 2, 3), vfs=vfs)
+    format_initial_voter("/metadata", CLUSTER, 1, (1, 2, 3), vfs=vfs)
     vfs.fsync_dir("/")
     registration = pb.RegisterBroker(
         broker_id=1,
@@ -48,7 +53,7 @@ def survivor(seed: int = 0) -> NodeFolders:
         pb.Command(unfence_broker=pb.UnfenceBroker(broker_id=1, broker_epoch=3)),
         pb.Command(create_topics=pb.CreateTopics(topics=[topic])),
     ]
-    _, journal = open_voter("/metadata", 1, vfs)
+    _, journal = open_voter_files("/metadata", 1, vfs)
     journal.setCurrentTerm(TERM, None)
     journal.add(library.NO_OP, 1, 0)
     for index, command in enumerate(commands, 2):
@@ -58,11 +63,11 @@ def survivor(seed: int = 0) -> NodeFolders:
     return NodeFolders(vfs, 1, ["/log"], "/metadata")
 
 
-def plan_of(node: NodeFolders, *, from_voters: bool = True) -> Plan:
-    return read_plan(CLUSTER, [node], from_voters=from_voters, timestamp_ms=0)
+def plan_of(node: NodeFolders, *, from_voters: bool = True) -> RecoveryPlan:
+    return plan_recovery_from_disks(CLUSTER, [node], from_voters=from_voters, timestamp_ms=0)
 
 
-def recover(node: NodeFolders, *, from_voters: bool = True) -> Plan:
+def recover(node: NodeFolders, *, from_voters: bool = True) -> RecoveryPlan:
     with lock_stopped_nodes([node]):
         plan = plan_of(node, from_voters=from_voters)
         execute(plan, [node], random.Random())
@@ -82,7 +87,7 @@ def test_the_survivor_becomes_the_only_voter_with_a_new_directory_id() -> None:
     plan = recover(node)
 
     assert plan.state.topic_ids == {"t": TOPIC_ID}
-    mark, journal = open_voter("/metadata", 1, vfs)
+    mark, journal = open_voter_files("/metadata", 1, vfs)
     assert before is not None
     assert mark.directory_id != before.directory_id
     assert (mark.level, journal.getCurrentTerm()) == (Level.LATEST, plan.term)
@@ -92,7 +97,7 @@ def test_the_survivor_becomes_the_only_voter_with_a_new_directory_id() -> None:
     voters = loaded[0].voters[1].voters
     assert {one: voter.directory_id for one, voter in voters.items()} == {1: mark.directory_id}
     assert read_file(vfs, "/metadata/before-recovery.1/journal") == journal_before
-    assert read_quorum_mark(vfs, "/log") == plan.term
+    assert read_min_controller_epoch(vfs, "/log") == plan.term
 
 
 @pytest.mark.slow
@@ -111,7 +116,7 @@ def test_a_recovery_can_be_repeated_after_a_power_cut_at_any_operation() -> None
             break
         assert recover(node).state.topic_ids == {"t": TOPIC_ID}
         assert read_file(vfs, "/metadata/before-recovery.1/journal") == journal_before
-        open_voter("/metadata", 1, vfs)
+        open_voter_files("/metadata", 1, vfs)
     assert operations > 20
 
 
@@ -124,7 +129,7 @@ def test_a_repeated_recovery_uses_a_newer_copy_that_the_first_one_lacked() -> No
     later.index = 100
     later.topic("later", (1,))
     log_directory(memory(node), "/log")
-    replace_file(node.vfs, f"/log/{COPY_NAME}", copy_of(later).encode())
+    replace_file(node.vfs, f"/log/{COPY_FILE_NAME}", copy_of(later).encode())
 
     plan = recover(node)
     assert "later" in plan.state.topic_ids

@@ -43,7 +43,7 @@ def in_use(vfs: MemoryVfs) -> dict[str, bytes | None]:
     return {
         name: marks.read_partition_metadata(vfs, f"/log/{name}")
         for name in vfs.listdir("/log")
-        if names.parse_folder(name)
+        if names.parse_log_folder_name(name)
     }
 
 

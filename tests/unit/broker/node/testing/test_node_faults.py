@@ -12,7 +12,7 @@ from broker.node.testing.channel import serve_test_control
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.disk import FaultyDisk, full_disks
 from broker.node.testing.network import install, partitions
-from controller.active.fencing import make_refusal_probe, responds
+from controller.active.fencing import make_refusal_probe, process_responds
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError
 from ottla.tools.local.ports import free_ports
@@ -55,7 +55,7 @@ def test_a_full_disk_refuses_only_growth_and_only_in_log_directories(node, tmp_p
 async def test_a_dial_across_a_partition_cannot_prove_that_a_node_is_dead(node):
     (port,) = free_ports(1)
     partitions(node, [{"sides": [[2], [1]], "ports": {"2": port}}])
-    knock = asyncio.ensure_future(responds("127.0.0.1", port))
+    knock = asyncio.ensure_future(process_responds("127.0.0.1", port))
     assert not await make_refusal_probe(50)("127.0.0.1", port)
     assert not knock.done()
     partitions(node, [{"sides": [[2], [3]], "ports": {"2": port}}])

@@ -21,7 +21,7 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.stream import frames
 from broker.replication.stream.transport import PROTOCOL_VERSION, ReplicaStream
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.throttle import UNLIMITED_RATE, Throttle
 from broker.rpc.stream import StreamClosed
 from tests.support.broker.partitions import (
     TOPIC_ID,
@@ -87,7 +87,7 @@ def stream_of(
         requests=count(1),
         elsewhere=elsewhere or (lambda _: None),
         catch_up=catch_up,
-        throttle=Throttle(UNLIMITED),
+        throttle=Throttle(UNLIMITED_RATE),
     )
 
 
@@ -225,7 +225,7 @@ def test_an_unknown_address_is_waited_for() -> None:
             rng=random.Random(1),
             requests=count(1),
             elsewhere=lambda _: None,
-            throttle=Throttle(UNLIMITED),
+            throttle=Throttle(UNLIMITED_RATE),
         )
         task = asyncio.create_task(stream.run())
         stream.follow(host.partition(leader_id=1))

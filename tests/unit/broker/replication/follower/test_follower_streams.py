@@ -23,7 +23,7 @@ class Stream:
     def unfollow(self, key: PartitionKey) -> None:
         self.followed.clear()
 
-    def note_log_start(self, partition: Partition) -> None:
+    def report_saved_log_start(self, partition: Partition) -> None:
         self.log_starts.append(partition)
 
     def redial(self) -> None:
@@ -66,14 +66,14 @@ def test_what_concerns_a_stream_reaches_it() -> None:
     streams = FollowerStreams(opened)
     partition = Host(9).partition(leader_id=1)
     streams.follow(partition)
-    streams.note_log_start(partition)
+    streams.report_saved_log_start(partition)
     streams.redial(1)
     streams.redial(7)
     assert opened.streams[1].log_starts == [partition]
     assert opened.streams[1].redials == 1
     streams.unfollow(KEY)
     streams.unfollow(KEY)
-    streams.note_log_start(partition)
+    streams.report_saved_log_start(partition)
     assert opened.streams[1].log_starts == [partition]
 
 
@@ -86,7 +86,7 @@ def test_the_leader_sends_it_to_the_other_stream_and_back() -> None:
     streams.switch(partition)
     assert opened.streams[1].followed == []
     assert opened.catch_up[1].followed == [0]
-    streams.note_log_start(partition)
+    streams.report_saved_log_start(partition)
     streams.redial(1)
     assert opened.catch_up[1].log_starts == [partition]
     assert (opened.streams[1].redials, opened.catch_up[1].redials) == (1, 1)

@@ -15,8 +15,8 @@ from ottla.core.health.steps import Action, split_alternatives
 from storage.config import LogConfig
 from storage.directories.headroom import Headroom
 from storage.log.log import Log
-from storage.log.retention import ArchiveHold
-from storage.vfs import Capacity, Inodes
+from storage.log.retention import ArchiveRetentionConstraint
+from storage.vfs import FileSystemCapacity, InodeCounts
 from tests.support.controller.healing_cluster import HealingCluster
 from tests.support.storage.disk import Disk, fill
 
@@ -46,7 +46,7 @@ class Broker:
         log = self.logs.open_log(name, index, self.cluster.partition(name).topic_id, config)
         self.space.retry_now()
         fill(log, batches, 100_000)
-        self.space.capacity = Capacity(16 << 20)
+        self.space.capacity = FileSystemCapacity(16 << 20)
         log.note_high_watermark(log.log_end_offset)
         return log
 
@@ -74,7 +74,7 @@ class Broker:
     def full(self, lacking_bytes: int, free_inodes: int = 1_000) -> Problem:
         self.space.refused()
         self.space.free = (10 << 20) - lacking_bytes
-        self.space.capacity = Capacity(16 << 20, Inodes(100, free_inodes))
+        self.space.capacity = FileSystemCapacity(16 << 20, InodeCounts(100, free_inodes))
         self.survey()
         (problem,) = self.problems()
         assert problem.kind is ProblemKind.DISK_FULL
@@ -106,9 +106,9 @@ def test_a_deletion_also_ends_the_warning_if_the_same_partition_can() -> None:
     broker.store("other", 2)
     broker.full(1)
     broker.space.free = RESERVE
-    broker.space.capacity = Capacity(RESERVE + 25_000_000)
+    broker.space.capacity = FileSystemCapacity(RESERVE + 25_000_000)
     assert plans(*broker.problems()) == [["topic delete-records events --partition 0 --before 25"]]
-    broker.space.capacity = Capacity(RESERVE + 99_000_000)
+    broker.space.capacity = FileSystemCapacity(RESERVE + 99_000_000)
     assert plans(*broker.problems()) == [["topic delete-records events --partition 0 --before 30"]]
 
 
@@ -135,9 +135,16 @@ def test_some_records_are_never_given_up(why: str) -> None:
     broker.store(name, 9, replace(PLAIN, is_tiered=why == "tiered"))
     if why == "protected":
         broker.cluster.state.configs[TOPIC, name] = {DELETION_PROTECTION: "true"}
-    holds = {"restored": ArchiveHold(is_suspended=True), "unarchived": ArchiveHold(1)}
-    broker.logs.set_hold_provider(
-        lambda log: holds.get(why, ArchiveHold()) if log.topic == name else ArchiveHold()
+    holds = {
+        "restored": ArchiveRetentionConstraint(is_suspended=True),
+        "unarchived": ArchiveRetentionConstraint(1),
+    }
+    broker.logs.set_archive_constraint_provider(
+        lambda log: (
+            holds.get(why, ArchiveRetentionConstraint())
+            if log.topic == name
+            else ArchiveRetentionConstraint()
+        )
     )
     assert plans(broker.full(150_000)) == []
     broker.store("small", 2)
@@ -211,7 +218,9 @@ def test_a_compacted_topic_can_only_be_deleted_whole() -> None:
 def test_a_tiered_topic_leaves_only_archived_segments_to_the_archive() -> None:
     broker = Broker()
     broker.store("t", 4, replace(PLAIN, is_tiered=True))
-    broker.logs.set_hold_provider(lambda _: ArchiveHold(2, tiered_start_offset=0))
+    broker.logs.set_archive_constraint_provider(
+        lambda _: ArchiveRetentionConstraint(2, tiered_start_offset=0)
+    )
     problem = broker.full(150_000)
     assert "not archived" in problem.cause
     assert plans(problem) == [["config set local.retention.ms=1000 --topic t"]]
@@ -263,7 +272,7 @@ def test_a_move_counts_against_the_headroom_until_it_ends() -> None:
     for _subscription in range(2):
         broker.expect(log, stored_bytes + 4_900_000)
     headroom = broker.headroom()
-    assert (headroom.left_bytes, headroom.accepted_bytes) == (100_000, 4_900_000)
+    assert (headroom.left_bytes, headroom.incoming_bytes_total) == (100_000, 4_900_000)
     (problem,) = broker.problems()
     assert "after 4.9 MB that it still has to copy" in problem.cause
     assert plans(problem) == [["reassign cancel --topic moving --partition 0"]]

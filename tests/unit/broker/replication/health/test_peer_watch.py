@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from broker.control.metadata_cache import MetadataCache
-from broker.replication.health.peer_watch import TICK_MS, PeerWatch
+from broker.replication.health.peer_watch import TICK_MS, PeerLivenessMonitor
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import BrokerView, PartitionView
@@ -19,7 +19,7 @@ from ottla.core.health.problems import ProblemKind
 from tests.support.broker.partitions import BROKERS, TOPIC_ID, Host, fill
 
 SETTINGS = ReplicationSettings(1, "cluster")
-SILENCE_MS = SETTINGS.silence_ms_max
+SILENCE_MS = SETTINGS.follower_silence_ms_max
 
 
 class Broker:
@@ -39,7 +39,7 @@ class Broker:
                 peer, peer * 10, bytes(16), (), f"host-{peer}", 9093, None, False, False, ()
             )
         fake = cast("Any", self)
-        self.watch = PeerWatch(
+        self.watch = PeerLivenessMonitor(
             metadata, self.partitions, fake, fake, SETTINGS, lambda: self.is_opening
         )
 
@@ -183,7 +183,7 @@ def test_resignations_to_eligible_replicas_back_off() -> None:
         elect(broker, partition, 1, elr=(2, 3))
         broker.watch_for(2 * SILENCE_MS)
         waited_seconds.append(0)
-        while partition.machine.pending_change is None and waited_seconds[-1] < 100:
+        while partition.machine.pending_isr_change is None and waited_seconds[-1] < 100:
             waited_seconds[-1] += 1
             broker.host.clock.advance(1_000)
             partition.tick()
@@ -291,6 +291,6 @@ def test_a_leader_that_cannot_be_followed_is_a_problem_while_that_lasts() -> Non
 
 
 def test_the_tolerated_silence_follows_the_lease_and_the_lag_time() -> None:
-    assert replace(SETTINGS, lease_ms=9_000).silence_ms_max == 9_000
-    assert replace(SETTINGS, replica_lag_ms_max=4_000).silence_ms_max == 2_000
-    assert replace(SETTINGS, replica_lag_ms_max=1).silence_ms_max == 1_500
+    assert replace(SETTINGS, lease_ms=9_000).follower_silence_ms_max == 9_000
+    assert replace(SETTINGS, replica_lag_ms_max=4_000).follower_silence_ms_max == 2_000
+    assert replace(SETTINGS, replica_lag_ms_max=1).follower_silence_ms_max == 1_500

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from broker.replication.leader import cold_reads
-from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ThreadedSliceReader
 from storage.segments.slices import LogSlice
 from storage.vfs import OsVfs
 from storage.vfs.interface import OpenMode, Vfs, VfsFile
@@ -21,7 +21,7 @@ def file_of(vfs: Vfs, path: str) -> VfsFile:
     return file
 
 
-async def read(reads: ColdReads, found: LogSlice) -> cold_reads.CheckedBatches | OSError:
+async def read(reads: ThreadedSliceReader, found: LogSlice) -> cold_reads.CheckedBatches | OSError:
     future: asyncio.Future[cold_reads.CheckedBatches | OSError] = (
         asyncio.get_running_loop().create_future()
     )
@@ -44,7 +44,7 @@ def test_reads_in_a_thread_and_answers_on_the_loop(
     file = file_of(OsVfs(), str(tmp_path / "file"))
 
     async def story() -> None:
-        reads = ColdReads()
+        reads = ThreadedSliceReader()
         found = LogSlice(file, 2, 5, 0, 0)
         assert reads.is_cached(found)  # just written
         assert (await read(reads, found)).batches == [b"23456"]
@@ -60,7 +60,7 @@ def test_an_error_of_the_disk_is_answered(tmp_path: Path) -> None:
     file.close()
 
     async def story() -> None:
-        reads = ColdReads()
+        reads = ThreadedSliceReader()
         found = LogSlice(file, 0, 5, 0, 1)
         assert not reads.is_cached(found)
         assert isinstance(await read(reads, found), OSError)
@@ -72,4 +72,4 @@ def test_an_error_of_the_disk_is_answered(tmp_path: Path) -> None:
 def test_a_file_in_memory_needs_no_thread() -> None:
     vfs = MemoryVfs()
     vfs.mkdirs("/logs")
-    assert ColdReads().is_cached(LogSlice(file_of(vfs, "/logs/file"), 0, 5, 0, 1))
+    assert ThreadedSliceReader().is_cached(LogSlice(file_of(vfs, "/logs/file"), 0, 5, 0, 1))

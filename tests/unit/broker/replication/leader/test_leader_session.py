@@ -126,7 +126,7 @@ def test_another_leader_epoch_is_refused(leader_epoch: int, code: ErrorCode) -> 
     session = leader_session(host, host.partition(leader_epoch=3))
     (answer,) = ask(session, leader_epoch=leader_epoch)
     assert answer[0] == frames.REFUSED
-    assert frames.CODE_BODY.unpack(answer[2]) == (code,)
+    assert frames.ERROR_CODE_BODY.unpack(answer[2]) == (code,)
 
 
 def test_a_replica_that_is_being_added_is_served_once_its_leader_knows_it() -> None:
@@ -136,7 +136,7 @@ def test_a_replica_that_is_being_added_is_served_once_its_leader_knows_it() -> N
     session = leader_session(host, partition, follower_id=4)
     (answer,) = ask(session)
     assert answer[0] == frames.REFUSED
-    assert frames.CODE_BODY.unpack(answer[2]) == (ErrorCode.NOT_LEADER_OR_FOLLOWER,)
+    assert frames.ERROR_CODE_BODY.unpack(answer[2]) == (ErrorCode.NOT_LEADER_OR_FOLLOWER,)
     machine = partition.machine
     partition.apply(
         PartitionView(
@@ -311,7 +311,7 @@ def test_a_follower_that_cannot_append_leaves_the_isr_at_once() -> None:
     partition = host.partition()
     session = leader_session(host, partition)
     ask(session)
-    code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
+    code = frames.ERROR_CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
     session.receive(frames.frame(frames.CANNOT_APPEND, 1, code))
     assert isinstance(partition.machine.isr_state, PendingShrink)
     assert [dict(change.isr).keys() for change in host.proposals] == [{1, 3}]
@@ -328,7 +328,7 @@ def test_retention_that_passed_the_follower_cancels() -> None:
     acknowledge(session, 1, 1)
     ((kind, _, body),) = told(session)
     assert kind == frames.CANCELLED
-    assert frames.CODE_BODY.unpack(body) == (ErrorCode.OFFSET_OUT_OF_RANGE,)
+    assert frames.ERROR_CODE_BODY.unpack(body) == (ErrorCode.OFFSET_OUT_OF_RANGE,)
     assert partition.feed.subscriptions == []
 
 

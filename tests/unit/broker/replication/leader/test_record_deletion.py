@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from broker.replication.group_commit import LogStartCommit
+from broker.replication.group_commit import LogStartOffsetSaver
 from broker.replication.leader.record_deletion import DELETE_TO_HIGH_WATERMARK, delete_before
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,7 +54,7 @@ def test_done_once_every_replica_has_saved_it(offset: int) -> None:
         assert pair.host.log_starts == [pair.partition]
         assert not future.done()
         save(pair.partition)
-        pair.session.note_log_start(pair.partition)
+        pair.session.report_saved_log_start(pair.partition)
         pair.talk()
         await future
         assert pair.leader.machine.low_watermark_offset == wanted
@@ -132,7 +132,7 @@ def test_a_follower_whose_own_start_is_higher_tells_it() -> None:
         pair.talk()
         assert pair.host.log_starts == [pair.partition]
         save(pair.partition)
-        pair.session.note_log_start(pair.partition)
+        pair.session.report_saved_log_start(pair.partition)
         pair.talk()
         await future
 
@@ -171,7 +171,7 @@ def test_a_replica_behind_the_start_begins_there_and_tells_it() -> None:
         assert (pair.partition.log_start_offset, pair.partition.log_end_offset) == (5, 5)
         assert pair.host.log_starts == [pair.partition]
         save(pair.partition)
-        pair.session.note_log_start(pair.partition)
+        pair.session.report_saved_log_start(pair.partition)
         pair.talk()
         await future
 
@@ -233,7 +233,7 @@ def test_log_starts_of_one_moment_are_saved_together_and_then_told() -> None:
             if len(told) == 2:
                 done.set()
 
-        commit = LogStartCommit(host.logs, saved)
+        commit = LogStartOffsetSaver(host.logs, saved)
         for partition in partitions:
             commit.request(partition)
         task = asyncio.create_task(commit.run())
@@ -260,7 +260,7 @@ def test_what_could_not_be_saved_is_tried_again(monkeypatch: pytest.MonkeyPatch)
 
         host.logs.housekeeping.save_log_starts = save_log_starts  # type: ignore[method-assign]
         done = asyncio.Event()
-        commit = LogStartCommit(host.logs, lambda *_: done.set())
+        commit = LogStartOffsetSaver(host.logs, lambda *_: done.set())
         commit.request(partition)
         task = asyncio.create_task(commit.run())
         await done.wait()

@@ -5,7 +5,7 @@ import pytest
 from broker.replication.leader.subscription import Subscription
 from broker.replication.partition import Partition
 from broker.replication.stream.frames import Subscribe
-from broker.replication.stream.truncation import Diverging, Matched
+from broker.replication.stream.truncation import Diverging, FollowerLogMatches
 from ottla.core.errors import ProtocolError
 from tests.support.broker.partitions import (
     TOPIC_ID,
@@ -27,7 +27,7 @@ def test_admits_by_the_epochs_of_the_log() -> None:
     lead(partition, 1, 2)
     fill(partition, b"two")
     subscription = subscription_of(host, partition)
-    assert subscription.admit(Subscribe(TOPIC_ID, 0, 2, 20, 1, 0, 0), 1) == Matched()
+    assert subscription.admit(Subscribe(TOPIC_ID, 0, 2, 20, 1, 0, 0), 1) == FollowerLogMatches()
     assert subscription.admit(Subscribe(TOPIC_ID, 0, 2, 20, 2, 1, 0), 2) == Diverging(0, 1)
     with pytest.raises(ProtocolError, match="FENCED_LEADER_EPOCH"):
         subscription.admit(Subscribe(TOPIC_ID, 0, 1, 20, 1, 0, 0), 3)

@@ -253,7 +253,7 @@ async def test_a_filling_disk_takes_the_oldest_deleted_topic_and_no_more() -> No
     async with node.running():
         await async_wait_until(lambda: node.folders() == ["a-0-kept", "b-0-kept", "c-0"])
         vfs = node.disk.vfs
-        vfs.capacity = vfs.used_bytes() + folder_cleanup.MARGIN_BYTES_MIN - 1
+        vfs.capacity = vfs.used_bytes() + folder_cleanup.FREE_SPACE_MARGIN_BYTES_MIN - 1
         await async_wait_until(lambda: node.folders() == ["a-0-kept", "c-0"])
         await asyncio.sleep(0.05)
         assert node.folders() == ["a-0-kept", "c-0"]

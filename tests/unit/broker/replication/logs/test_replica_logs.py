@@ -10,7 +10,7 @@ import pytest
 
 from broker.control.requests import ReplicaState
 from broker.replication.health.replica_health import disk_problems
-from broker.replication.logs.log_state import LogState
+from broker.replication.logs.log_state import UnusableLogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
 from ottla.core.clock import ManualClock
@@ -263,7 +263,7 @@ def test_a_replica_that_is_already_listed_as_offline_waits_for_no_further_metada
         host.replicas.queue(KEY)
         await wait_idle(host, 1)
         assert host.taken == [None, log]
-        host.replicas.note_damaged(KEY, LogState.DAMAGED)
+        host.replicas.note_damaged(KEY, UnusableLogState.DAMAGED)
         await wait_idle(host, 2)
         assert (len(host.asides()), host.replicas.failed) == (1, {})
 
@@ -277,7 +277,7 @@ def test_an_unproven_log_is_not_set_aside_while_it_could_be_elected() -> None:
 
     async def story() -> None:
         host.tell(leader_id=2, offline=False)
-        host.replicas.note_damaged(KEY, LogState.DAMAGED)
+        host.replicas.note_damaged(KEY, UnusableLogState.DAMAGED)
         assert not host.replicas.waiting
         host.tell(leader_id=None)
         await wait_idle(host, 1)
@@ -371,7 +371,7 @@ def test_what_had_no_room_is_tried_again() -> None:
         await wait_idle(host, 1)
         assert host.replicas.failed == {KEY: ReplicaState.FULL}
         host.vfs.capacity = None
-        host.replicas.retry_full_logs()
+        host.replicas.retry_resource_starved_opens()
         await wait_idle(host, 2)
         assert host.replicas.failed == {}
         assert [log is not None for log in host.taken] == [False, True]
@@ -387,7 +387,7 @@ def test_a_replica_that_may_be_in_a_failed_directory_is_not_made_anew() -> None:
     replicas = host.replicas
     assert replicas._record_open_result(topic, 0, replicas._make_opener(topic, 0)()) is None
     assert host.replicas.failed == {KEY: ReplicaState.OFFLINE}
-    host.replicas.retry_full_logs()
+    host.replicas.retry_resource_starved_opens()
     assert not host.replicas.waiting
     new = TopicMetadata("t", TOPIC_ID, (replace(topic.partitions[0], partition_epoch=0),), False)
     assert replicas._record_open_result(new, 0, replicas._make_opener(new, 0)()) is not None
@@ -413,7 +413,7 @@ def test_who_is_made_anew_may_be_although_a_directory_is_offline(
 
 def test_what_is_forgotten_is_told_no_more() -> None:
     host = FakeReplicaHost()
-    host.replicas.note_damaged(KEY, LogState.UNREADABLE)
+    host.replicas.note_damaged(KEY, UnusableLogState.UNREADABLE)
     host.replicas.forget(KEY)
     host.tell(leader_id=2)
     assert host.replicas.failed == {}
@@ -438,7 +438,7 @@ def test_a_log_without_a_descriptor_has_lost_nothing_and_is_retried(code: int | 
 
         host.vfs.heal()
         host.vfs.files_limit = 1_000
-        host.replicas.retry_full_logs()
+        host.replicas.retry_resource_starved_opens()
         await wait_idle(host, 2)
         assert host.taken[-1] is not None
         assert host.replicas.failed == host.replicas.without_descriptors == {}
@@ -451,7 +451,7 @@ def test_the_damaged_log_of_an_unmatched_replica_counts_as_diverged() -> None:
     host.damage()
 
     async def story() -> None:
-        host.replicas.note_damaged(KEY, LogState.DAMAGED)
+        host.replicas.note_damaged(KEY, UnusableLogState.DAMAGED)
         host.info = replace(host.info, unmatched_replicas=(1,))
         host.tell(leader_id=2)
         await async_wait_until(lambda: host.taken)

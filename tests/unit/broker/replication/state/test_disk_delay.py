@@ -12,8 +12,8 @@ from broker.replication.state.disk_delay import (
     RECOVERY_MS_MIN,
     SAMPLE_MS,
     SAMPLES_UNTIL_STUCK,
-    DelayHistory,
-    DiskDelay,
+    DiskWriteLatency,
+    WriteLatencyHistory,
 )
 from ottla.core.errors import ProtocolError
 from tests.support.broker.partitions import batch_of, fill, lead
@@ -21,8 +21,8 @@ from tests.support.broker.replication_harness import wait_written
 from tests.support.storage.disk import hold_writes, write
 from tests.unit.broker.replication.replicating_brokers import Brokers
 
-SLOW = DiskDelay(400, 400)
-FAST = DiskDelay()
+SLOW = DiskWriteLatency(400, 400)
+FAST = DiskWriteLatency()
 
 
 @pytest.mark.parametrize(("slow", "left"), [(3, [1, 2]), (1, [2, 3])])
@@ -77,7 +77,7 @@ def test_a_slow_replica_delays_nobody_and_returns_when_it_has_recovered() -> Non
     brokers.talk()
     assert brokers.leader.high_watermark == 1
     write(log)
-    brokers.measure(DiskDelay(0, 400), 3)
+    brokers.measure(DiskWriteLatency(0, 400), 3)
     assert not brokers.proposals
     brokers.measure(FAST, 3)
     assert brokers.proposed() == [[1, 2, 3]]
@@ -181,31 +181,31 @@ def test_a_follower_whose_disk_refuses_a_batch_leaves_at_once() -> None:
     assert (log.log_end_offset, brokers.proposed()) == (0, [[1, 2]])
 
 
-def sample(history: DelayHistory, delay_ms: int, milliseconds: int) -> None:
+def sample(history: WriteLatencyHistory, delay_ms: int, milliseconds: int) -> None:
     for _ in range(milliseconds // SAMPLE_MS):
         history.on_sample(delay_ms, 0)
 
 
 def test_each_relapse_doubles_the_time_of_recovery() -> None:
-    history = DelayHistory()
+    history = WriteLatencyHistory()
     for recovery_ms in (RECOVERY_MS_MIN, 2 * RECOVERY_MS_MIN, 4 * RECOVERY_MS_MIN):
         sample(history, 700, 5_000)
         assert history.delay == SLOW
         sample(history, 1, recovery_ms)
-        assert history.delay == DiskDelay(0, 400)
+        assert history.delay == DiskWriteLatency(0, 400)
         sample(history, 1, 2_000)
         assert history.delay == FAST
 
 
 def test_a_pause_of_the_process_is_forgotten_at_once() -> None:
-    history = DelayHistory()
+    history = WriteLatencyHistory()
     history.on_sample(0, 60_000)
     sample(history, 1, 1_500)
     assert (history.delay, history.is_stuck) == (FAST, False)
 
 
 def test_only_one_endless_operation_makes_a_disk_stuck() -> None:
-    busy, frozen = DelayHistory(), DelayHistory()
+    busy, frozen = WriteLatencyHistory(), WriteLatencyHistory()
     for number in range(1, SAMPLES_UNTIL_STUCK + 1):
         busy.on_sample(700, 300)
         frozen.on_sample(0, number * SAMPLE_MS)

@@ -3,10 +3,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.replication.state.isr import UNKNOWN_BROKER_EPOCH, PendingExpand, PendingShrink
-from broker.replication.state.isr_change import IsrFacts, decide_isr_change
+from broker.replication.state.isr_change import IsrDecisionInputs, decide_isr_change
 from broker.replication.state.progress import BrokerView, FollowerProgress
 
-FACTS = IsrFacts(1, 5, 8, (1, 2, 3), (1, 2), 10, 10, 1_000)
+FACTS = IsrDecisionInputs(1, 5, 8, (1, 2, 3), (1, 2), 10, 10, 1_000)
 BROKERS = {id: BrokerView(id * 10, True) for id in (1, 2, 3)}
 
 

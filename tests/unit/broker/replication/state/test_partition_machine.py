@@ -17,7 +17,11 @@ from broker.replication.state.isr import (
     WaitersFailed,
     WaitersReleased,
 )
-from broker.replication.state.partition_machine import REFUSAL_PAUSE_MS, PartitionMachine, Role
+from broker.replication.state.partition_machine import (
+    ISR_REFUSAL_BACKOFF_MS,
+    PartitionMachine,
+    Role,
+)
 from broker.replication.state.progress import BrokerView, PartitionView
 from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
 
@@ -225,14 +229,14 @@ def test_a_change_stays_pending_through_metadata_that_is_not_newer() -> None:
     machine, change = expanding()
     machine.on_metadata(replace(VIEW, isr=(1, 2)), log_end_offset=4, now_ms=0)
     machine.on_tick(LAG_MS_MAX)
-    assert machine.pending_change is change
+    assert machine.pending_isr_change is change
 
 
 def test_newer_metadata_settles_a_change() -> None:
     machine, _ = expanding()
     view = replace(VIEW, partition_epoch=11)
     assert machine.on_metadata(view, log_end_offset=4, now_ms=0) == []
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
     assert machine.isr == (1, 2, 3)
 
 
@@ -240,35 +244,35 @@ def test_the_answer_settles_a_change() -> None:
     machine, change = expanding()
     view = replace(VIEW, partition_epoch=11)
     machine.on_metadata(view, log_end_offset=4, now_ms=0)
-    assert machine.on_accepted(change, view, 0) == []
-    assert machine.pending_change is None
+    assert machine.on_isr_change_accepted(change, view, 0) == []
+    assert machine.pending_isr_change is None
     assert machine.isr == (1, 2, 3)
 
 
 def test_an_answer_that_changed_nothing_settles_too() -> None:
     machine, change = expanding()
-    machine.on_accepted(change, VIEW, 0)
-    assert machine.pending_change is None
+    machine.on_isr_change_accepted(change, VIEW, 0)
+    assert machine.pending_isr_change is None
     assert machine.isr == (1, 2, 3)
 
 
 def test_a_refusal_rolls_back_and_pauses() -> None:
     machine, change = expanding()
     machine.on_refused(change, 0)
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
     append(machine, 9)
     machine.on_progress(3, 9, 0)
     machine.on_progress(2, 9, 0)
     assert machine.high_watermark == 9
-    assert machine.pending_change is None
-    machine.on_tick(REFUSAL_PAUSE_MS)
-    assert machine.pending_change is not None
+    assert machine.pending_isr_change is None
+    machine.on_tick(ISR_REFUSAL_BACKOFF_MS)
+    assert machine.pending_isr_change is not None
 
 
 def test_a_late_refusal_of_another_change_means_nothing() -> None:
     machine, change = expanding()
     assert machine.on_refused(replace(change, partition_epoch=9), 0) == ()
-    assert machine.pending_change is change
+    assert machine.pending_isr_change is change
 
 
 @pytest.mark.parametrize(
@@ -285,24 +289,24 @@ def test_who_may_not_join(end: int, broker: BrokerView) -> None:
     machine = machine_of(view, end=4, high_watermark=4, brokers={**BROKERS, 3: broker})
     machine.on_subscribed(2, 20, 4, 0)
     machine.on_subscribed(3, 30, end, 0)
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
 
 
 def test_below_the_start_of_the_epoch_nobody_joins() -> None:
     machine = machine_of(replace(VIEW, isr=(1, 2)), end=9, high_watermark=4)
     machine.on_subscribed(3, 30, 8, 0)
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
     machine.on_progress(3, 9, 0)
-    assert machine.pending_change is not None
+    assert machine.pending_isr_change is not None
 
 
 def test_joins_when_it_is_unfenced_without_new_data() -> None:
     fenced = {**BROKERS, 3: BrokerView(30, False)}
     machine = machine_of(replace(VIEW, isr=(1, 2)), brokers=fenced)
     machine.on_subscribed(3, 30, 0, 0)
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
     machine.on_brokers(BROKERS, 0)
-    assert machine.pending_change is not None
+    assert machine.pending_isr_change is not None
 
 
 def test_high_watermark_waits_for_who_is_about_to_join() -> None:
@@ -311,7 +315,7 @@ def test_high_watermark_waits_for_who_is_about_to_join() -> None:
     machine.on_subscribed(2, 20, 0, 0)
     append(machine, 6)
     machine.on_progress(2, 5, 0)
-    assert machine.pending_change is None
+    assert machine.pending_isr_change is None
     append(machine, 7)
     assert machine.high_watermark == 6
     machine.on_progress(2, 6, 0)
@@ -399,8 +403,8 @@ def test_waiters_fail_when_the_isr_shrinks_below_min_isr() -> None:
 
 def test_a_follower_claims_no_more_than_it_has() -> None:
     machine = machine_of(replace(VIEW, leader_id=2), end=5)
-    assert machine.on_leader_state(9, 5) == (HighWatermarkMoved(5),)
-    assert machine.on_leader_state(4, 5) == ()
+    assert machine.on_leader_high_watermark(9, 5) == (HighWatermarkMoved(5),)
+    assert machine.on_leader_high_watermark(4, 5) == ()
     machine.on_truncated(3, 0)
     assert machine.high_watermark == 3
 

@@ -6,12 +6,12 @@ import pytest
 
 from broker.replication.follower import followed_partition
 from broker.replication.leader import leader_session as leader_module
-from broker.replication.leader.disputes import dispute_problems
+from broker.replication.leader.disputes import last_batch_mismatch_problems
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import ClusterState
-from storage.lookups import LOADS_MAX
+from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
 from storage.segments.placeholders import given_up
 from tests.support.broker.partitions import Reads, leader_session, make_logs
 from tests.support.storage.compaction import keyed
@@ -50,7 +50,7 @@ def outcome(pair: Pair) -> str:
         assert pair.partition.log.log_end_offset == end_offset
         assert not pair.leader_host.proposals
         return "set aside"
-    return "follows" if pair.session.streaming_count else "waits"
+    return "follows" if pair.session.streaming_partition_count else "waits"
 
 
 @pytest.mark.parametrize(
@@ -111,11 +111,11 @@ def test_a_batch_that_one_side_has_compacted_is_no_other_batch(compacting, value
     assert replicas.view.isr == (1, 2, 3)
 
 
-@pytest.mark.parametrize("misses", [1, LOADS_MAX])
+@pytest.mark.parametrize("misses", [1, LOADS_BEFORE_BLOCKING_MAX])
 def test_the_leader_reads_its_batch_in_a_thread_before_it_responds(monkeypatch, misses) -> None:
     pair, reads = after_crash([at(0)], [at(0, b"foreign")]), Reads()
-    cold = cold_at_first(leader_module.has_other_batch, misses)
-    monkeypatch.setattr(leader_module, "has_other_batch", cold)
+    cold = cold_at_first(leader_module.last_batch_differs_on_leader, misses)
+    monkeypatch.setattr(leader_module, "last_batch_differs_on_leader", cold)
     pair.at_leader = leader_session(pair.leader_host, pair.leader, reader=reads)
     assert outcome(pair) == "waits"
     for _ in range(misses):
@@ -155,7 +155,7 @@ def test_a_leader_with_a_foreign_tail_does_not_replace_an_intact_log() -> None:
     assert (outcome(pair), ask_again(pair)) == ("waits", Role.FOLLOWER)
     assert not pair.leader_host.proposals
     pair.leader.serving.check_leader(-1)  # it keeps serving
-    (problem,) = dispute_problems([pair.leader], ClusterState())
+    (problem,) = last_batch_mismatch_problems([pair.leader], ClusterState())
     assert "topic-0 (broker 2)" in str(problem)
 
 
@@ -163,7 +163,7 @@ def test_a_third_replica_in_sync_decides_for_the_leader() -> None:
     pair = after_both_crashed([at(0)], [at(0, b"foreign")])
     assert outcome(pair) == "waits"
     pair.leader.apply(PartitionView(1, 5, 6, (1, 2, 3), (1, 3)))
-    assert (ask_again(pair), [*dispute_problems([pair.leader], ClusterState())]) == (
+    assert (ask_again(pair), [*last_batch_mismatch_problems([pair.leader], ClusterState())]) == (
         Role.OFFLINE,
         [],
     )

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.stream import frames
 from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
@@ -15,7 +15,7 @@ from tests.support.broker.partitions import batch_of, fill
 from tests.unit.broker.replication.session_pair import Pair
 
 LAYOUTS = {name: one for name, one in vars(frames).items() if isinstance(one, FrameLayout)}
-ASK = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 12, last_batch=frames.LastBatch(0, 0, 0))
+ASK = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 12, last_batch=frames.LastBatchIdentity(0, 0, 0))
 
 
 def test_the_recipe_adds_a_field_that_brokers_with_and_without_it_accept() -> None:
@@ -39,14 +39,14 @@ def test_the_recipe_adds_a_field_to_data() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(frames, "DATA_FIELDS", fields)
         ((_, _, body),) = frames.iter_frames(message)
-        assert frames.split_long_data(body) == ((False, 0, 77), 39)
+        assert frames.split_long_data_frame(body) == ((False, 0, 77), 39)
 
 
 @pytest.mark.parametrize("size", range(34))
 def test_long_data_that_ends_before_its_batches_is_the_peers_fault(size: int) -> None:
     ((_, _, body),) = frames.iter_frames(frames.encode_data_header(1, 0, 0, 0, 0, bytes(8)))
     with pytest.raises(DecodeError):
-        frames.split_long_data(body[:size])
+        frames.split_long_data_frame(body[:size])
 
 
 def test_both_ends_replicate_with_a_peer_that_appends_unknown_fields() -> None:
@@ -55,7 +55,9 @@ def test_both_ends_replicate_with_a_peer_that_appends_unknown_fields() -> None:
     def lengthened(kind: int, number: int, body: memoryview) -> bytes:
         if kind in (frames.DATA, frames.LONG_DATA):
             prefix, start = frames.DATA_PREFIX.unpack_from(body), frames.DATA_PREFIX.size
-            values, start = frames.split_long_data(body) if kind != frames.DATA else ((), start)
+            values, start = (
+                frames.split_long_data_frame(body) if kind != frames.DATA else ((), start)
+            )
             fields = frames.DATA_FIELDS.pack(*values, level=29).ljust(
                 frames.DATA_FIELDS.size, b"\0"
             )
@@ -86,9 +88,9 @@ def test_every_body_ignores_unknown_bytes_at_its_end(name: str) -> None:
     assert LAYOUTS[name].unpack(known + b"new") == LAYOUTS[name].unpack(known)
 
 
-@pytest.mark.parametrize("disk", [DiskDelay(), DiskDelay(256, 0)])
-def test_below_level_29_subscribe_has_the_bytes_of_release_0_4(disk: DiskDelay) -> None:
-    ask = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 0, disk, frames.LastBatch(98, 6, 1))
+@pytest.mark.parametrize("disk", [DiskWriteLatency(), DiskWriteLatency(256, 0)])
+def test_below_level_29_subscribe_has_the_bytes_of_release_0_4(disk: DiskWriteLatency) -> None:
+    ask = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 0, disk, frames.LastBatchIdentity(98, 6, 1))
     body = struct.pack(">16siiqqiq", bytes(16), 3, 7, 20, 99, 6, 0)
     body += struct.pack(">II", *disk) if any(disk) else b""
     assert frames.encode_subscribe(1, ask, 28) == frames.frame(frames.SUBSCRIBE, 1, body)

@@ -9,7 +9,7 @@ from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
     Diverging,
     EpochEntry,
-    Matched,
+    FollowerLogMatches,
     ResetTo,
     compare_logs,
     decide_truncation,
@@ -47,7 +47,7 @@ def test_an_epoch_without_records_is_not_the_last() -> None:
 
 
 def test_an_empty_log_matches_within_the_leaders_range() -> None:
-    assert compare_logs(ask(5, None, 5), [(1, 3)], 3, 9) == Matched()
+    assert compare_logs(ask(5, None, 5), [(1, 3)], 3, 9) == FollowerLogMatches()
     assert compare_logs(ask(0, None), [(1, 3)], 3, 9) == ResetTo(3)
     assert compare_logs(ask(10, None, 10), [(1, 3)], 3, 9) == ResetTo(3)
 
@@ -98,7 +98,7 @@ def test_rounds_end_at_a_common_prefix(logs: tuple[list[int], list[int]]) -> Non
         entries = entries_of(follower)
         last = last_record_epoch(entries, 0, len(follower))
         verdict = compare_logs(ask(len(follower), last), entries_of(leader), 0, len(leader))
-        if verdict == Matched():
+        if verdict == FollowerLogMatches():
             assert follower == leader[: len(follower)]
             return
         before = len(follower)
@@ -125,7 +125,7 @@ def test_nothing_is_dropped_that_the_leader_has(logs: tuple[list[int], list[int]
             break
         follower = follower[: decide_truncation(verdict, entries, 0, len(follower))]
         assert len(follower) >= agreed
-    assert verdict == Matched() or agreed == 0
+    assert verdict == FollowerLogMatches() or agreed == 0
 
 
 @given(replicas(), st.integers(0, 8))
@@ -134,4 +134,4 @@ def test_a_prefix_always_matches(logs: tuple[list[int], list[int]], length: int)
     follower = leader[:length]
     last = last_record_epoch(entries_of(follower), 0, len(follower))
     verdict = compare_logs(ask(len(follower), last), entries_of(leader), 0, len(leader))
-    assert verdict == Matched()
+    assert verdict == FollowerLogMatches()

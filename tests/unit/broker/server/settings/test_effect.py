@@ -10,10 +10,10 @@ from broker.server.settings.effect import no_effect_warnings
 from broker.server.settings.loading import load_node_settings
 from broker.settings.declared import declared_settings, is_settings_class, typed_fields
 from storage.process.setting_fields import (
-    OAUTH_LISTENER,
-    SASL_LISTENER,
+    NEEDS_OAUTH_LISTENER,
+    NEEDS_SASL_LISTENER,
+    NEEDS_TLS_LISTENER,
     SECTION_METADATA_KEY,
-    TLS_LISTENER,
 )
 from tests.support.broker.node_settings import CLUSTER_ID
 
@@ -59,11 +59,11 @@ def test_settings_that_both_roles_read_cause_no_warning(role: str) -> None:
     [
         ({"log_file_backups": 9}, "log.file is not set", {"log_file": "server.log"}),
         ({"http_read_only": "true"}, "http.listener is not set", {"http_listener": "[::1]:1"}),
-        ({"ssl_client_auth": "required"}, TLS_LISTENER, {"listeners": "SSL://127.0.0.1:1"}),
-        ({"sasl_enabled_mechanisms": "PLAIN"}, SASL_LISTENER, {"listeners": SASL}),
+        ({"ssl_client_auth": "required"}, NEEDS_TLS_LISTENER, {"listeners": "SSL://127.0.0.1:1"}),
+        ({"sasl_enabled_mechanisms": "PLAIN"}, NEEDS_SASL_LISTENER, {"listeners": SASL}),
         (
             {"listeners": SASL, "sasl_oauthbearer_expected_issuer": "me"},
-            OAUTH_LISTENER,
+            NEEDS_OAUTH_LISTENER,
             {"listener_name_sasl_plaintext_sasl_enabled_mechanisms": "OAUTHBEARER"},
         ),
         (
@@ -97,9 +97,9 @@ def test_a_listener_warns_about_its_own_setting_even_if_another_could_use_it() -
 
 
 def test_a_broker_uses_only_the_sizes_of_new_topics_that_it_was_given() -> None:
-    assert node("broker").automatic_topic_size() == (-1, -1)
-    assert node("broker", default_replication_factor=1).automatic_topic_size() == (-1, 1)
-    assert node("broker", num_partitions=5).automatic_topic_size() == (5, -1)
+    assert node("broker").auto_topic_partitions_and_rf() == (-1, -1)
+    assert node("broker", default_replication_factor=1).auto_topic_partitions_and_rf() == (-1, 1)
+    assert node("broker", num_partitions=5).auto_topic_partitions_and_rf() == (5, -1)
     (warning,) = no_effect_warnings(node("broker", num_partitions=5))
     assert warning.endswith("for topics that clients create, set it on the controllers")
 
@@ -109,4 +109,10 @@ def test_every_class_names_its_role_and_every_need_exists() -> None:
         assert not is_settings_class(hint) or SECTION_METADATA_KEY in field.metadata, field.name
     specs = declared_settings(NodeSettings)
     for name, spec in specs.items():
-        assert spec.needs in {"", TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER, *specs} - {name}
+        assert spec.needs in {
+            "",
+            NEEDS_TLS_LISTENER,
+            NEEDS_SASL_LISTENER,
+            NEEDS_OAUTH_LISTENER,
+            *specs,
+        } - {name}

@@ -1,6 +1,6 @@
 import pytest
 
-from broker.server.settings.exposure import RegistryAddress, exposure_of
+from broker.server.settings.exposure import SchemaRegistryUrlBuilder, decide_web_access_policy
 from ottla.core.errors import ConfigError, ProtocolError
 from tests.support.broker.node_settings import node_settings
 
@@ -9,7 +9,7 @@ LOOPBACK, BEYOND = "127.0.0.1:1", "0.0.0.0:1"
 
 def exposure(http, *protocols, **more):
     listeners = [f"{name}://127.0.0.1:{port}" for port, name in enumerate(protocols, 9092)]
-    return exposure_of(node_settings(http_listener=http, listeners=listeners, **more))
+    return decide_web_access_policy(node_settings(http_listener=http, listeners=listeners, **more))
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_a_setting_that_cannot_work_is_named(name, value):
 def test_a_broker_reports_the_address_of_its_registry_or_why_it_has_none():
     def reported(http, protocol, **more):
         settings = node_settings(http_listener=http, listeners=[f"{protocol}://:9092"], **more)
-        return list(RegistryAddress(settings).entries().values())
+        return list(SchemaRegistryUrlBuilder(settings).entries().values())
 
     assert reported(LOOPBACK, "PLAINTEXT") == ["http://127.0.0.1:1", "false"]
     assert reported(BEYOND, "SASL_SSL", http_advertised_url="http://a:2/", http_base_path="k") == [

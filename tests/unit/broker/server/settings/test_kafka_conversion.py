@@ -6,9 +6,9 @@ import pytest
 
 from broker.api.security.settings import STANDARD_AUTHORIZER
 from broker.server.settings.check import validate
-from broker.server.settings.kafka.conversion import Conversion, convert
-from broker.server.settings.kafka.report import report
-from broker.server.settings.kafka.variables import properties_of
+from broker.server.settings.kafka.conversion import ConversionResult, convert
+from broker.server.settings.kafka.report import kafka_file_error_message
+from broker.server.settings.kafka.variables import properties_from_environment
 from broker.server.settings.loading import load_node_settings
 from ottla.core.errors import ConfigError
 from ottla.core.text.properties import parse_properties
@@ -33,7 +33,7 @@ ONE_COPY_OF_OFFSETS = f"{QUORUM}offsets.topic.replication.factor=1\n{VOTERS}="
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
-def converted(text: str) -> Conversion:
+def converted(text: str) -> ConversionResult:
     return convert(parse_properties(text), hostname="here", defaults=DEFAULTS)
 
 
@@ -43,8 +43,8 @@ def settings(text: str) -> dict[str, str]:
     return dict(result.settings)
 
 
-def of_variables(**variables: str) -> Conversion:
-    return convert(properties_of(variables), hostname="here", defaults=DEFAULTS)
+def of_variables(**variables: str) -> ConversionResult:
+    return convert(properties_from_environment(variables), hostname="here", defaults=DEFAULTS)
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,9 @@ def test_the_nodes_of_a_quorum_name_the_same_controllers() -> None:
 
 
 def test_a_file_for_zookeeper_never_becomes_a_lone_node_unasked() -> None:
-    assert "may be one of several" in report(ZOOKEEPER + "broker.id=1", "file", "here")
+    assert "may be one of several" in kafka_file_error_message(
+        ZOOKEEPER + "broker.id=1", "file", "here"
+    )
 
 
 def test_a_cluster_id_that_is_no_uuid_becomes_the_same_one_on_every_node() -> None:
@@ -185,7 +187,7 @@ ssl.keystore.key=-----BEGIN PRIVATE KEY-----
 MIIhunter2
 remote.log.storage.system.enable=true
 """
-    printed = report(text, "file", "here")
+    printed = kafka_file_error_message(text, "file", "here")
     assert "hunter2" not in printed + repr(converted(text))
     assert "set ottla.archive.url" in printed
     (tmp_path / "node.toml").write_text("\n".join(printed.splitlines()[1:-1]))
@@ -211,7 +213,12 @@ def test_a_folder_with_kafkas_data_leads_to_the_restore(tmp_path: Path, setting:
 
 def test_variables_of_the_jvm_and_of_kubernetes_are_no_properties() -> None:
     names = ("KAFKA_OPTS", "KAFKA_HEAP_OPTS", "KAFKA_SERVICE_HOST", "KAFKA_PORT_9092_TCP_PORT")
-    assert properties_of(dict.fromkeys(names, "1") | {"KAFKA_PORT": "tcp://10.0.0.1:9092"}) == {}
+    assert (
+        properties_from_environment(
+            dict.fromkeys(names, "1") | {"KAFKA_PORT": "tcp://10.0.0.1:9092"}
+        )
+        == {}
+    )
 
 
 @pytest.mark.parametrize("spelling", ["SASL_PLAINTEXT", "SASL__PLAINTEXT", "SASL___PLAINTEXT"])
@@ -292,7 +299,7 @@ def test_every_variable_may_have_several_lines(line_end):
 
 @pytest.mark.parametrize("value", [r"RULE:^CN=(\\w+)$/$1/", "a\\\\", "a\\\\\\\n b", r"\u00e4"])
 def test_a_variable_has_the_escapes_of_a_properties_file(value):
-    assert properties_of({"KAFKA_A_B": value}) == parse_properties(f"a.b={value}")
+    assert properties_from_environment({"KAFKA_A_B": value}) == parse_properties(f"a.b={value}")
 
 
 def test_bitnamis_stores_are_found_by_their_usual_names():

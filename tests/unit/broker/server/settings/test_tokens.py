@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.security.sasl.issuers import issuers_of
+from broker.api.security.sasl.issuers import load_issuer_settings
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
 from tests.support.broker.node_settings import changed, node_settings
@@ -100,7 +100,7 @@ def test_a_further_issuer_has_the_rules_of_the_first(tmp_path: Path, encoding: s
         tmp_path, PARTNER + PREFIX, encoding, ottla_oauthbearer_required_scopes="kafka"
     )
     assert validate(settings) == []
-    first, second = issuers_of(settings.sasl.oauth)
+    first, second = load_issuer_settings(settings.sasl.oauth)
     assert (first.name_prefix, second.name_prefix) == ("", "partner:")
     assert (second.audience, second.required_scopes) == (("kafka",), ("kafka",))
     assert second.keys_source == "https://partner.example/keys"
@@ -116,7 +116,7 @@ def test_issuers_that_share_names_are_a_warning(tmp_path: Path, more: str) -> No
 
 def test_the_prefix_of_a_further_issuer_applies_to_its_groups(tmp_path: Path) -> None:
     settings = with_issuer(tmp_path, PARTNER + PREFIX, ottla_oauthbearer_groups_prefix="staff:")
-    prefixes = [one.prefix_of_groups for one in issuers_of(settings.sasl.oauth)]
+    prefixes = [one.effective_groups_prefix for one in load_issuer_settings(settings.sasl.oauth)]
     assert prefixes == ["staff:", "partner:"]
 
 

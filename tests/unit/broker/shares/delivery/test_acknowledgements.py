@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from broker.shares.delivery.acknowledgements import (
-    TYPES_MAX,
+    ACKNOWLEDGE_TYPES_MAX,
     AcknowledgeType,
     parse_acknowledgements,
 )
@@ -38,7 +38,7 @@ def test_equal_neighbours_become_one_range() -> None:
         [(0, 0, [5])],
         [(0, 0, [-1])],
         [(0, 0, [RENEW])],
-        [(0, TYPES_MAX, [1] * (TYPES_MAX + 1))],
+        [(0, ACKNOWLEDGE_TYPES_MAX, [1] * (ACKNOWLEDGE_TYPES_MAX + 1))],
     ],
 )
 def test_malformed_batches_are_refused(batches: list[Any]) -> None:

@@ -9,7 +9,7 @@ from broker.shares.delivery.acknowledgements import (
     Acknowledgement,
     AcknowledgeType,
 )
-from broker.shares.delivery.machine import RecordCounts, ShareMachine
+from broker.shares.delivery.machine import RecordCounts, ShareDeliveryMachine
 from broker.shares.delivery.rules import ShareGroupRules
 from broker.shares.delivery.runs import OVERSHOOT_RECORDS_MAX
 
@@ -18,21 +18,23 @@ GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 RULES = ShareGroupRules(in_flight_records_max=100)
 
 
-def take(machine: ShareMachine, count: int, log_end: int = 10**9, *, is_strict: bool = True) -> Any:
+def take(
+    machine: ShareDeliveryMachine, count: int, log_end: int = 10**9, *, is_strict: bool = True
+) -> Any:
     """Acquire from a log with a single batch."""
     offer = machine.offer(count, RULES)
     log = [(0, log_end - 1, True)]
     return [] if offer is None else machine.acquire("a", offer, log, RULES, 0, is_strict=is_strict)
 
 
-def settle(machine: ShareMachine, ranges: Any, outcome: AcknowledgeType) -> None:
+def settle(machine: ShareDeliveryMachine, ranges: Any, outcome: AcknowledgeType) -> None:
     machine.acknowledge("a", [Acknowledgement(*one[:2], outcome) for one in ranges], RULES, 0)
     machine.on_written(machine.begin_write())
 
 
 @pytest.mark.parametrize("poison", [0, 37, 79])
 def test_a_record_that_fails_its_whole_delivery_reaches_the_limit_alone(poison: int) -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     sizes = []
     while ranges := take(machine, 500, log_end=80, is_strict=False):
         fails = any(first <= poison <= last for first, last, _ in ranges)
@@ -45,7 +47,7 @@ def test_a_record_that_fails_its_whole_delivery_reaches_the_limit_alone(poison: 
 
 def test_the_portions_of_failing_records_halve_once_for_each_failure() -> None:
     rules = ShareGroupRules(delivery_count_limit=10)
-    machine = ShareMachine(0, (), rules, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), rules, RecordCounts())
     sizes: defaultdict[int, set[int]] = defaultdict(set)
     while offer := machine.offer(512, rules):
         if not (ranges := machine.acquire("a", offer, [(0, 511, True)], rules, 0, is_strict=False)):
@@ -62,7 +64,7 @@ def test_the_portions_of_failing_records_halve_once_for_each_failure() -> None:
 def test_a_redelivery_passes_a_bounded_number_of_finished_records(
     accepted: int, new: list[tuple[int, int, int]]
 ) -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     take(machine, 1 + accepted)
     settle(machine, [(1, accepted)], ACCEPT)
     settle(machine, [(0, 0)], RELEASE)
@@ -70,7 +72,7 @@ def test_a_redelivery_passes_a_bounded_number_of_finished_records(
 
 
 def test_a_slow_record_neither_stalls_the_partition_nor_makes_it_grow() -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     take(machine, 1)
     for _ in range(100):
         settle(machine, take(machine, 500), ACCEPT)
@@ -78,7 +80,7 @@ def test_a_slow_record_neither_stalls_the_partition_nor_makes_it_grow() -> None:
 
 
 def test_mixed_outcomes_behind_a_slow_record_are_bounded() -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     slow = take(machine, 1)
     for outcome in (ACCEPT, REJECT) * 100:
         settle(machine, take(machine, 1), outcome)
@@ -88,13 +90,13 @@ def test_mixed_outcomes_behind_a_slow_record_are_bounded() -> None:
 
 
 def test_a_huge_batch_is_not_acquired_whole() -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     assert take(machine, 500, is_strict=False) == [(0, 99 + OVERSHOOT_RECORDS_MAX, 1)]
     assert take(machine, 500, is_strict=False) == []
 
 
 def test_records_that_are_accepted_in_order_write_only_the_start_offset() -> None:
-    machine = ShareMachine(0, (), RULES, RecordCounts())
+    machine = ShareDeliveryMachine(0, (), RULES, RecordCounts())
     take(machine, 50)
     machine.acknowledge("a", [Acknowledgement(0, 39, ACCEPT)], RULES, 0)
     assert machine.begin_write()[1:] == (40, [])

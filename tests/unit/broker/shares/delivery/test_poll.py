@@ -229,7 +229,7 @@ async def test_a_member_that_never_pauses_finds_a_reset_of_an_idle_partition():
     worker = await idle_worker(broker)
     broker.states.initialize(broker.keys[0], 1, 0)
     received = []
-    for _ in range(poll.CONFIRMATION_VALID_MS_MAX // 900 + 3):
+    for _ in range(poll.STATE_CONFIRMATION_TTL_MS // 900 + 3):
         await broker.advance(900)
         received += await worker.take(topics=[])
     assert received == [(0, 0, 1)]

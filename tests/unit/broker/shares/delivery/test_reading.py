@@ -88,8 +88,10 @@ async def test_accepted_records_between_released_ones_do_not_count_for_max_recor
 @in_loop
 async def test_a_response_reads_a_bounded_number_of_headers():
     broker = ShareBroker()
-    broker.produce(*[1] * (reading.BATCHES_MAX + 1))
-    assert await Worker(broker).take(max_records=10**6) == [(0, reading.BATCHES_MAX - 1, 1)]
+    broker.produce(*[1] * (reading.RESPONSE_BATCHES_MAX + 1))
+    assert await Worker(broker).take(max_records=10**6) == [
+        (0, reading.RESPONSE_BATCHES_MAX - 1, 1)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -165,7 +167,7 @@ async def test_a_new_group_starts_where_its_setting_says(reset: str, start_offse
 def test_latest_is_unknown_until_a_new_leader_knows_the_high_watermark() -> None:
     replica: Any = SimpleNamespace(high_watermark=3, epoch_start_offset=5)
     with pytest.raises(ProtocolError, match="OFFSET_NOT_AVAILABLE"):
-        reading.reset_offset(replica, ShareGroupRules(), 0)
+        reading.auto_offset_reset_offset(replica, ShareGroupRules(), 0)
 
 
 @in_loop

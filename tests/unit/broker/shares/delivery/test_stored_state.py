@@ -95,8 +95,8 @@ async def test_a_reset_takes_effect_although_the_state_is_loaded(comeback: str, 
     elif comeback == "after a pause":
         await broker.advance(poll.RECONFIRM_AFTER_FETCH_GAP_MS)
     else:
-        await worker.fetch(max_wait_ms=poll.CONFIRMATION_VALID_MS_MAX)
-        await broker.advance(poll.CONFIRMATION_VALID_MS_MAX)
+        await worker.fetch(max_wait_ms=poll.STATE_CONFIRMATION_TTL_MS)
+        await broker.advance(poll.STATE_CONFIRMATION_TTL_MS)
     broker.produce(1)
     assert await worker.take() == [(2, 5, 1)]
 

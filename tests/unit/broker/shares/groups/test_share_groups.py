@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from broker.shares.groups import share_groups
-from broker.shares.groups.requests import ListTopics
-from broker.shares.groups.state_plans import CHECK_INTERVAL_MS
-from broker.shares.state.interfaces import ShareKey
+from broker.shares.groups.requests import ListShareGroupTopics
+from broker.shares.groups.state_plans import REINITIALIZE_INTERVAL_MS
+from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.group_cluster import index_of
 from tests.support.in_loop import in_loop, turns
@@ -52,7 +52,7 @@ async def test_a_failed_initialization_is_repeated_with_the_same_start_offsets(
 async def test_an_added_partition_starts_at_zero_and_the_others_keep_their_progress() -> None:
     async with ShareGroupCluster() as cluster:
         await cluster.reset(T, 0, 7)
-        key = ShareKey(GROUP, T, 1)
+        key = SharePartitionKey(GROUP, T, 1)
         state = await cluster.states.read(key, 1)
         assert state.start_offset is None
         await cluster.states.write(key, state.state_epoch, 1, 40, ())
@@ -71,7 +71,7 @@ async def test_a_recreated_topic_is_a_new_topic() -> None:
         cluster.create_topic("t", again, 1)
         assert await cluster.settled("a") == {(U, 0), (again, 0)}
         assert cluster.starts()[again, 0] is None
-        assert (await cluster.groups.ask(ListTopics(GROUP))).keys() == {U, again}
+        assert (await cluster.groups.ask(ListShareGroupTopics(GROUP))).keys() == {U, again}
 
 
 @in_loop
@@ -83,16 +83,16 @@ async def test_a_topic_that_is_deleted_during_a_failover_is_forgotten_later() ->
         await cluster.fail_over()
         for kept in ({T, U}, {U}):
             cluster.groups.drop_offsets_of_unknown_topics()
-            assert (await cluster.groups.ask(ListTopics(GROUP))).keys() == kept
+            assert (await cluster.groups.ask(ListShareGroupTopics(GROUP))).keys() == kept
 
 
 @in_loop
 async def test_a_missing_state_is_replaced_without_skipping_records() -> None:
     async with ShareGroupCluster() as cluster:
         await cluster.settled("a", "t")
-        await cluster.states.delete(ShareKey(GROUP, T, 1))
+        await cluster.states.delete(SharePartitionKey(GROUP, T, 1))
         for _ in range(2):
-            cluster.advance(CHECK_INTERVAL_MS // 2)
+            cluster.advance(REINITIALIZE_INTERVAL_MS // 2)
             await cluster.beat("a")
         assert cluster.starts() == {(T, 0): None, (T, 1): 0}
 
@@ -100,7 +100,7 @@ async def test_a_missing_state_is_replaced_without_skipping_records() -> None:
 @in_loop
 async def test_every_reset_takes_effect_even_over_the_state_of_a_former_group() -> None:
     async with ShareGroupCluster() as cluster:
-        await cluster.states.initialize(ShareKey(GROUP, U, 0), 50, 99)
+        await cluster.states.initialize(SharePartitionKey(GROUP, U, 0), 50, 99)
         for start_offset in (9, 3):
             await cluster.reset(U, 0, start_offset)
             assert cluster.starts() == {(U, 0): start_offset}

@@ -6,17 +6,17 @@ from broker.generated import shares_pb2 as pb
 from broker.shares.state import records, wire
 from broker.shares.state.interfaces import (
     DeliveryState,
-    ShareKey,
+    SharePartitionKey,
     ShareState,
     StateBatch,
     parse_key,
     state_partition,
 )
-from broker.shares.state.operations import OPERATIONS_MAX, Operation, OperationKind
+from broker.shares.state.operations import OPERATIONS_PER_REQUEST_MAX, Operation, OperationKind
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from tests.support.shares.share_states import MemoryShareStates
 
-KEY = ShareKey("a:b", bytes(range(16)), 7)
+KEY = SharePartitionKey("a:b", bytes(range(16)), 7)
 BATCH = StateBatch(11, 12, DeliveryState.ACKNOWLEDGED, 3)
 OPENING = (Operation(OperationKind.INITIALIZE, KEY), Operation(OperationKind.READ, KEY))
 
@@ -94,7 +94,7 @@ def test_an_invalid_operation_fails_alone(operation: Operation) -> None:
         [pb.Operation(kind=1)],
         [pb.Operation(kind=OperationKind.WRITE, batches=[1, 2, 0])],
         [pb.Operation(kind=OperationKind.WRITE, batches=[1, 2, 9, 1])],
-        [pb.Operation(kind=OperationKind.READ)] * (OPERATIONS_MAX + 1),
+        [pb.Operation(kind=OperationKind.READ)] * (OPERATIONS_PER_REQUEST_MAX + 1),
     ],
 )
 def test_a_malformed_request_is_refused(operations: list[pb.Operation]) -> None:

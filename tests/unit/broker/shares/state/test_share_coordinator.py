@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from broker.shares.state import client, share_coordinator
-from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
+from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from controller.metadata.state import SHARE_STATE_TOPIC as STATE
 from controller.metadata.state import (
     DeletedPartitions,
     DeletedTopic,
     FeatureChanged,
     TopicRemoved,
-    Undeletion,
+    UndeletionInfo,
 )
 from ottla.core.errors import ProtocolError
 from tests.support.controller.cluster_states import Cluster
@@ -20,14 +20,14 @@ from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_brokers import ShareBroker, id_of, share_brokers, topic_records
 from tests.support.waiting import async_wait_until
 
-KEY = ShareKey("workers", id_of("jobs"), 0)
+KEY = SharePartitionKey("workers", id_of("jobs"), 0)
 
 
 def accepted(first: int, last: int) -> tuple[StateBatch]:
     return (StateBatch(first, last, DeliveryState.ACKNOWLEDGED, 1),)
 
 
-async def lead(broker: ShareBroker, key: ShareKey = KEY) -> None:
+async def lead(broker: ShareBroker, key: SharePartitionKey = KEY) -> None:
     await asyncio.gather(broker.states.initialize(key, 0, 0), broker.states.read(key, 0))
 
 
@@ -144,7 +144,7 @@ async def test_retries_and_queues_have_limits(monkeypatch: pytest.MonkeyPatch) -
 async def test_an_operation_waits_until_the_coordinator_knows_a_new_topic() -> None:
     async with share_brokers() as brokers:
         await lead(brokers.one)
-        key, records = ShareKey("g", id_of("new"), 0), topic_records("new", [(1,)], False)
+        key, records = SharePartitionKey("g", id_of("new"), 0), topic_records("new", [(1,)], False)
         with pytest.raises(ProtocolError, match="UNKNOWN_TOPIC_OR_PARTITION"):
             await brokers.one.states.initialize(key, 0, 0)
         brokers.one.apply(*records)
@@ -202,7 +202,7 @@ async def test_the_state_of_a_topic_that_can_be_undeleted_stays() -> None:
         topic = brokers.two.metadata.state.topics[KEY.topic_id]
         brokers.apply(
             TopicRemoved(KEY.topic_id),
-            DeletedTopic(KEY.topic_id, topic.name, (1,), Undeletion(0, 1, {})),
+            DeletedTopic(KEY.topic_id, topic.name, (1,), UndeletionInfo(0, 1, {})),
             DeletedPartitions(KEY.topic_id, topic.partitions),
         )
         log = brokers.two.replicas.partition(STATE, 0)

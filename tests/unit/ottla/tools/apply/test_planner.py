@@ -178,7 +178,9 @@ def test_copied_rights_and_schemas_are_left_to_the_link() -> None:
 def test_a_replication_factor_is_a_change_until_all_partitions_have_it(
     factors, changing, shown, needs
 ):
-    plan = planned(topic(), topic(), factors={"a": frozenset(factors)}, topics_with_goals=changing)
+    plan = planned(
+        topic(), topic(), factors={"a": frozenset(factors)}, topics_changing_factor=changing
+    )
     assert [*map(str, plan.steps)] == (
         [f"~ topic 'a': replication-factor {shown}"] if shown else []
     )

@@ -1,4 +1,4 @@
-from ottla.core.health.unseen import Reason, UncheckedPart
+from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.tools.local.doctor import (
     AddressFacts,
     BrokerPlace,
@@ -230,11 +230,13 @@ def test_nobody_is_advised_to_start_an_isolated_broker() -> None:
 
 def test_what_was_not_seen_is_a_finding_for_each_reason() -> None:
     unseen = [
-        UncheckedPart(subject, reason) for reason in Reason for subject in ("this", "that", "this")
+        UncheckedPart(subject, reason)
+        for reason in UncheckedReason
+        for subject in ("this", "that", "this")
     ]
     found = problems(ClusterFacts(addresses=[address(1)], unseen=unseen))
     assert [one.partition(";")[0] for one in found] == [
-        f"this, that could not be checked, because {reason.value}" for reason in Reason
+        f"this, that could not be checked, because {reason.value}" for reason in UncheckedReason
     ]
 
 

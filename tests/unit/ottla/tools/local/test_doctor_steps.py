@@ -6,7 +6,7 @@ import pytest
 
 from ottla.core.health.problems import ReportedProblem
 from ottla.core.health.steps import Action
-from ottla.core.health.unseen import Reason, UncheckedPart
+from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.tools.local.checklist import UNCLEAN, with_checklist
 from ottla.tools.local.doctor import (
     HIDDEN_TOPICS_LABEL,
@@ -107,7 +107,7 @@ def test_a_dead_broker_can_be_removed_if_its_replicas_can_move():
         {"partitions": [PartitionFacts("t", 0, 1, (1, 2, 3), (1, 2))]},
         {"partitions": [PartitionFacts("t", 0, None, (3,), ())]},
         {"settings": {2: {"ottla.broker.drained": "true"}}},
-        {"unseen": [UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS)]},
+        {"unseen": [UncheckedPart(HIDDEN_TOPICS_LABEL, UncheckedReason.RIGHTS)]},
         {"has_goals": False},
     ],
     ids=["replication factor", "only copy", "drained", "hidden topics", "old level"],

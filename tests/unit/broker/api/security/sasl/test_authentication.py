@@ -8,7 +8,7 @@ import pytest
 
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
 from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
-from broker.api.security.sasl.mechanisms import Mechanisms
+from broker.api.security.sasl.mechanisms import SaslMechanismFactory
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
@@ -21,7 +21,7 @@ ALICE = VerifiedIdentity("User:alice")
 def authentication(**settings: Any) -> tuple[Authentication, Session]:
     offered = SaslSettings(mechanisms=("PLAIN", "SCRAM-SHA-512"), **settings)
     listener = SaslListener(
-        "SAFE", "SASL_SSL", offered, Mechanisms(credentials({})).offered(offered)
+        "SAFE", "SASL_SSL", offered, SaslMechanismFactory(credentials({})).offered(offered)
     )
     session = Session("c-1", "SAFE")
     return Authentication(listener, session), session

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -23,7 +23,7 @@ def check(
     cache: MetadataCache | None = None,
     derivations: KeyDeriver | None = None,
 ) -> VerifiedIdentity:
-    known = Credentials(metadata({"alice": "secret"}) if cache is None else cache)
+    known = CredentialLookup(metadata({"alice": "secret"}) if cache is None else cache)
     return asyncio.run(PlainExchange(known, derivations or KeyDeriver()).step(token))
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from broker.api.security.sasl.credentials import Credentials, TokenCredential
+from broker.api.security.sasl.credentials import CredentialLookup, TokenCredential
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
@@ -28,7 +28,7 @@ SHA_256, SHA_512 = ScramMechanism
 
 @pytest.mark.parametrize("mechanism", ScramMechanism)
 def test_the_right_password_proves_the_user(mechanism: ScramMechanism) -> None:
-    known = Credentials(metadata({"alice": "secret"}, mechanism))
+    known = CredentialLookup(metadata({"alice": "secret"}, mechanism))
     proof = converse(ScramExchange(mechanism, known), scram_client(mechanism, "alice", "secret"))
     assert proof.principal == "User:alice"
     assert proof.expires_timestamp_ms is None
@@ -130,7 +130,7 @@ def test_a_client_that_repeats_another_nonce_is_named_in_the_log() -> None:
     asyncio.run(test())
 
 
-def seen(known: Credentials, name: str) -> tuple[bytes, int]:
+def seen(known: CredentialLookup, name: str) -> tuple[bytes, int]:
     """The salt and the iterations that the broker sends before a client proves anything."""
     exchange = ScramExchange(SHA_256, known)
     challenge = asyncio.run(exchange.step(f"n,,n={name},r=abc".encode()))
@@ -141,7 +141,7 @@ def seen(known: Credentials, name: str) -> tuple[bytes, int]:
 
 def test_the_salt_of_an_unknown_user_is_the_same_at_each_attempt_and_on_each_broker() -> None:
     cache = metadata({"alice": "secret"})
-    one, other = Credentials(cache), Credentials(cache)
+    one, other = CredentialLookup(cache), CredentialLookup(cache)
     assert seen(one, "bob") == seen(one, "bob") == seen(other, "bob")
     assert seen(one, "bob") != seen(one, "eve")
 
@@ -150,7 +150,7 @@ def test_a_salt_may_be_short_as_in_kafka() -> None:
     cache = MetadataCache()
     short = ScramCredential(b"abc", b"a", b"b", 4096)
     cache.apply([ScramCredentialChanged("alice", SHA_256, short)], 1, 1)
-    assert seen(Credentials(cache), "alice") == (b"abc", 4096)
+    assert seen(CredentialLookup(cache), "alice") == (b"abc", 4096)
 
 
 def test_unknown_users_look_like_those_that_exist() -> None:
@@ -162,7 +162,7 @@ def test_unknown_users_look_like_those_that_exist() -> None:
         for number, (salt, count) in enumerate(tools * 4)
     ]
     cache.apply(records, 1, 1)
-    known = Credentials(cache)
+    known = CredentialLookup(cache)
     unknown = [seen(known, f"nobody-{number}") for number in range(100)]
     assert {(len(salt), salt.isalnum(), count) for salt, count in unknown} == {
         (len(salt), salt.isalnum(), count) for salt, count in tools
@@ -189,7 +189,7 @@ def test_a_malformed_message_fails(first: bytes) -> None:
 
 def test_without_metadata_nobody_has_a_wrong_password() -> None:
     with pytest.raises(AuthenticationUnavailable):
-        asyncio.run(ScramExchange(SHA_256, Credentials(MetadataCache())).step(b"n,,n=a,r=a"))
+        asyncio.run(ScramExchange(SHA_256, CredentialLookup(MetadataCache())).step(b"n,,n=a,r=a"))
 
 
 @dataclass

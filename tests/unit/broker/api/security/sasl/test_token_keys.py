@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
-from broker.api.security.sasl.key_sets import Keys, parse_keys, read_keys
+from broker.api.security.sasl.key_sets import KeysById, parse_keys, read_keys
 from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import REFRESH_INTERVAL_MS_MIN, TokenKeys
@@ -26,7 +26,7 @@ class Source:
         self.text: bytes | None = ONE.key_set()
         self.reads = 0
 
-    def read(self, source: str) -> Keys:
+    def read(self, source: str) -> KeysById:
         self.reads += 1
         if self.text is None:
             raise ConnectionRefusedError("nobody listens")

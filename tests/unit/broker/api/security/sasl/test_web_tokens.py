@@ -13,7 +13,7 @@ from broker.api.security.sasl.key_sets import parse_keys
 from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
-from broker.api.security.sasl.web_tokens import check_signed
+from broker.api.security.sasl.web_tokens import check_signed_token_claims
 from tests.support.security.identity_provider import message
 
 pytestmark = pytest.mark.filterwarnings("error:EdDSA", "ignore:Key size", "ignore:The RSA key")
@@ -140,6 +140,6 @@ def test_both_accept_the_same_keys(algorithm, key):
     ("name", "valid", "invalid"), [("exp", 971, 970), ("nbf", 1030, 1031), ("iat", 1030, 1031)]
 )
 def test_the_allowed_clock_skew_ends_exactly(name, valid, invalid):
-    check_signed(CLAIMS | {name: valid}, SETTINGS, now_s=1000)
+    check_signed_token_claims(CLAIMS | {name: valid}, SETTINGS, now_s=1000)
     with pytest.raises(AuthenticationFailed):
-        check_signed(CLAIMS | {name: invalid}, SETTINGS, now_s=1000)
+        check_signed_token_claims(CLAIMS | {name: invalid}, SETTINGS, now_s=1000)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.groups.classic.group import ClassicGroup, JoinRound
+from broker.coordinators.groups.classic.group import ClassicGroup, JoinPhase
 from broker.coordinators.groups.classic.member import Member
 from broker.coordinators.groups.classic.records import (
     GENERATION_MAX,
@@ -117,7 +117,7 @@ def test_a_replaced_member_keeps_its_place() -> None:
     group = group_of(first, member("b"))
     group.leader_id = "a"
     group.sync_pending = {"a", "b"}
-    group.replace_id(first, "a2")
+    group.replace_static_member_id(first, "a2")
     assert set(group.members) == {"a2", "b"}
     assert group.static_ids == {"i": "a2"}
     assert group.leader_id == "a2"
@@ -143,7 +143,7 @@ def test_the_earliest_deadline_counts() -> None:
     group.sync_deadline_ms = 50
     group.pending["p"] = 40
     assert group.next_deadline() == 40
-    group.join_round = JoinRound(30, 60)
+    group.join_round = JoinPhase(30, 60)
     assert group.next_deadline() == 30
     group.members["a"].deadline_ms = 20
     assert group.next_deadline() == 20

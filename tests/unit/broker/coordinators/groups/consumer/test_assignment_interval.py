@@ -85,11 +85,11 @@ def test_a_partition_stays_held_if_the_log_names_its_next_owner_first() -> None:
     """Compaction during a load can cause this order (KAFKA-19862)."""
     group, partition = joined(1, ConsumerDriver(partitions=1)).consumers, (TOPIC, 0)
     owning = replace(group.current("m0"), state=MemberState.STABLE)
-    group.replay(group.current_record("next", owning))
-    group.replay(group.current_record("m0", None))
+    group.replay(group.current_assignment_record("next", owning))
+    group.replay(group.current_assignment_record("m0", None))
     assert group.is_free("next", partition)
     assert not group.is_free("third", partition)
-    group.replay(group.current_record("next", replace(owning, assigned=NO_PARTITIONS)))
+    group.replay(group.current_assignment_record("next", replace(owning, assigned=NO_PARTITIONS)))
     assert (group.held, group.extra_owner_counts, group.assigned_since) == (set(), {}, {})
 
 
@@ -140,7 +140,7 @@ def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> No
         held = random.sample(partitions, random.randrange(5))
         assigned, revoked = frozenset(held[:2]), frozenset(held[2:])
         current = CurrentAssignment(epoch, 0, MemberState.STABLE, assigned, revoked)
-        group.replay(group.current_record(member_id, current if held else None))
+        group.replay(group.current_assignment_record(member_id, current if held else None))
         model[member_id] = {one: model[member_id].get(one, epoch) for one in held}
         since = group.assigned_since.get(member_id, {})
         assert {one: at for at, some in since.items() for one in some} == model[member_id]
@@ -150,7 +150,9 @@ def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> No
 
 def test_a_large_assignment_is_grouped_in_the_decision_and_has_the_same_bytes() -> None:
     group = joined(1, ConsumerDriver(partitions=3_000)).consumers
-    plain = group.target_record("m0", frozenset((TOPIC, index) for index in range(3_000)))
+    plain = group.target_assignment_record(
+        "m0", frozenset((TOPIC, index) for index in range(3_000))
+    )
     for partitions in (group.targets["m0"], group.current("m0").assigned):
         assert isinstance(partitions, GroupedPartitions)
-        assert encode(group.target_record("m0", partitions)) == encode(plain)
+        assert encode(group.target_assignment_record("m0", partitions)) == encode(plain)

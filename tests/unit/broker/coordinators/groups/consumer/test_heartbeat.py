@@ -6,7 +6,10 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.groups.consumer.requests import ConsumerHeartbeatResult, DescribeConsumers
+from broker.coordinators.groups.consumer.requests import (
+    ConsumerHeartbeatResult,
+    DescribeConsumerGroupRequest,
+)
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import TopicPartitions
 from ottla.core.errors import ErrorCode
@@ -172,7 +175,7 @@ def test_the_assignor_is_voted_on() -> None:
     log = Log()
     log.view = TopicsView({"t": (TOPIC, 1), "u": (bytes([2] * 16), 1)}, 1)
     log.beat("a", 0, topics=("t", "u"), assignor="range")
-    asked = log.decide(lambda m, t, turn: m.ask(DescribeConsumers(GROUP), t, turn))
+    asked = log.decide(lambda m, t, turn: m.ask(DescribeConsumerGroupRequest(GROUP), t, turn))
     assert log.response(asked).assignor == "range"
     assert log.refused("b", 0, assignor="sticky") is ErrorCode.UNSUPPORTED_ASSIGNOR
     log.beat("b", 0, topics=("t", "u"), assignor="range")
@@ -197,7 +200,9 @@ def test_a_described_member_has_its_partitions_until_it_has_given_them_up() -> N
     kept = log.beat("a", first.member_epoch, first.assignment).assignment
 
     def described() -> TopicPartitions:
-        ticket = log.decide(lambda m, ticket, turn: m.ask(DescribeConsumers(GROUP), ticket, turn))
+        ticket = log.decide(
+            lambda m, ticket, turn: m.ask(DescribeConsumerGroupRequest(GROUP), ticket, turn)
+        )
         assigned: TopicPartitions = log.response(ticket).members[0].assigned
         return assigned
 

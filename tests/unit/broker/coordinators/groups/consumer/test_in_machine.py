@@ -9,17 +9,19 @@ import pytest
 
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.machine import GroupMachine
+from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.runtime.machine import DecisionTime, Turn
+from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime
 from ottla.core.errors import ErrorCode, ProtocolError
 
 VIEW = TopicsView({"t": (bytes([1] * 16), 2)})
 
 
-def do(machine: GroupMachine, decide: Callable[[Turn[Any]], None], now_ms: int = 0) -> Turn[Any]:
-    turn: Turn[Any] = Turn(DecisionTime(now_ms, now_ms))
+def do(
+    machine: GroupStateMachine, decide: Callable[[DecisionEffects[Any]], None], now_ms: int = 0
+) -> DecisionEffects[Any]:
+    turn: DecisionEffects[Any] = DecisionEffects(DecisionTime(now_ms, now_ms))
     decide(turn)
     for record in turn.records:
         again = machine.decode(*machine.encode(record))
@@ -28,8 +30,8 @@ def do(machine: GroupMachine, decide: Callable[[Turn[Any]], None], now_ms: int =
     return turn
 
 
-def joined() -> GroupMachine:
-    machine = GroupMachine(GroupSettings(), lambda: VIEW)
+def joined() -> GroupStateMachine:
+    machine = GroupStateMachine(GroupSettings(), lambda: VIEW)
     machine.loaded(DecisionTime(0, 0))
     beat = ConsumerHeartbeat("g", "m", 0, None, None, "c", "/h", 10_000, ("t",), None, frozenset())
     do(machine, lambda turn: machine.ask(beat, 1, turn))
@@ -72,7 +74,7 @@ def test_a_silent_member_is_removed_and_the_group_can_be_deleted() -> None:
 
 
 def test_the_dead_members_of_all_groups_are_removed_once_in_one_turn() -> None:
-    machine = GroupMachine(GroupSettings(), lambda: VIEW)
+    machine = GroupStateMachine(GroupSettings(), lambda: VIEW)
     machine.loaded(DecisionTime(0, 0))
     for name in ("g", "h", "i"):
         beat = ConsumerHeartbeat(name, "m", 0, None, None, "c", "/h", 9, ("t",), None, frozenset())

@@ -8,7 +8,7 @@ import pytest
 
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.classic.states import GroupState
-from broker.coordinators.groups.classic.subscriptions import read_assignment, write_assignment
+from broker.coordinators.groups.classic.subscriptions import assigned_partitions, encode_assignment
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeatResult
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.requests import JoinResult, LeavingMember, SyncResult
@@ -36,7 +36,7 @@ class Mixed(ConsumerDriver):
             tickets[member_id] = self.join(member_id, **fields)
         generation: int = self.response(tickets[member_ids[0]]).generation
         leader = self.group.leader_id
-        everything = write_assignment([("t", list(range(6)))], subscription())
+        everything = encode_assignment([("t", list(range(6)))], subscription())
         for member_id in member_ids:
             given = {m: everything if m == member_ids[0] else b"\0\1\0\0\0\0" for m in member_ids}
             self.sync(member_id, generation, given if member_id == leader else None)
@@ -60,7 +60,7 @@ class Mixed(ConsumerDriver):
     def given(self, ticket: RequestTicket) -> set[int]:
         synced = self.response(ticket)
         assert isinstance(synced, SyncResult), synced
-        return {index for _, index in read_assignment(synced.assignment)}
+        return {index for _, index in assigned_partitions(synced.assignment)}
 
 
 def test_a_live_group_is_upgraded_and_partitions_move_one_by_one() -> None:
@@ -131,7 +131,7 @@ def test_the_last_member_of_the_consumer_protocol_leaves_a_classic_group(is_relo
     assert isinstance(group.group, ClassicGroup)
     if is_reloaded:
         group.reload()
-    assert group.group.is_leaderless
+    assert group.group.lacks_leader_and_rebalance
     group.advance(0)
     assert group.group.state is GroupState.PREPARING_REBALANCE
     assert group.error(group.heartbeat("a", epoch)) is ErrorCode.REBALANCE_IN_PROGRESS

@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 
 from broker.coordinators.groups.consumer.records import (
-    CONSUMER,
-    FORMAT,
+    CONSUMER_GROUP_TYPE,
+    RECORD_FORMAT,
     ClassicMemberState,
     RegexRecord,
-    StoredRegex,
-    StoredSubscriber,
+    ResolvedRegex,
+    StoredMemberMetadata,
 )
 from broker.coordinators.groups.modern.records import (
     CurrentAssignmentRecord,
-    EpochRecord,
+    GroupEpochRecord,
     MemberRecord,
     ModernRecord,
-    StoredEpoch,
+    StoredGroupEpoch,
     TargetAssignmentRecord,
     TargetEpochRecord,
 )
@@ -26,14 +26,14 @@ from broker.coordinators.groups.modern.records import (
 @pytest.mark.parametrize(
     "record",
     [
-        EpochRecord("g", None, CONSUMER),
-        EpochRecord("g", StoredEpoch(7, 5), CONSUMER),
+        GroupEpochRecord("g", None, CONSUMER_GROUP_TYPE),
+        GroupEpochRecord("g", StoredGroupEpoch(7, 5), CONSUMER_GROUP_TYPE),
         RegexRecord("g", "a.*", None),
-        RegexRecord("g", "a.*", StoredRegex(("ab", "ac"), 3, 9)),
+        RegexRecord("g", "a.*", ResolvedRegex(("ab", "ac"), 3, 9)),
         MemberRecord(
             "g",
             "m",
-            StoredSubscriber(
+            StoredMemberMetadata(
                 "i",
                 "r",
                 "c",
@@ -44,13 +44,13 @@ from broker.coordinators.groups.modern.records import (
                 "a.*",
                 ClassicMemberState(6_000, (("range", b"x"),)),
             ),
-            CONSUMER,
+            CONSUMER_GROUP_TYPE,
         ),
-        MemberRecord("g", "m", None, CONSUMER),
-        TargetEpochRecord("g", None, CONSUMER),
-        TargetAssignmentRecord("g", "m", None, CONSUMER),
-        CurrentAssignmentRecord("g", "m", None, CONSUMER),
+        MemberRecord("g", "m", None, CONSUMER_GROUP_TYPE),
+        TargetEpochRecord("g", None, CONSUMER_GROUP_TYPE),
+        TargetAssignmentRecord("g", "m", None, CONSUMER_GROUP_TYPE),
+        CurrentAssignmentRecord("g", "m", None, CONSUMER_GROUP_TYPE),
     ],
 )
 def test_round_trip(record: ModernRecord) -> None:
-    assert FORMAT.decode(*FORMAT.encode(record)) == record
+    assert RECORD_FORMAT.decode(*RECORD_FORMAT.encode(record)) == record

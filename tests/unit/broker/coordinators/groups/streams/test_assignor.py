@@ -7,7 +7,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from broker.coordinators.groups.streams.assignor import assign
-from broker.coordinators.groups.streams.topology import ACTIVE, STANDBY, Task, TaskOffsets, Tasks
+from broker.coordinators.groups.streams.topology import (
+    ACTIVE_ROLE,
+    STANDBY_ROLE,
+    Task,
+    TaskOffsets,
+    Tasks,
+)
 
 
 def assigned(
@@ -33,7 +39,7 @@ def assigned(
 
 
 def active(tasks: Tasks) -> set[Task]:
-    return {task for task, role in tasks if role == ACTIVE}
+    return {task for task, role in tasks if role == ACTIVE_ROLE}
 
 
 def test_every_assignment_is_complete_balanced_and_stable() -> None:
@@ -52,7 +58,9 @@ def test_every_assignment_is_complete_balanced_and_stable() -> None:
         copies = [(member[0], task) for member, tasks in targets.items() for task, _ in tasks]
         assert len(copies) == len(set(copies))
         replicas = min(standbys, len({member[0] for member in members}) - 1)
-        found = Counter(t for tasks in targets.values() for t, role in tasks if role == STANDBY)
+        found = Counter(
+            t for tasks in targets.values() for t, role in tasks if role == STANDBY_ROLE
+        )
         assert found == Counter({("state", index): replicas for index in range(stateful)})
         again = assigned(members, stateful, targets, stateless=stateless, standbys=standbys)
         assert again == targets

@@ -4,32 +4,36 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.groups.streams.configuration import Configuration, Status, configure
-from broker.coordinators.groups.streams.topology import ManagedTopic, Subtopology, Topology
+from broker.coordinators.groups.streams.configuration import (
+    ConfiguredTopology,
+    Status,
+    configure_topology,
+)
+from broker.coordinators.groups.streams.topology import StreamsInternalTopic, Subtopology, Topology
 from tests.support.coordinators.streams_driver import TOPOLOGY, view_of
 
 
-def missing(configuration: Configuration) -> dict[str, int]:
+def missing(configuration: ConfiguredTopology) -> dict[str, int]:
     return {topic.name: topic.partition_count for topic in configuration.missing}
 
 
 def joining(*names: str, fixed: int = 0) -> Topology:
     """`a` is repartitioned to `x`, and `b` to `y`. A third subtopology joins `names`."""
-    repartitioned = (ManagedTopic("x", fixed), ManagedTopic("y"))
+    repartitioned = (StreamsInternalTopic("x", fixed), StreamsInternalTopic("y"))
     parts = (
         Subtopology("0", ("a",), repartition_sinks=("x",)),
         Subtopology("1", ("b",), repartition_sinks=("y",)),
-        Subtopology("2", ("c", "d"), repartitioned, (), (ManagedTopic("log"),), (names,)),
+        Subtopology("2", ("c", "d"), repartitioned, (), (StreamsInternalTopic("log"),), (names,)),
     )
     return Topology(0, parts)
 
 
 def test_tasks_exist_only_when_all_topics_do() -> None:
-    waiting = configure(TOPOLOGY, view_of(t=3, keyed=3))
+    waiting = configure_topology(TOPOLOGY, view_of(t=3, keyed=3))
     assert (missing(waiting), waiting.task_counts) == ({"log": 3}, {})
-    ready = configure(TOPOLOGY, view_of(t=3, keyed=3, log=3))
+    ready = configure_topology(TOPOLOGY, view_of(t=3, keyed=3, log=3))
     assert (ready.problem, ready.task_counts) == (None, {"0": 3, "1": 3})
-    assert ready == configure(TOPOLOGY, view_of(t=3, keyed=3, log=3, unrelated=1))
+    assert ready == configure_topology(TOPOLOGY, view_of(t=3, keyed=3, log=3, unrelated=1))
 
 
 @pytest.mark.parametrize(
@@ -42,7 +46,7 @@ def test_tasks_exist_only_when_all_topics_do() -> None:
     ],
 )
 def test_repartition_topics_adapt_to_a_join(topology: Topology, counts: dict[str, int]) -> None:
-    assert missing(configure(topology, view_of(a=2, b=5, c=3, d=4))) == counts
+    assert missing(configure_topology(topology, view_of(a=2, b=5, c=3, d=4))) == counts
 
 
 @pytest.mark.parametrize(
@@ -58,7 +62,7 @@ def test_repartition_topics_adapt_to_a_join(topology: Topology, counts: dict[str
 def test_wrong_partitions_are_named_and_nothing_is_created(
     topology: Topology, topics: dict[str, int], detail: str
 ) -> None:
-    found = configure(topology, view_of(a=2, b=5, c=3, d=4, **topics))
+    found = configure_topology(topology, view_of(a=2, b=5, c=3, d=4, **topics))
     assert found.problem is not None
     assert found.problem[0] is Status.INCORRECTLY_PARTITIONED_TOPICS
     assert detail in found.problem[1]
@@ -68,12 +72,15 @@ def test_wrong_partitions_are_named_and_nothing_is_created(
 def test_the_largest_number_spreads_through_a_loop() -> None:
     """A foreign-key join sends records to another subtopology, which sends others back."""
     parts = (
-        Subtopology("0", ("a",), (ManagedTopic("back"),), ("forth",)),
-        Subtopology("1", ("b",), (ManagedTopic("forth"),), ("back",)),
+        Subtopology("0", ("a",), (StreamsInternalTopic("back"),), ("forth",)),
+        Subtopology("1", ("b",), (StreamsInternalTopic("forth"),), ("back",)),
     )
-    assert missing(configure(Topology(0, parts), view_of(a=2, b=6))) == {"back": 6, "forth": 6}
+    assert missing(configure_topology(Topology(0, parts), view_of(a=2, b=6))) == {
+        "back": 6,
+        "forth": 6,
+    }
 
 
 def test_a_source_that_is_a_changelog_keeps_its_partitions() -> None:
-    part = Subtopology("0", ("a", "b"), changelogs=(ManagedTopic("a"),))
-    assert configure(Topology(0, (part,)), view_of(a=2, b=6)).task_counts == {"0": 6}
+    part = Subtopology("0", ("a", "b"), changelogs=(StreamsInternalTopic("a"),))
+    assert configure_topology(Topology(0, (part,)), view_of(a=2, b=6)).task_counts == {"0": 6}

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from broker.coordinators.groups.streams.configuration import Status
 from broker.coordinators.groups.streams.group import StreamsGroupState
-from broker.coordinators.groups.streams.topology import STANDBY, Subtopology, Topology
+from broker.coordinators.groups.streams.topology import STANDBY_ROLE, Subtopology, Topology
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.streams_driver import REBALANCE_TIMEOUT_MS, TOPOLOGY, StreamsDriver
 
@@ -62,7 +62,7 @@ def test_a_task_moves_after_its_owner_has_given_it_up_and_stays_there_as_standby
     b = driver.thread("b")
     assert b.beat().heartbeat_interval_ms == 500
     a.beat()
-    assert a.tasks(STANDBY) == {("1", 1)}
+    assert a.tasks(STANDBY_ROLE) == {("1", 1)}
     b.beat()
     assert not b.tasks()
     a.follow()
@@ -77,7 +77,7 @@ def test_a_standby_becomes_active_in_one_step_even_if_the_response_is_lost() -> 
     driver.settle()
     a.leave()
     assert b.beat(is_lost=True).assignment == b.beat().assignment
-    assert (len(b.tasks()), b.tasks(STANDBY)) == (4, set())
+    assert (len(b.tasks()), b.tasks(STANDBY_ROLE)) == (4, set())
 
 
 def test_a_stable_group_appends_and_repeats_nothing_even_at_the_next_coordinator() -> None:
@@ -169,10 +169,10 @@ def test_the_configured_tags_decide_where_standby_copies_are() -> None:
     for name, zone in zip("abc", "112", strict=True):
         last = driver.thread(name, tags=(("host", name), ("zone", zone)))
     driver.settle()
-    assert len(last.tasks(STANDBY)) == 2
+    assert len(last.tasks(STANDBY_ROLE)) == 2
     driver.configs["streams.rack.aware.assignment.tags"] = "zone"
     driver.settle()
-    assert len(last.tasks(STANDBY)) == 4
+    assert len(last.tasks(STANDBY_ROLE)) == 4
     assert "client.tag.zone" in driver.thread("d").beat().statuses[Status.MISSING_CLIENT_TAGS]
 
 

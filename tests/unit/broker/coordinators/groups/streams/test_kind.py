@@ -6,7 +6,7 @@ import pytest
 
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest, LeavingMember
 from broker.coordinators.groups.streams import records
-from broker.coordinators.groups.streams.requests import StoreDescription
+from broker.coordinators.groups.streams.requests import StoreTopologyDescription
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from tests.support.coordinators.group_driver import GROUP, offset
 from tests.support.coordinators.streams_driver import StreamsDriver
@@ -74,7 +74,7 @@ def test_retention_keeps_the_offsets_of_inputs_and_then_removes_every_record() -
         a.beat()
         driver.advance(30_000)
     assert (driver.committed("keyed"), driver.committed("other")) == (7, None)
-    driver.ask(StoreDescription(GROUP, "a", 0, b"text"))
+    driver.ask(StoreTopologyDescription(GROUP, "a", 0, b"text"))
     driver.reload()
     assert driver.streams.description == b"text"
     driver.advance(120_000)
@@ -86,7 +86,7 @@ def test_a_record_of_a_later_version_is_not_misread() -> None:
     driver.thread("a").beat()
     for key, value in driver.log:
         with pytest.raises(DecodeError):
-            records.FORMAT.decode(key, b"\0\1" + (value or b"")[2:])
+            records.RECORD_FORMAT.decode(key, b"\0\1" + (value or b"")[2:])
 
 
 def stored_types(driver: StreamsDriver) -> set[int]:

@@ -71,6 +71,8 @@ def test_the_order_of_topics_does_not_matter_and_the_record_keeps_joins() -> Non
     assert topology == checked_topology(joined(["a", "b"]))
     assert topology.subtopologies[0].copartitioned == (("b", "r"),)
     assert (
-        records.FORMAT.decode(*records.FORMAT.encode(TopologyRecord("g", topology))).value
+        records.RECORD_FORMAT.decode(
+            *records.RECORD_FORMAT.encode(TopologyRecord("g", topology))
+        ).value
         == topology
     )

@@ -7,7 +7,7 @@ import pytest
 from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.replication.leader.record_deletion import delete_before
 from broker.shares.delivery.settings import DeadLetterSettings
-from broker.shares.state.interfaces import DeadLetterCause, ShareKey
+from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
 from controller.metadata.state import GROUP, ConfigsChanged
 from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ProtocolError
@@ -18,7 +18,7 @@ from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers
 from tests.support.waiting import async_wait_until
 
-KEY = ShareKey("workers", id_of("jobs"), 1)
+KEY = SharePartitionKey("workers", id_of("jobs"), 1)
 DEAD = "dlq.jobs"
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
 
