@@ -21,6 +21,7 @@ from broker.coordinators.groups.requests import CommitRequest
 from broker.coordinators.groups.streams.configuration import ConfiguredTopology, configure_topology
 from broker.coordinators.groups.streams.endpoints import EndpointPartitionTable
 from broker.coordinators.groups.streams.records import (
+    NEW_MEMBER_TASKS,
     STREAMS_GROUP_TYPE,
     CurrentTasks,
     DescriptionRecord,
@@ -71,7 +72,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
     kind = STREAMS_GROUP_TYPE
     protocol_type = STREAMS_GROUP_TYPE
     NO_EPOCH = StoredGroup()
-    NEW_MEMBER = NEW_MEMBER
+    NEW_MEMBER = NEW_MEMBER_TASKS
     MEMBERS_TEXT_FOR_ERRORS = "members of a streams group"
     stored: StoredGroup
 

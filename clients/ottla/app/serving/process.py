@@ -84,7 +84,7 @@ async def _serve(app: Hosted, host: _ProcessHost) -> bool:
 
     One task does both, since a task group in the app's lifespan requires that.
     """
-    app._enter(host)
+    app._register_host(host)
     try:
         with host.cancelling():
             logger.info("%s is starting", app.name)
@@ -95,7 +95,7 @@ async def _serve(app: Hosted, host: _ProcessHost) -> bool:
             "%s is stopping; handlers and commits have %g s to finish", app.name, host.stop_timeout
         )
     finally:
-        if not (is_clean := await app._leave(host)):
+        if not (is_clean := await app._unregister_host(host)):
             _call_later(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(host.failure_code))
     logger.info("%s has stopped", app.name)
     return is_clean

@@ -199,13 +199,13 @@ def _run_app(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> It
     leave = asyncio.Event()
 
     async def serve() -> None:  # one task, since a task group in the app's lifespan requires that
-        app._enter(host)
+        app._register_host(host)
         try:
             await app.start()
             started.set_result(None)
             await leave.wait()
         finally:
-            await app._leave(host)
+            await app._unregister_host(host)
 
     ended = asyncio.run_coroutine_threadsafe(serve(), loop)
     try:
