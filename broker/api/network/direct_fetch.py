@@ -34,7 +34,7 @@ from storage.process.slicing import TURN_MS
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import 
+    from broker.replication.interfaces import ConsumerVisibleOffsets
     from broker.replication.partition import Partition
 
 _REQUEST_BYTES_MAX: Final = 384 * 1024
@@ -45,7 +45,7 @@ _RESPONSE_RECORD_BYTES_MAX: Final = 256 * 1024
 """The most bytes of records in one direct response. Larger responses are cheaper with sendfile."""
 _TIME_SLICE_NS: Final = TURN_MS * 1_000_000
 
-_PartitionUpdate: TypeAlias = tuple["Partition", "", bytes]
+_PartitionUpdate: TypeAlias = tuple["Partition", "ConsumerVisibleOffsets", bytes]
 """A replica, its offsets, and the batches that the client lacks, which may be empty. It is a plain
 tuple, because each fetch creates one for each partition.
 """
