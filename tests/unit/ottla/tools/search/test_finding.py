@@ -251,7 +251,7 @@ def test_records_that_are_deleted_during_a_scan_are_skipped(newest_first):
     log = FakeLog([[batch(kept)]])
     respond, gone = log._request, PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
     log._request = lambda index, at, size: gone if at < 5_000 else respond(index, at, size)
-    log._look_up = lambda indexes, wanted: {0: 5_000}
+    log._list_offsets = lambda indexes, wanted: {0: 5_000}
     found = everything(Scan(log, log.whole(), None, newest_first))
     assert found == kept[:: -1 if newest_first else 1]
 
