@@ -134,7 +134,9 @@ def partition_of_set_aside(name: str) -> int | None:
 
 
 def partition_of_retired(name: str) -> int | None:
-    """Return the partition in a name that `retired_folder_name` made, or None for any other name."""
+    """Return the partition in a name that `retired_folder_name` made, or None for any
+    other name.
+    """
     match = _RETIRED_FOLDER_PATTERN.fullmatch(name)
     return int(match[2]) if match else None
 

@@ -190,7 +190,9 @@ class TieredLog:
         """
 
     def check_start_offset_known(self) -> None:
-        """Raise DataNotAvailableYet if the start offset cannot be known without a newer manifest."""
+        """Raise DataNotAvailableYet if the start offset cannot be known without a
+        newer manifest.
+        """
         if not self._is_start_offset_known:
             raise self._tier.manifest_needed_error(self._log)
 

@@ -159,7 +159,8 @@ class FeatureAdmin:
             if CONSTANT_FEATURE_LEVELS.get(name, level) != level:
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
-                    f"{name} is always {CONSTANT_FEATURE_LEVELS[name]} and cannot be set to {level}",
+                    f"{name} is always {CONSTANT_FEATURE_LEVELS[name]} and cannot be set to "
+                    f"{level}",
                 )
         command = pb.Command(
             update_features=pb.UpdateFeatures(

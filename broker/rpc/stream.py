@@ -277,7 +277,9 @@ class Http2Stream:
             raise FlowControlError("the peer sent more bytes than its window allows")
 
     def _deliver(self, message: Message) -> None:
-        """Pass a message directly to a waiting `read_with_callback`, or else queue it for `read`."""
+        """Pass a message directly to a waiting `read_with_callback`, or else queue it
+        for `read`.
+        """
         reader = self._waiting_reader
         if self._receive is None or reader is None or reader.done():
             self._unread_bytes += len(message)

@@ -234,7 +234,8 @@ class SchemaStore:
                 return
         raise ProtocolError(
             ErrorCode.REQUEST_TIMED_OUT,
-            f"the schema registry cannot use topic '{self.topic}': {reserved_topic_name_error().message}; "
+            f"the schema registry cannot use topic '{self.topic}': "
+            f"{reserved_topic_name_error().message}; "
             "run 'ottla restore', or create it with one partition and cleanup.policy=compact",
         )
 

@@ -5,7 +5,8 @@ with the first batch, and exits when its input closes. It works on one batch at 
 one request and its response. A batch that needs longer than TURN_SECONDS is continued in a later
 turn, so that it does not block other batches.
 
-    request   a line of JSON (see `ValidationProcessClient._call_child_process`), then the records as the client sent them
+    request   a line of JSON (see `ValidationProcessClient._call_child_process`),
+              then the records as the client sent them
     response  a line of JSON (see `_TimeSliceResult`)
 
 If a batch exceeds its time limit, its records are not rejected as invalid. The producer receives a

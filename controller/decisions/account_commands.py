@@ -133,6 +133,7 @@ def _change_fault(command: pb.AlterAccount) -> str | None:
         if not (is_plain and 1 <= len(group) <= GROUP_NAME_CHARACTERS_MAX):
             return (
                 f"{group[:GROUP_NAME_CHARACTERS_MAX]!r} cannot name a group: use 1 to "
-                f"{GROUP_NAME_CHARACTERS_MAX} printable characters without spaces at the ends, and not *"
+                f"{GROUP_NAME_CHARACTERS_MAX} printable characters without spaces at the ends, "
+                "and not *"
             )
     return None

@@ -91,7 +91,8 @@ def check_item_count(items: Sized, kind: str) -> None:
     if len(items) > ITEMS_PER_COMMAND_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"the request names {len(items)} {kind}; at most {ITEMS_PER_COMMAND_MAX} are allowed: divide it",
+            f"the request names {len(items)} {kind}; at most {ITEMS_PER_COMMAND_MAX} are allowed: "
+            "divide it",
         )
 
 

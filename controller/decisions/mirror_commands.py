@@ -426,6 +426,6 @@ def _check_sizes(sizes: Sequence[int]) -> None:
     if max(sizes, default=0) > MIRROR_RECORD_BYTES_MAX or sum(sizes) > COMMAND_BYTES_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"a mirror stores at most {MIRROR_RECORD_BYTES_MAX} bytes for itself and for each topic, and "
-            f"{COMMAND_BYTES_MAX} at once: choose fewer topics",
+            f"a mirror stores at most {MIRROR_RECORD_BYTES_MAX} bytes for itself and for each "
+            f"topic, and {COMMAND_BYTES_MAX} at once: choose fewer topics",
         )

@@ -242,8 +242,8 @@ def _check_new_partition_limit(count: int, budget: int) -> None:
     if count > budget:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
-            f"one request makes at most {PARTITIONS_PER_COMMAND_MAX} partitions; make fewer, and add more "
-            "later",
+            f"one request makes at most {PARTITIONS_PER_COMMAND_MAX} partitions; make fewer, and "
+            "add more later",
         )
 
 

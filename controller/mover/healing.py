@@ -240,8 +240,8 @@ class HealingPlanner:
             current.command.filled_broker_ids.extend(sorted(filled))
         else:
             self._delays.add(
-                f"{broker_list_text(self._brokers_to_fill)} will be filled once all replicas are in "
-                "sync"
+                f"{broker_list_text(self._brokers_to_fill)} will be filled once all replicas are "
+                "in sync"
             )
 
     # ---- conditions
@@ -305,7 +305,10 @@ class HealingPlanner:
             self._history.now_ms - self._history.last_broker_start_ms
             < self._policy.wait_for_more_brokers_ms
         ):
-            return f"no broker has started for {time_text(self._policy.wait_for_more_brokers_ms / 1000)}"
+            return (
+                "no broker has started for "
+                f"{time_text(self._policy.wait_for_more_brokers_ms / 1000)}"
+            )
         if self._is_replacing():
             return "the dead replicas are replaced"
         if len(self._round.moving) > len(self._moving):

@@ -128,7 +128,10 @@ class RecoveryVerdictPredictor:
         if verdict is Verdict.UNPROVEN:
             path, next_start = self._folder, f"{_COPY_FROM_LEADER_TEXT}; {_ONLY_REPLICA_TEXT}"
             if manifest.trust is LogTrust.START_UNPROVEN:
-                next_start = f"{_COPY_FROM_LEADER_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
+                next_start = (
+                    f"{_COPY_FROM_LEADER_TEXT}, unless the leader has deleted them; "
+                    f"{_ONLY_REPLICA_TEXT}"
+                )
         # Offsets are missing before the first file.
         if finding.end_offset is not None and not manifest.segments:
             path, base_offset = self._folder, max(base_offset, manifest.start_offset)

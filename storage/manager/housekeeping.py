@@ -129,7 +129,9 @@ class Housekeeping:
         self._start_wait_end_ms = 0
 
     def delay_syncs_until_logs_open(self, opened: asyncio.Event) -> None:
-        """Postpone background syncs until `opened` is set, at most for STARTUP_SYNC_DELAY_MS_MAX."""
+        """Postpone background syncs until `opened` is set, at most for
+        STARTUP_SYNC_DELAY_MS_MAX.
+        """
         self._opened = opened
         self._start_wait_end_ms = self._clock.now_ms() + STARTUP_SYNC_DELAY_MS_MAX
 

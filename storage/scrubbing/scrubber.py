@@ -141,7 +141,8 @@ class Scrubber:
         if any(len(scrub.running()) >= CONCURRENT_PASSES_MAX for scrub in self.directories):
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
-                f"{CONCURRENT_PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
+                f"{CONCURRENT_PASSES_MAX} scrubs run already: wait for them, or run "
+                "'ottla scrub stop'",
             )
         self._change_all_states(lambda state: state.request(topic))
 

@@ -259,7 +259,10 @@ class BatchWalker:
                     leader_epoch = None if leader_epoch is None else expected_epoch
                     item: BatchHeader | Damage = outcome
                 else:
-                    reason = f"the batch at byte {position} of {path_without_cleaned_suffix(self.file.path)} {outcome}"
+                    reason = (
+                        f"the batch at byte {position} of "
+                        f"{path_without_cleaned_suffix(self.file.path)} {outcome}"
+                    )
                     if not resolves:
                         raise SuspectedDamage(reason, offset)
                     item = self._find_damaged_range(position, offset, leader_epoch, reason)

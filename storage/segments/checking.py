@@ -98,7 +98,8 @@ class SliceCrcChecker:
             if log_slice.origin is not None:
                 log_slice.origin.report(log_slice.base_offset, log_slice.end_offset)
             raise DamagedBatch(
-                f"{path_without_cleaned_suffix(log_slice.file.path)} is cut short at offset {self._offset}"
+                f"{path_without_cleaned_suffix(log_slice.file.path)} is cut short at offset "
+                f"{self._offset}"
             )
         # Choose the size of the next piece: whole batches plus the following header, which gives
         # the next batch size. If all batches have the same size, only that header is read twice.

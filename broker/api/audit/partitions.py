@@ -102,7 +102,9 @@ def group_leaves_by_error(
 
 
 def _copy_with_only_leaves(message: Any, paths: list[tuple[int, ...]]) -> Any:
-    """Return a copy of `message` that has only the leaves at these paths (see `MessageLeaf.path`)."""
+    """Return a copy of `message` that has only the leaves at these paths
+    (see `MessageLeaf.path`).
+    """
     field = _list_field(message)
     if field is None:
         return message

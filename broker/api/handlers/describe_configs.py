@@ -256,7 +256,8 @@ def _respond(
             if entries_left <= 0:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
-                    f"a response has at most {RESPONSE_CONFIG_ENTRIES_MAX} settings: ask for fewer resources",
+                    f"a response has at most {RESPONSE_CONFIG_ENTRIES_MAX} settings: ask for "
+                    "fewer resources",
                 )
             if (resource.resource_type, resource.resource_name) in _OTTLA_PSEUDO_RESOURCES:
                 entries = _pseudo_resource_entries(services, context.session, resource)

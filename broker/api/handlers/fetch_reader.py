@@ -1,4 +1,6 @@
-"""`FetchReader`: the rights and limits that apply to all partitions of a consumer's Fetch request."""
+"""`FetchReader`: the rights and limits that apply to all partitions of a consumer's
+Fetch request.
+"""
 
 from __future__ import annotations
 

@@ -86,8 +86,8 @@ class ProxySettings:
             )
         except ValueError as error:
             raise ConfigError(
-                f"{TRUSTED_PROXIES_SETTING}: {error}; write addresses or networks, such as 10.0.0.7 or "
-                "10.0.0.0/24"
+                f"{TRUSTED_PROXIES_SETTING}: {error}; write addresses or networks, such as "
+                "10.0.0.7 or 10.0.0.0/24"
             ) from None
 
 
@@ -145,8 +145,8 @@ def missing_header_bytes(received: bytes) -> int:
         return max(1, len(_TEXT_SIGNATURE) - len(received))
     if not _BINARY_SIGNATURE.startswith(received[: len(_BINARY_SIGNATURE)]):
         raise DecodeError(
-            f"its address is in {TRUSTED_PROXIES_SETTING}, but it sent no PROXY header; turn the PROXY "
-            "protocol on in the load balancer"
+            f"its address is in {TRUSTED_PROXIES_SETTING}, but it sent no PROXY header; turn the "
+            "PROXY protocol on in the load balancer"
         )
     length = (
         int.from_bytes(received[_LENGTH_AT:_BINARY_HEADER_FIXED_BYTES])

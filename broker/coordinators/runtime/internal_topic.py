@@ -170,7 +170,8 @@ class InternalTopic:
         yield Problem.with_steps(
             ProblemKind.INTERNAL_TOPIC_MISSING,
             f"clients wait for {self.name}, which could not be created: too few brokers remain, "
-            f"because {CORDONED_LOG_DIRS.name} names all directories of {broker_list_text(cordoned)}",
+            f"because {CORDONED_LOG_DIRS.name} names all directories of "
+            f"{broker_list_text(cordoned)}",
             *map(uncordon_step, live_first[:lacking]),
             manual_step(Action.ADD_BROKER, "start more brokers").only_if("if the cordon must stay"),
         )

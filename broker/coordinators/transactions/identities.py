@@ -2,7 +2,8 @@
 
     identity in the request       what it means                  response
     the stored one                the producer                   served
-    the previous one              a response was lost            served, see `accepts_previous_identity`
+    the previous one              a response was lost            served, see
+                                                                 `accepts_previous_identity`
     an older one, another id      the producer was replaced      PRODUCER_FENCED,
                                                                  INVALID_PRODUCER_ID_MAPPING
     the stored id, a later epoch  the log lacks its end          PRODUCER_FENCED

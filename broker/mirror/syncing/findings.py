@@ -121,7 +121,8 @@ class SyncRoundResults:
             differences.add("The link copies no offsets of groups.")
             return differences
         differences.add(
-            f"the offsets of {{}} are not copied: {missing_permission_text('Describe', 'these groups')}",
+            "the offsets of {} are not copied: "
+            f"{missing_permission_text('Describe', 'these groups')}",
             *self.forbidden_groups,
             severity=PROBLEM,
             remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",

@@ -344,7 +344,9 @@ class ReplicaLogs:
             )
 
     async def _open_queued_logs(self, queue: dict[PartitionKey, None]) -> None:
-        """Open up to LOGS_PER_OPEN_BATCH_MAX logs, and dequeue each once it has opened or failed."""
+        """Open up to LOGS_PER_OPEN_BATCH_MAX logs, and dequeue each once it has opened
+        or failed.
+        """
         # Find out first which log directories do not respond.
         await self._logs.find_hanging()
         batch: dict[PartitionKey, TopicMetadata] = {}

@@ -241,8 +241,8 @@ def _listeners_by_name(
 def _validate_proxies(settings: NodeSettings) -> list[str]:
     """Warn of listeners that trust every address as a proxy (a network with prefix length 0)."""
     return [
-        f"{TRUSTED_PROXIES_SETTING}: listener {listener.name} trusts {network}, so every client can claim "
-        "any address; name only the load balancers"
+        f"{TRUSTED_PROXIES_SETTING}: listener {listener.name} trusts {network}, so every client "
+        "can claim any address; name only the load balancers"
         for listener in settings.addresses.client_listeners()
         for network in settings.network.proxies.networks(
             settings.listener_overrides.get(listener.name, {})

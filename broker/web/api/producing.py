@@ -34,8 +34,8 @@ from ottla.schemas.encoder import Encoder
 HEADERS_MAX: Final = 100
 IDEMPOTENCY_KEY_HEADER: Final = "Idempotency-Key"
 _IDEMPOTENCY_HEADER_DOCS: Final = {
-    IDEMPOTENCY_KEY_HEADER: "Any text that is unique for these records. If the same user sends the same "
-    "key and records again, to any broker, they are stored only once."
+    IDEMPOTENCY_KEY_HEADER: "Any text that is unique for these records. If the same user sends the "
+    "same key and records again, to any broker, they are stored only once."
 }
 _BATCH_USAGE_HINT: Final = (
     'send {"records": [{"key": "k", "value_json": …}]} as application/json to '

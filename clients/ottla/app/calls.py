@@ -122,8 +122,8 @@ class Caller:
         if work.awaits_schema or now - work.started_at <= self._max_poll_interval_seconds:
             return None
         return NeedsRestart(
-            f"the call for {describe(message)} has lasted over {self._max_poll_interval_seconds:g} s "
-            "(max.poll.interval.ms)"
+            f"the call for {describe(message)} has lasted over "
+            f"{self._max_poll_interval_seconds:g} s (max.poll.interval.ms)"
         )
 
     @cached_property

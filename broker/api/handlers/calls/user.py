@@ -123,8 +123,8 @@ def _check_lengths_and_dry_run(context: CallContext, texts: Sequence[str]) -> No
 def _malformed_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_REQUEST,
-        f"the change is not valid: a user can join or leave {GROUPS_PER_PRINCIPAL_MAX} groups at once, "
-        f"with values of at most {TEXT_CHARACTERS_MAX} characters",
+        f"the change is not valid: a user can join or leave {GROUPS_PER_PRINCIPAL_MAX} groups at "
+        f"once, with values of at most {TEXT_CHARACTERS_MAX} characters",
     )
 
 

@@ -113,7 +113,8 @@ def _check_email_verified(claims: Mapping[str, Any], name: str, settings: OAuthS
         return
     if not flags:
         raise token_error(
-            f"the provider does not confirm {sanitize_for_log(name)}, and ottla.verified.email.required is "
+            f"the provider does not confirm {sanitize_for_log(name)}, and "
+            "ottla.verified.email.required is "
             "set; let it send email_verified (Entra ID: xms_edov), or name users by sub"
         )
     # If an account's address is at a domain that Google does not host, Google verifies it only

@@ -73,7 +73,8 @@ class BearerTokenValidator:
         keys = await self._keys.find(token.key_id)
         if not keys:
             raise token_error(
-                f"no known key has signed the token, whose key id is {sanitize_for_log(token.key_id)}"
+                "no known key has signed the token, whose key id is "
+                f"{sanitize_for_log(token.key_id)}"
             )
         try:
             _verify(token, keys)

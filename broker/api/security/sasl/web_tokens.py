@@ -119,7 +119,8 @@ def _check_audience(found: object, expected: tuple[str, ...]) -> None:
     if not all(isinstance(name, str) for name in names) or set(names).isdisjoint(expected):
         expected_text = " or ".join(map(repr, expected))
         raise token_error(
-            f"the token is for another audience: {sanitize_for_log(found)}, expected {expected_text}"
+            f"the token is for another audience: {sanitize_for_log(found)}, expected "
+            f"{expected_text}"
         )
 
 

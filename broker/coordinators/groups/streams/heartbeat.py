@@ -210,8 +210,8 @@ def _statuses(
         statuses.update([configuration.problem])
     if (requester := group.transient.shutdown_requester) is not None:
         statuses[Status.SHUTDOWN_APPLICATION] = (
-            f"Streams group member {requester[:ERROR_QUOTE_CHARACTERS_MAX]} encountered a fatal error and "
-            "requested a shutdown for the entire application."
+            f"Streams group member {requester[:ERROR_QUOTE_CHARACTERS_MAX]} encountered a fatal "
+            "error and requested a shutdown for the entire application."
         )
     if absent := set(rules.zone_tags) - dict(member.tags).keys():
         names = abbreviated_list(shown(f"client.tag.{tag}") for tag in absent)

@@ -80,7 +80,10 @@ class StreamsHeartbeat(KindSpecificRequest[StreamsHeartbeatResult]):
             return "group id, member id, instance id and rack id must not be empty"
         tags = "".join(key + value for key, value in self.tags or ())
         if not all_fit_in_record([*names, self.client_id, self.process_id or "", tags]):
-            return f"a name, or all client tags together, have more than {RECORD_STRING_BYTES_MAX} bytes"
+            return (
+                "a name, or all client tags together, "
+                f"have more than {RECORD_STRING_BYTES_MAX} bytes"
+            )
         if self.endpoint is not None and len(self.endpoint[0]) > HOST_LENGTH_MAX:
             return f"the host of the endpoint has more than {HOST_LENGTH_MAX} characters"
         return None

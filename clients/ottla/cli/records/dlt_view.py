@@ -171,7 +171,8 @@ def _dead_letter_lines(
     )
     done = ", done" if _is_already_retried(letter, retried) else ""
     return [
-        f"Partition {letter.partition}, offset {letter.offset}, {_timestamp_text(letter.timestamp)}{done}",
+        f"Partition {letter.partition}, offset {letter.offset}, "
+        f"{_timestamp_text(letter.timestamp)}{done}",
         f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
         f"  error   {printable(_error_text(failure), characters_max)}",
         f"  key     {printable(letter.key, characters_max)}",

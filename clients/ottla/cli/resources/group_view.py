@@ -92,7 +92,8 @@ def describe(
     no_offsets = "it has no start offsets" if is_share else "it has committed no offsets"
     summary = f"total lag {lag}" if progress else f"{no_offsets}, so its lag is unknown"
     say(
-        f"{_TITLE_BY_GROUP_TYPE.get(group.type, 'Group')} {visible(group.group_id)} is {group.state}"
+        f"{_TITLE_BY_GROUP_TYPE.get(group.type, 'Group')} {visible(group.group_id)} is "
+        f"{group.state}"
         + (f", protocol {visible(group.protocol)}" if group.protocol else "")
         + f"; broker {group.coordinator_id} is the coordinator; {summary}."
     )

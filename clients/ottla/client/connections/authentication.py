@@ -189,7 +189,10 @@ def _bearer_exchange(token: str | Callable[[], str]) -> Exchange:
     value = token if isinstance(token, str) else token()
     if not value or not value.isascii() or not value.isprintable() or " " in value:
         raise ConfigError("a bearer token has to be text without blanks")
-    refusal = yield f"n,,{_OAUTHBEARER_SEPARATOR}auth=Bearer {value}{_OAUTHBEARER_SEPARATOR}{_OAUTHBEARER_SEPARATOR}".encode()
+    refusal = yield (
+        f"n,,{_OAUTHBEARER_SEPARATOR}auth=Bearer {value}"
+        f"{_OAUTHBEARER_SEPARATOR}{_OAUTHBEARER_SEPARATOR}"
+    ).encode()
     if refusal:
         yield _OAUTHBEARER_SEPARATOR.encode()
         raise SaslError(f"it refused the token: {_decode_text(refusal)}")

@@ -667,7 +667,8 @@ def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> s
         return (
             f"turning {REMOTE_STORAGE_ENABLE} off deletes the records that only the archive has, "
             "which in a restored topic may be all; "
-            f"confirm that with {_REMOTE_DELETE_ON_DISABLE_KEY}=true, or keep them with {_REMOTE_COPY_DISABLE_KEY}=true"
+            f"confirm that with {_REMOTE_DELETE_ON_DISABLE_KEY}=true, or keep them with "
+            f"{_REMOTE_COPY_DISABLE_KEY}=true"
         )
     return topic_configs_fault(after)
 

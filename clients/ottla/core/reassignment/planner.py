@@ -217,7 +217,8 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
         else:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {factor} replicas, and only "
-                f"{len(layout.receivers)} brokers may have them ({_broker_ids_text(layout.receivers)})",
+                f"{len(layout.receivers)} brokers may have them "
+                f"({_broker_ids_text(layout.receivers)})",
                 manual_step(
                     Action.ADD_BROKER,
                     "start more brokers, name more of them, or ask for fewer replicas",

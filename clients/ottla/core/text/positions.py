@@ -156,8 +156,8 @@ def parse_position(
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
     except UnknownFormError:
         raise UnknownFormError(
-            f"'{text[:_TIME_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an "
-            "offset, a "
+            f"'{text[:_TIME_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, "
+            "an offset, a "
             f"shift such as -100, a cursor such as 0:17,1:4, or a time such as {TIME_FORMS}"
         ) from None
 
@@ -185,7 +185,8 @@ def parse_partitions(text: str, topic: str, count: int, chosen_max: int | None =
         match = _RANGE.fullmatch(part.strip())
         if match is None or int(match[1]) > int(match[2] or match[1]):
             raise ConfigError(
-                f"'{part[:_TIME_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as 0,2,10-19"
+                f"'{part[:_TIME_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as "
+                "0,2,10-19"
             )
         first, last = int(match[1]), int(match[2] or match[1])
         if last >= count:
@@ -234,8 +235,8 @@ def _parse_partition_offsets(text: str, partitions: int | None) -> dict[int, int
         )
     if is_of_other_topic:
         raise UnknownPartitionError(
-            f"the cursor '{text[:_TIME_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has "
-            f"no partition {min(cursor)}"
+            f"the cursor '{text[:_TIME_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one "
+            f"has no partition {min(cursor)}"
         )
     return cursor
 

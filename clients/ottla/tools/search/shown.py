@@ -88,4 +88,7 @@ def _truncate(source: Iterable[str], characters_max: int) -> tuple[str, bool]:
 def _hex_lines(data: bytes) -> Iterator[str]:
     for start in range(0, len(data), _HEX_LINE_BYTES):
         line = data[start : start + _HEX_LINE_BYTES]
-        yield f"{start:06x}  {line.hex(' '):<47}  {line.translate(_HEX_DUMP_CHARACTER_TABLE).decode()}\n"
+        yield (
+            f"{start:06x}  {line.hex(' '):<47}  "
+            f"{line.translate(_HEX_DUMP_CHARACTER_TABLE).decode()}\n"
+        )
