@@ -6,7 +6,8 @@ from ottla.core.levels import Level
 from tests.support.paths import matching
 
 BARE_NUMBER = re.compile(
-    r"(rules_of\(.*?\)|\blevel\b\S*) (>=|<=|==|<|>) [23]\d\b|level_too_low_message\([^,]+, \d|level=[23]\d"
+    r"(rules_of\(.*?\)|\blevel\b\S*) (>=|<=|==|<|>) [23]\d\b"
+    r"|level_too_low_message\([^,]+, \d|level=[23]\d"
 )
 
 
