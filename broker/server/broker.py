@@ -2,7 +2,7 @@
 
 This module contains only the wiring. Request handlers reach the components through
 `Broker.services`. Several components send requests to their counterparts on other brokers: a
-`BrokerLinks` (a *link*) is the client for one such internal method, and a `InterBrokerCallService`
+`BrokerLinks` (a *link*) is the client for one such internal method, and an `InterBrokerCallService`
 is its server. Optional features, such as the archive for backups and tiered storage, are imported
 only if they are used.
 

@@ -210,7 +210,7 @@ def parse_value_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
     except ConfigError as error:
         raise ConfigError(f"{where}: {error}") from None
     if spec.name in SETTINGS_RAISED_TO_MINIMUM and spec.minimum is not None:
-        with contextlib.suppress(ValueError):  # read_value reports it
+        with contextlib.suppress(ValueError):  # parse_setting_value reports it
             value = max(convert(value, spec.config_type), spec.minimum)
     if isinstance(value, str) and value.lower() in spec.choices:
         value = value.lower()

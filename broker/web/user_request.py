@@ -80,7 +80,7 @@ class UserRequest:
         return LocalBrokerFirstCluster(self.options)
 
     def pause(self, seconds: float) -> None:
-        """Sleep for `seconds`. Raises `Cancelled` if the request is cancelled meanwhile."""
+        """Sleep for `seconds`. Raises `RequestCancelled` if the request is cancelled meanwhile."""
         self.node.wait((), seconds)
 
     def may(

@@ -4,9 +4,9 @@ Formatting stores their credentials in the metadata folder of a controller. The 
 controller creates the cluster with the users in its own folder. The files of the other controllers
 have no effect. The steps are:
 
-    format_voter        writes `first.users`, then `voter.mark`
-    ActivateController  creates the cluster and its users in one command
-    the cluster exists  each controller removes its `first.users`
+    format_initial_voter  writes `first.users`, then `voter.mark`
+    ActivateController    creates the cluster and its users in one command
+    the cluster exists    each controller removes its `first.users`
 
 If a crash comes before `voter.mark`, the folder is not formatted, and the next attempt replaces
 `first.users`. If a crash comes before the removal, the next start removes the file.

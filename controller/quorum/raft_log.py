@@ -193,7 +193,7 @@ class RaftMetadataLog:
         return self._voter.peers.silent_voters()
 
     def voter_absences(self) -> dict[int, bool]:
-        """Return for each voter whether it is absent, as `Peers.voter_absences` does."""
+        """Return for each voter whether it is absent, as `PeerVoterTracker.voter_absences` does."""
         return self._voter.peers.voter_absences()
 
     @property
@@ -288,7 +288,9 @@ class RaftMetadataLog:
         return await self._submit(encode_command(command), timeout_ms)
 
     async def voter_states(self) -> list[VoterState]:
-        """Ask the other voters whether they have caught up, as `Peers.voter_states` does."""
+        """Ask the other voters whether they have caught up, as
+        `PeerVoterTracker.voter_states` does.
+        """
         return await asyncio.to_thread(self._voter.peers.voter_states)
 
     def other_voter_clocks(self) -> dict[int, int | None]:

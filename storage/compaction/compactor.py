@@ -8,7 +8,7 @@ ready.
 If a pass fails, the log keeps the segments that were not yet replaced. A retry follows after a
 pause that grows with each failure, and that ends when the topic's settings change. A log with
 damage is left alone until it is repaired. A pass and a repair exclude each other by
-`Rewrites.is_running`.
+`SegmentRewrites.is_running`.
 
 *Deletions* are tombstones and transaction markers. A pass may remove an expired deletion only if
 the other replicas no longer need it; `TombstoneRemovalLimits` describes what they allow. The *clean

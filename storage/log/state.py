@@ -2,8 +2,8 @@
 
 `Log` and `LogOffsets` document the members. The offsets are read-only here.
 
-Examples of parts are `Durability`, `Checkpointer` and `Rewrites`. They depend on this protocol,
-because log.py imports them.
+Examples of parts are `LogFlusher`, `Checkpointer` and `SegmentRewrites`. They depend on this
+protocol, because log.py imports them.
 """
 
 from __future__ import annotations

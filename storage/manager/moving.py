@@ -14,7 +14,7 @@ Records that arrive later are copied in the step to state 3.
 
 From state 3 on, the copy accepts appends. A power cut could still undo the rename of the old
 folder, and the next start would then use the old log (state 2). So the copy reports no new record
-as synced until that rename is synced (`Durability.extra_folder_to_sync`). Only after that sync are
+as synced until that rename is synced (`LogFlusher.extra_folder_to_sync`). Only after that sync are
 the old folder's files deleted, and `moving` is deleted last.
 
 If a start finds a complete copy while another log directory is offline, that directory may still

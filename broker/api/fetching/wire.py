@@ -103,7 +103,7 @@ class Codec:
         partition = _FLEXIBLE_PARTITION_STRUCT if is_flexible else _CLASSIC_PARTITION_STRUCT
         self.partition_size = partition.size
         self.positions: Callable[[bytes], Iterator[PartitionFetchPosition]] = partition.iter_unpack
-        """Decodes the bytes of a `EncodedTopic`."""
+        """Decodes the bytes of an `EncodedTopic`."""
         self._partitions = _FLEXIBLE_PARTITIONS_PATTERN if is_flexible else _ANY_BYTES_PATTERN
         self._indexes = _FLEXIBLE_INDEXES_PATTERN if is_flexible else _ANY_BYTES_PATTERN
         self._options = lru_cache(maxsize=64)(self._decode_options)

@@ -27,7 +27,7 @@ class RequiredAccess:
     """An operation on the cluster that also grants the access."""
     or_any_topic_operation: Operation | None = None
     """An operation that also grants the access if the client may apply it to some topic, whether
-    that topic exists or not. Only `Permission` honours it.
+    that topic exists or not. Only `PermissionChecker` honours it.
     """
     checked_by_handler: bool = False
     """Whether the handler checks this access itself, because the dispatcher cannot find the

@@ -100,7 +100,7 @@ class Repacker:
         """
         manifest, surveyed, is_changed = Manifest(), self._partly_deleted_keys, False
         manifest.CopyFrom(committed)
-        # A `ObjectPacker` collects byte strings and stores them together in new objects.
+        # An `ObjectPacker` collects byte strings and stores them together in new objects.
         record_packer, page_packer = (
             ObjectPacker(self._store, new_key),
             ObjectPacker(self._store, new_key),

@@ -4,7 +4,7 @@ The *archive coordinator* is the broker that writes the *manifests*, which list 
 records. It chooses the ranges, and the leader only uploads them. Records are archived only once a
 manifest lists them. Every batch is checked, and an upload ends before a damaged batch.
 
-An *extent* is a range of one partition's batches inside an object of the archive. A `ObjectPacker`
+An *extent* is a range of one partition's batches inside an object of the archive. An `ObjectPacker`
 collects extents into objects. A *whole* upload replaces all extents of a compacted log. In a
 *refill*, a leader whose log is shorter than the archive copies the missing records from the archive
 before it serves. `Work` runs a long function in slices, so that the function does not block the

@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 
 class LazySite:
-    """Implements `broker.http.routes.Site`.
+    """Implements `broker.http.routes.WebSiteApp`.
 
     `_exposure` has the conditions under which the site is served. If the site is not served at all,
     `_exposure.closed` is the reason.

@@ -116,7 +116,7 @@ def plan_acl_changes(
 
 
 class _Planner:
-    """Computes a `AclChangePlan` from the source's ACLs and the local ones.
+    """Computes an `AclChangePlan` from the source's ACLs and the local ones.
 
     `scope` divides the local topics. The link copies `mirrored`, and the source has deleted or
     recreated those in `lost`. `others` are the remaining local topics, of which applications use

@@ -191,7 +191,7 @@ def _decode_subject(encoded: str) -> str:
 
 
 class _NodeRightsChecker:
-    """Implements `call.Rights` by asking the node.
+    """Implements `call.RightsChecker` by asking the node.
 
     It releases the replica's lock during each call, so that other requests can use the state.
     """

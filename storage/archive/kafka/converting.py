@@ -10,7 +10,8 @@ The conversion reads with blocking calls, so it runs in the command's process an
 Memory holds two objects of the archive, the list of extents, the committed offsets, and the
 transactional ids of one partition.
 
-An `ExtentScanner` describes batches as extents, and a `ObjectPacker` stores their bytes in objects.
+An `ExtentScanner` describes batches as extents, and an `ObjectPacker` stores their bytes in
+objects.
 """
 
 from __future__ import annotations
