@@ -225,7 +225,7 @@ class LogOpener:
         return retry_freeing_ballast(self._vfs, directory.path, load, is_routine=True)
 
     def _resolve_duplicate_logs(self, first: Log, other: Log) -> Log:
-        """Of two logs of one partition, keep the one with the later leader epoch, or else the one
+        """Keep one of two logs of a partition: the one with the later leader epoch, or else the one
         with the later end.
 
         A broker creates a second log while the directory of the first is missing. The other log's
