@@ -77,7 +77,9 @@ def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = set
     replace(dialing, "request_headers", request_headers)
     replace(fencing, "open_connection", open_connection)
     replace(raft_transport, "RaftListener", CutListener)
-    replace(raft_transport, "Peer", partial(_PartitionedPeer, network_partitions))
+    replace(
+        raft_transport, "OutgoingVoterConnection", partial(_PartitionedPeer, network_partitions)
+    )
 
 
 class _PartitionedPeer(OutgoingVoterConnection):
