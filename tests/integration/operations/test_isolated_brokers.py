@@ -10,6 +10,7 @@ from ottla.client.administration.isolation import serve_reads
 from ottla.client.model import NewTopic
 from ottla.client.options import ClientOptions
 from ottla.testing import Cluster
+from ottla.tools.local import health
 from ottla.tools.local.isolation import read_isolation_report
 from ottla.tools.local.probes import brokers_seen
 from tests.support.cluster.operating import documented, is_isolated, ottla, reported, write
@@ -137,3 +138,26 @@ def test_two_survivors_serve_what_they_confirm_and_the_rest_after_the_command():
         assert consumed.output.split() == ["0", "1", "2"]
         with client(cluster, 3) as http:
             assert http.get("/health/serving").status_code == 200
+
+
+def test_the_doctor_names_a_broker_that_is_cut_off_after_its_first_response(monkeypatch):
+    with Cluster(4) as cluster:
+        with Admin(cluster.bootstrap) as admin:
+            admin.create_topics([NewTopic("full", assignments={0: (3, 4, 1)})])
+        write(cluster, "full", range(3))
+        probe_all = health._probe_all_addresses
+
+        def probe_and_pause(*arguments):
+            facts = probe_all(*arguments)
+            cluster.pause(1)
+            cluster.pause(2)
+            wait_until(
+                lambda: read_isolation_report(cluster.address(3), None) and is_isolated(cluster, 4)
+            )
+            return facts
+
+        monkeypatch.setattr(health, "_probe_all_addresses", probe_and_pause)
+        problems = health.observe_for_doctor(cluster.address(3), None).problems
+        third, fourth = sorted(one.cause for one in problems if one.kind == "broker_isolated")
+        assert "broker 3, and most other brokers are silent" in third
+        assert "no controller confirms broker 4" in fourth

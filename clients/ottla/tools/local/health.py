@@ -72,7 +72,12 @@ from ottla.tools.local.doctor import (
     machine_of,
 )
 from ottla.tools.local.findings import FindingKind
-from ottla.tools.local.isolation import Isolation, isolated_among_fenced, read_isolation_report
+from ottla.tools.local.isolation import (
+    Isolation,
+    isolated_among,
+    isolated_among_fenced,
+    read_isolation_report,
+)
 from ottla.tools.local.lost_voters import lost_voters
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.probes import brokers_seen as brokers_seen
@@ -370,7 +375,7 @@ def observe_for_doctor(
         facts = _with_reported_problems(
             facts, leader_id, read_node_problems(source, leader_id, security)
         )
-    return _with_broker_reports(facts, security)
+    return _with_late_isolations(_with_broker_reports(facts, security), security)
 
 
 def _probe_all_addresses(
@@ -571,6 +576,21 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
         unread=unread,
         unseen=unseen,
     )
+
+
+def _with_late_isolations(facts: ClusterFacts, security: Security | None) -> ClusterFacts:
+    """Add the problems of brokers that responded at first, but were cut off during the check.
+
+    A broker needs some seconds to notice that other nodes are silent. It then refuses the remaining
+    requests, and only its isolation status explains why.
+    """
+    if all(part.reason is not UncheckedReason.NO_RESPONSE for part in facts.unseen):
+        return facts
+    known = {(problem.node, problem.kind) for problem in facts.problems}
+    isolated = isolated_among(_responding_brokers(facts).values(), security)
+    reported = (isolation.problem for isolation in isolated)
+    added = [problem for problem in reported if (problem.node, problem.kind) not in known]
+    return replace(facts, problems=[*facts.problems, *added])
 
 
 def _throttled_broker_ids(admin: Admin, broker_id: int) -> list[int | None]:

@@ -69,7 +69,7 @@ def read_isolation_report(address: str, security: Security | None) -> Isolation 
 
 def isolated_among_fenced(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
     """Return the isolated brokers among `addresses`, which another broker reports as fenced."""
-    isolated = _isolated_among(addresses, security)
+    isolated = isolated_among(addresses, security)
     repair = manual_step(
         Action.REPAIR_NETWORK,
         "repair the network between this broker and the other nodes; it needs no restart",
@@ -120,14 +120,15 @@ def explaining_isolation(bootstrap: str, security: Security | None) -> Iterator[
     try:
         yield
     except DeadlineError as error:
-        if isolated := _isolated_among(map(str, parse_bootstrap(bootstrap)), security):
+        if isolated := isolated_among(map(str, parse_bootstrap(bootstrap)), security):
             raise OttlaError(
                 f"{isolated[0].problem.cause}; {isolated[0].problem.remedy}"
             ) from error
         raise
 
 
-def _isolated_among(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
+def isolated_among(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
+    """Return what the isolated brokers among `addresses` report."""
     with ThreadPoolExecutor() as pool:
         return [
             *filter(None, pool.map(partial(read_isolation_report, security=security), addresses))
