@@ -149,5 +149,5 @@ def test_up_needs_no_ephemeral_port_and_prints_the_first_steps(user: User) -> No
     )
     with socket.create_server(("127.0.0.1", port + RAFT_PORT_DISTANCE)):
         output = user.well("up", "--detach", "-n", "1", "--port", str(port)).output
-    assert "topic create orders" in output
+    assert "topic create greetings" in output
     assert "timeout" not in output
