@@ -76,6 +76,9 @@ def test_no_group_skips_new_records_after_the_only_folder_was_lost(user, stop):
             consumer.close()
         read_all = user.well("consume", "orders", "--from-beginning", "--to-end")
         assert read_all.output.count("new ") == len(new)
+        if "unclean" in stop:  # no operator has accepted this loss
+            assert "orders-0 has lost its records" in reported(cluster, 1, "records_lost")
+            user.well("scrub", "reset-count", "--broker", "1")
         user.well("doctor")
 
 
