@@ -117,8 +117,12 @@ def first_port(brokers: int, *, also_at: int = 0) -> str:
 
 
 def heed_interrupts() -> None:
-    """A shell starts what runs in its background with SIGINT ignored, and so would its children."""
+    """Let a child process receive SIGINT and SIGHUP, however the tests were started.
+
+    A shell's background job ignores SIGINT, `nohup` ignores SIGHUP, and children inherit both.
+    """
     signal.signal(signal.SIGINT, signal.SIG_DFL)
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
 def wait_gone(pids: list[int]) -> None:
