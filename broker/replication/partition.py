@@ -370,13 +370,10 @@ class Partition:
         # Damaged batches that could not be read at startup are missing from the producer state.
         if log.damage.unreplayed and not internal:
             check_not_retry_of_damaged(log, batch, has_followers=len(self.replicas) > 1)
+        epoch, at_ms = self.machine.leader_epoch, self.host.clock.timestamp_ms()
         try:
             result = log.append_as_leader(
-                batch,
-                leader_epoch=self.machine.leader_epoch,
-                timestamp_ms=self.host.clock.timestamp_ms(),
-                internal=internal,
-                prepared=prepared,
+                batch, leader_epoch=epoch, timestamp_ms=at_ms, internal=internal, prepared=prepared
             )
         except ProtocolError as error:
             self.note_failure(error)
@@ -386,14 +383,9 @@ class Partition:
         else:
             self.traffic.bytes_in += len(batch)
             self._offer_batch_to_readers(log, result, acks)
-        return LeaderAppendResult(
-            result.base_offset,
-            result.last_offset,
-            result.log_append_time_ms,
-            self.consumer_view.start_offset if log.config.is_tiered else log.log_start_offset,
-            self.machine.leader_epoch,
-            result.duplicate,
-        )
+        base, last, append_ms = result.base_offset, result.last_offset, result.log_append_time_ms
+        start = self.consumer_view.start_offset if log.config.is_tiered else log.log_start_offset
+        return LeaderAppendResult(base, last, append_ms, start, epoch, result.duplicate)
 
     def _appendable_log(self, acks: int, expected_leader_epoch: int | None) -> Log:
         machine = self.machine
@@ -665,9 +657,8 @@ class Partition:
     def _on_written_as_leader(self, end_offset: int) -> Sequence[Effect]:
         if end_offset > self.machine.log_end_offset:
             self.feed.on_written(end_offset)
-        return self.machine.on_leader_log_end(
-            end_offset, self.counted_end, self.host.clock.now_ms()
-        )
+        now_ms = self.host.clock.now_ms()
+        return self.machine.on_leader_log_end(end_offset, self.counted_end, now_ms)
 
     def _on_write_failed(self, has_dropped: bool) -> None:
         log = self.log

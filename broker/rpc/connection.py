@@ -224,9 +224,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.send_window -= size
-        head = MESSAGE_FRAME_HEAD_STRUCT.pack(
-            size << 8 | DATA, 0, stream_id, 0, size - GRPC_MESSAGE_PREFIX_STRUCT.size
-        )
+        message_size = size - GRPC_MESSAGE_PREFIX_STRUCT.size
+        head = MESSAGE_FRAME_HEAD_STRUCT.pack(size << 8 | DATA, 0, stream_id, 0, message_size)
         if self._transport is not None and not self._transport.is_closing():
             if size < len(parts) * _JOIN_PARTS_BELOW_BYTES:
                 self._transport.write(b"".join((head, *parts)))
@@ -319,10 +318,8 @@ class Http2Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, count: int) -> None:
         self._silence.heard = True
         frames = self._frames
-        position = (
-            frames.receive_whole_message_frames(self, count) if frames.is_between_frames else 0
-        )
-        if position < count and frames.receive_rest(self, position, count):
+        start = frames.receive_whole_message_frames(self, count) if frames.is_between_frames else 0
+        if start < count and frames.receive_rest(self, start, count):
             self._report_transfer_progress()
 
     # ---- FrameHandler

@@ -114,17 +114,11 @@ class FrameReader:
         """The fast path: process DATA frames for as long as each contains exactly one whole
         message. Returns the position in the buffer at which `receive_rest` must continue.
         """
-        position = 0
+        position, unpack_head = 0, MESSAGE_FRAME_HEAD_STRUCT.unpack_from
         while (start := position + MESSAGE_FRAME_HEAD_STRUCT.size) <= end:
-            length_and_type, flags, stream_id, is_compressed, size = (
-                MESSAGE_FRAME_HEAD_STRUCT.unpack_from(self.view, position)
-            )
-            if (
-                length_and_type != (GRPC_MESSAGE_PREFIX_STRUCT.size + size) << 8 | DATA
-                or flags
-                or is_compressed
-                or start + size > end
-            ):
+            length_and_type, flags, stream_id, compressed, size = unpack_head(self.view, position)
+            is_one_message = length_and_type == (GRPC_MESSAGE_PREFIX_STRUCT.size + size) << 8 | DATA
+            if not is_one_message or flags or compressed or start + size > end:
                 break
             stream = handler.streams.get(stream_id)
             if stream is None or not stream.is_between_messages or size > self._message_bytes_max:

@@ -297,11 +297,8 @@ class _ThreadedBatchRunner(Generic[T]):
         """
         if self._add_count > 1:
             self._rounds_until_immediate_start = SINGLE_ITEM_ROUNDS_MIN
-        if (
-            self._rounds_until_immediate_start
-            and self._add_count > added_before
-            and turns < self._gather_turns
-        ):
+        may_wait = self._rounds_until_immediate_start and turns < self._gather_turns
+        if may_wait and self._add_count > added_before:
             now_ms = self._clock.now_ms()
             ends_ms = ends_ms if turns else now_ms + APPEND_LINGER_MS_MAX
             if now_ms < ends_ms:
@@ -504,13 +501,10 @@ class DirectoryWriter:
         self.append_count += 1
         log.writes.counted_bytes += size
         self.unwritten_bytes += size
-        if (
-            log.writes.counted_bytes <= INLINE_WRITE_BYTES_MAX
-            and self.unwritten_bytes <= BEHIND_BYTES
-        ):
-            self._small.add(log)  # `_on_round_finished` resubmits any steps that are left
-        else:
+        if log.writes.counted_bytes > INLINE_WRITE_BYTES_MAX or self.unwritten_bytes > BEHIND_BYTES:
             self.submit(log)
+        else:
+            self._small.add(log)  # `_on_round_finished` resubmits any steps that are left
 
     def submit(self, log: WritableLog) -> None:
         """Run the queue of a log soon, in the thread that suits its next step."""

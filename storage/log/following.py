@@ -96,9 +96,8 @@ def _append_replicated_batches(
         gap_end_offset := _last_offset_gap_end(log.log_end_offset, batches)
     ):
         _record_offset_gap(log, gap_end_offset)
-    log.append_validated_batches(
-        _copy_if_slice_of_large_buffer(data), batches, timestamp_ms or log.clock.timestamp_ms()
-    )
+    retained = _copy_if_slice_of_large_buffer(data)
+    log.append_validated_batches(retained, batches, timestamp_ms or log.clock.timestamp_ms())
 
 
 def _record_offset_gap(log: FollowerLog, gap_offset: int) -> None:

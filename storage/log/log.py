@@ -531,16 +531,11 @@ class Log(LogOffsets):
         """
         active, (_, first, _), (_, last, _) = self.segment_list.active, batches[0], batches[-1]
         end_offset = last.base_offset + last.last_offset_delta + 1
-        if checked.is_on and active.limits is not None:
-            checked.compare(
-                self.name, active.limits, limits_before_roll(active, self.config, self.key)
-            )
-        if (
-            (limits := active.limits) is not None
-            and active.size + len(data) <= limits.size
-            and end_offset <= limits.end_offset
-            and 0 <= first.max_timestamp <= limits.timestamp
-        ):
+        limits, size = active.limits, active.size + len(data)
+        if checked.is_on and limits is not None:
+            checked.compare(self.name, limits, limits_before_roll(active, self.config, self.key))
+        fits = limits is not None and size <= limits.size and end_offset <= limits.end_offset
+        if limits is not None and fits and 0 <= first.max_timestamp <= limits.timestamp:
             self.queue_validated_batches(limits.file, data, batches, end_offset, timestamp_ms)
         else:
             self._write_and_roll(memoryview(data), batches, timestamp_ms)
@@ -627,9 +622,8 @@ class Log(LogOffsets):
         The log end is also sampled from time to time, so that the reader can recognize recently
         appended batches.
         """
-        if (
-            now_ms := self.clock.now_ms()
-        ) - self.reader.latest_end.now_ms > SKIP_CRC_AFTER_APPEND_MS // 2:
+        now_ms = self.clock.now_ms()
+        if now_ms - self.reader.latest_end.now_ms > SKIP_CRC_AFTER_APPEND_MS // 2:
             self.reader.sample_log_end_offset(now_ms, self.log_end_offset)
         self.advance_log_end_offset(end_offset)
         self.segment_list.active.modified_ms = timestamp_ms

@@ -107,9 +107,9 @@ def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int)
     `config.unread_ahead_ms_max` is how far a batch's timestamp may lie ahead of the broker's time
     without its records being read.
     """
-    return header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max or (
-        config.codec is not None and config.codec != header.attributes & COMPRESSION_MASK
-    )
+    if header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max:
+        return True
+    return config.codec is not None and config.codec != header.attributes & COMPRESSION_MASK
 
 
 def needs_slow_preparation(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
@@ -119,11 +119,9 @@ def needs_slow_preparation(batch: memoryview, config: LogConfig, timestamp_ms: i
     if len(batch) < HEADER_SIZE:
         return False
     attributes, max_timestamp = _ATTRIBUTES_AND_MAX_TIMESTAMP.unpack_from(batch)
-    return (
-        len(batch) > INLINE_CRC_BYTES_MAX
-        or max_timestamp - timestamp_ms > config.unread_ahead_ms_max
-        or (config.codec is not None and config.codec != attributes & COMPRESSION_MASK)
-    )
+    is_far_ahead = max_timestamp - timestamp_ms > config.unread_ahead_ms_max
+    has_other_codec = config.codec is not None and config.codec != attributes & COMPRESSION_MASK
+    return len(batch) > INLINE_CRC_BYTES_MAX or is_far_ahead or has_other_codec
 
 
 def _check_batch_without_sequence(header: BatchHeader, *, internal: bool) -> None:

@@ -261,10 +261,8 @@ class ProducerState:
         if self._changed_while_encoding is not None:
             self._changed_while_encoding[header.producer_id] = producer
         if header.base_sequence != _NO_VALUE:
-            producer.batch_metadata = (
-                *producer.batch_metadata[1 - BATCHES_KEPT_PER_PRODUCER :],
-                _get_batch_metadata(header),
-            )
+            kept = producer.batch_metadata[1 - BATCHES_KEPT_PER_PRODUCER :]
+            producer.batch_metadata = (*kept, _get_batch_metadata(header))
         if header.attributes & TRANSACTIONAL_BIT and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset

@@ -92,9 +92,8 @@ class RunningChecksums:
         if self.blocks is None:
             self.digest = (self.digest + header_digest(header)) & DIGEST_MASK
         else:
-            self.digest = crc32c(
-                batch, self.digest, CRC32C_KEEP_GIL_MODE
-            )  # `checksum`, inlined to save a call
+            # This is `checksum`, inlined to save a call.
+            self.digest = crc32c(batch, self.digest, CRC32C_KEEP_GIL_MODE)
         self._advance(header.size, header, header, header.max_timestamp)
 
     def add_bytes(self, part: Buffer) -> None:

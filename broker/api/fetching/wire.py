@@ -116,9 +116,8 @@ class Codec:
         """Decode a request. Returns None if the request has another layout, or is malformed."""
         try:
             limits, session_id, session_epoch = self._start.unpack_from(body)
-            topics, at = self._decode_topics(
-                body, self._start.size, self.partition_size, self._partitions
-            )
+            at = self._start.size
+            topics, at = self._decode_topics(body, at, self.partition_size, self._partitions)
             return self._options(limits, body[at:]), session_id, session_epoch, topics
         except FAST_DECODE_ERRORS:
             return None

@@ -96,9 +96,8 @@ class Batch:
     def wait(self, partition: Partition, appended: LeaderAppendResult, acks: int) -> None:
         """Ask the partition to call back when the appended batch satisfies `acks`."""
         self.appended, self._partition = appended, partition
-        self._waiter_id = partition.requests.notify(
-            self, acks, appended.last_offset + 1, appended.leader_epoch
-        )
+        end_offset = appended.last_offset + 1
+        self._waiter_id = partition.requests.notify(self, acks, end_offset, appended.leader_epoch)
 
     def wait_after_transactional_append(
         self, partition: Partition, append: asyncio.Future[LeaderAppendResult]
@@ -288,11 +287,9 @@ class PendingProduce:
             )
         if services.metadata.state.mirrored_topics:
             services.metadata.state.check_not_mirrored(partition.topic_id)
-        prepared = (
-            None
-            if log is None
-            else self._decode_and_validate_records(partition, log, records, pace)
-        )
+        prepared = None
+        if log is not None:
+            prepared = self._decode_and_validate_records(partition, log, records, pace)
         # A batch must not overtake an earlier batch of its producer that was refused.
         if services.refused_batches.refusals:
             services.refused_batches.check(topic, partition, records, services.clock.now_ms())

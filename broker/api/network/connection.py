@@ -465,9 +465,9 @@ class Connection(asyncio.BufferedProtocol):
         login, slots = self._login, self._responses.slots
         if login and not (login.is_complete() or login.advance(has_waiting_request=bool(slots))):
             return False
-        return not self._send_buffer.is_backed_up and (
-            not slots or self._responses.has_capacity_for_request()
-        )
+        if self._send_buffer.is_backed_up:
+            return False
+        return not slots or self._responses.has_capacity_for_request()
 
     def _resume(self) -> None:
         """Continue, because a reason for which the connection stopped may have ended."""

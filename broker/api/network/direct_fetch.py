@@ -130,10 +130,8 @@ class DirectFetch(Exchange):
         self._wait_ms = reader.wait_ms(now_ms) if reader.expires else options.max_wait_ms
         fetch_session.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
-        is_idle = (
-            not fetch_session.changed and fetch_session.reader == reader.key and not self._is_due
-        )
-        if is_idle or not self._try_respond():
+        is_idle = not fetch_session.changed and fetch_session.reader == reader.key
+        if (is_idle and not self._is_due) or not self._try_respond():
             # This calls `expire` when the wait is over.
             services.deadlines.add(self, self._wait_ms)
         return True
@@ -255,19 +253,16 @@ class DirectFetch(Exchange):
         for partition in partitions:
             # A partition is resolved if its replica and rights were looked up for this reader.
             is_resolved = partition.reader == reader.key and not reader.rack
-            if (
-                replica := partition.replica if is_resolved else _resolve_replica(reader, partition)
-            ) is None:
+            replica = partition.replica if is_resolved else _resolve_replica(reader, partition)
+            if replica is None:
                 return None, 0
             if checked.is_on:
                 checked.compare(partition.key, kept=True, computed=reader.may_read(replica.topic))
-            recent_read = replica.consumer_view.read_from_batch_cache(
-                partition, reader, min(partition.bytes_max, bytes_max - size)
-            )
+            view, free_bytes = replica.consumer_view, min(partition.bytes_max, bytes_max - size)
             # None means that the recent batches in memory cannot serve this read.
-            if recent_read is None:
+            if (cached := view.read_from_batch_cache(partition, reader, free_bytes)) is None:
                 return None, 0
-            offsets, records = recent_read
+            offsets, records = cached
             if records or not (
                 fetch_session.responds_with_idle_partitions or offsets == partition.known
             ):
@@ -285,12 +280,10 @@ class DirectFetch(Exchange):
         fetch_session, committed_only = self._fetch_session, self._reader.committed_only
         if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
             return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetch_session.session_id)
-        encoded = {}
+        encode, encoded = self._codec.encode_partition, {}
         for partition, (replica, offsets, records) in updates.items():
             partition.known = offsets
-            encoded[partition] = self._codec.encode_partition(
-                partition.index, offsets, records, committed_only
-            )
+            encoded[partition] = encode(partition.index, offsets, records, committed_only)
             if records:
                 fetch_session.move_to_end_of_order(partition)
                 high_watermark, last_stable_offset, _ = offsets

@@ -95,9 +95,8 @@ class DirectProduce(Exchange):
         if body[:at] != fields.encoded_null_string:
             transactional_id, at = fields.read_text(body, 0)
         acks, timeout_ms = _ACKS_AND_TIMEOUT_STRUCT.unpack_from(body, at)
-        batches, self._bytes_before_batches = _decode_batches(
-            body, at + _ACKS_AND_TIMEOUT_STRUCT.size, version
-        )
+        at += _ACKS_AND_TIMEOUT_STRUCT.size
+        batches, self._bytes_before_batches = _decode_batches(body, at, version)
         if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
             return None
         if acks != -1 and services.confirmation and not services.confirmation.is_confirmed():
@@ -134,19 +133,14 @@ class DirectProduce(Exchange):
             return
         version = self.route.version
         parts: list[bytes] = []
-        for bytes_before_batch, batch in zip(
-            self._bytes_before_batches, produce.batches, strict=True
-        ):
+        for prefix, batch in zip(self._bytes_before_batches, produce.batches, strict=True):
             appended = batch.appended
             result = _PARTITION_RESULT_STRUCT.pack(
                 appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
-            parts += (bytes_before_batch, result, _EMPTY_ERROR_FIELDS_BY_VERSION[version])
-        parts.append(
-            _FLEXIBLE_RESPONSE_TRAILER
-            if version >= _FLEXIBLE_VERSION
-            else _CLASSIC_RESPONSE_TRAILER
-        )
+            parts += (prefix, result, _EMPTY_ERROR_FIELDS_BY_VERSION[version])
+        is_flexible = version >= _FLEXIBLE_VERSION
+        parts.append(_FLEXIBLE_RESPONSE_TRAILER if is_flexible else _CLASSIC_RESPONSE_TRAILER)
         self.complete(b"".join(parts))
 
     def body_with_throttle_time(self) -> bytes:

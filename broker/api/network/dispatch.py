@@ -320,10 +320,8 @@ class Dispatcher:
         `out` is then the first part. Raises CloseConnection if the response cannot be encoded, and
         leaves `out` unchanged.
         """
-        took_ns, durations = (
-            perf_counter_ns() - exchange.started_ns,
-            exchange.route.api_entry.durations,
-        )
+        took_ns = perf_counter_ns() - exchange.started_ns
+        durations = exchange.route.api_entry.durations
         # The histogram has one bucket for each power of two.
         durations.buckets[took_ns.bit_length()] += 1
         durations.total_ns += took_ns
@@ -331,10 +329,8 @@ class Dispatcher:
             return self._encode_or_fail(exchange, out)
         header = exchange.route.response_header
         body = exchange.body_with_throttle_time() if exchange.throttle_ms else exchange.reply
-        out += (
-            header.pack(header.size - _FRAME_SIZE_STRUCT.size + len(body), exchange.correlation_id)
-            + body
-        )
+        size = header.size - _FRAME_SIZE_STRUCT.size + len(body)
+        out += header.pack(size, exchange.correlation_id) + body
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:

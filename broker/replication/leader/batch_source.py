@@ -81,23 +81,18 @@ class BatchSource:
 
         `message_free_bytes` is the room that is left in the message. One batch may exceed it.
         """
-        machine = subscription.partition.machine
-        bytes_max = min(
-            message_free_bytes, self._partition_credit_bytes - subscription.in_flight_bytes
-        )
+        partition, credit_bytes = subscription.partition, self._partition_credit_bytes
+        bytes_max = min(message_free_bytes, credit_bytes - subscription.in_flight_bytes)
         # A catch-up stream waits until half of its credit is free. If it sent whenever a little
         # credit is free, its frames would keep shrinking.
-        bytes_min = (
-            min(message_free_bytes, self._partition_credit_bytes // 2) if self._catch_up else 1
-        )
+        bytes_min = min(message_free_bytes, credit_bytes // 2) if self._catch_up else 1
         if bytes_max < bytes_min and subscription.in_flight_bytes and subscription.is_behind:
             return None  # the next acknowledgement requeues the subscription
-        is_in_sync = self._follower_id in machine.maximal_isr and not self._catch_up
-        if is_in_sync and subscription.read is None:
-            # `feed.tail` caches the leader's newest batches in memory.
-            cached = subscription.partition.feed.tail.read(subscription.position, bytes_max)
-            if cached is not None:
-                return cached
+        is_in_sync = self._follower_id in partition.machine.maximal_isr and not self._catch_up
+        # `feed.tail` caches the leader's newest batches in memory.
+        tail = partition.feed.tail if is_in_sync and subscription.read is None else None
+        if tail is not None and (cached := tail.read(subscription.position, bytes_max)) is not None:
+            return cached
         try:
             return self._read_log(subscription, bytes_max)
         except NotRepaired as error:

@@ -386,17 +386,13 @@ class LeaderSession:
             return 0
         batches, next_offset = next_batches
         size = sum(map(len, batches))
-        partition = subscription.partition
+        partition, position = subscription.partition, subscription.position
         offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
+        fields = b""
         # CheckedBatches were verified after a disk read, and are sent with one checksum.
-        fields = (
-            self._checksum_field(subscription, next_batches)
-            if isinstance(next_batches, CheckedBatches)
-            else b""
-        )
-        header = frames.encode_data_header(
-            subscription.number, subscription.position, *offsets, size, fields
-        )
+        if isinstance(next_batches, CheckedBatches):
+            fields = self._checksum_field(subscription, next_batches)
+        header = frames.encode_data_header(subscription.number, position, *offsets, size, fields)
         self._parts += (header, *batches)
         subscription.position = next_offset
         self._queue.on_sent(subscription, size, self._now_ms)

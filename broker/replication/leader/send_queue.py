@@ -263,11 +263,8 @@ class SendQueue:
         size = 0
         for _ in range(len(group)):
             used_credit_bytes = group.in_flight.bytes + self._throttled.in_flight.bytes
-            if (
-                not group
-                or size >= bytes_max
-                or (used_credit_bytes and used_credit_bytes >= credit_bytes)
-            ):
+            is_out_of_credit = used_credit_bytes and used_credit_bytes >= credit_bytes
+            if not group or size >= bytes_max or is_out_of_credit:
                 break
             subscription, _ = group.popitem(last=False)
             size += self._send(subscription, bytes_max - size)

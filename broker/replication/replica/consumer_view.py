@@ -203,17 +203,14 @@ class ConsumerView:
         Return ((high watermark, last stable offset, log start offset), batches). Return None if the
         cache cannot serve this fetch. The caller must then use `check_leader` and `Partition.read`.
         """
-        if (
-            self.log is None
-            or not self.log.health.usable
-            or self.log.damage.aborted_unknown_offset is not None
-        ):
+        log = self.log
+        if log is None or not log.health.usable or log.damage.aborted_unknown_offset is not None:
             return None
         if self._cached_offsets is None:
             self._cached_offsets = self._readable_offsets()
         # An optional self-check, which recomputes the cached offsets.
         elif checked.is_on:
-            checked.compare(self.log.folder, self._cached_offsets, self._readable_offsets())
+            checked.compare(log.folder, self._cached_offsets, self._readable_offsets())
         offsets, offset = self._cached_offsets, position.fetch_offset
         if offsets is None or position.current_leader_epoch not in (self._machine.leader_epoch, -1):
             return None
@@ -230,11 +227,10 @@ class ConsumerView:
         """Return the offsets that all consumers see, or None if the replica may have to refuse
         reads.
         """
-        is_readable_follower = self._serving.serves_as_follower and not self._serving.has_left_isr
+        serving, is_leader = self._serving, self._machine.role is Role.LEADER
+        may_serve = is_leader or (serving.serves_as_follower and not serving.has_left_isr)
         # A leader on probation waits for its followers to confirm its log (state/probation.py).
-        if (
-            self._machine.role is Role.LEADER or is_readable_follower
-        ) and not self._serving.probation:
+        if may_serve and not serving.probation:
             return self._machine.high_watermark, self.last_stable_offset, self.start_offset
         return None
 

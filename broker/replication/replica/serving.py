@@ -132,10 +132,8 @@ class ServingState:
 
         Its trust is SOUND unless its files may have been removed or replaced.
         """
-        log = self.log
-        return self.has_unchecked_tail or (
-            log is not None and log.facts.trust is not LogTrust.SOUND
-        )
+        is_suspect = self.log is not None and self.log.facts.trust is not LogTrust.SOUND
+        return self.has_unchecked_tail or is_suspect
 
 
 def _has_tail_outside_manifest(log: Log) -> bool:

@@ -159,12 +159,10 @@ def encode_data_header(
     """Encode the start of a DATA frame. `size` bytes of batches must follow, which the follower
     appends at offset `position`. `fields` is the result of `DATA_FIELDS.pack`."""
     size += DATA_PREFIX.size
-    if not fields:
-        return _DATA_HEADER_STRUCT.pack(
-            DATA, subscription, size, position, high_watermark, deleted_below
-        )
-    fields = _FIELDS_SIZE_STRUCT.pack(len(fields)) + fields
     prefix = position, high_watermark, deleted_below
+    if not fields:
+        return _DATA_HEADER_STRUCT.pack(DATA, subscription, size, *prefix)
+    fields = _FIELDS_SIZE_STRUCT.pack(len(fields)) + fields
     return _DATA_HEADER_STRUCT.pack(LONG_DATA, subscription, size + len(fields), *prefix) + fields
 
 
@@ -202,14 +200,12 @@ def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
 
     Raises DecodeError if a header or a body is incomplete.
     """
-    rest = memoryview(message)
-    while len(rest) >= FRAME_HEADER_STRUCT.size:
-        kind, number, size = FRAME_HEADER_STRUCT.unpack_from(rest)
-        if (end := FRAME_HEADER_STRUCT.size + size) > len(rest):
-            left = len(rest) - FRAME_HEADER_STRUCT.size
+    view, end = memoryview(message), 0
+    while (start := end + FRAME_HEADER_STRUCT.size) <= len(view):
+        kind, number, size = FRAME_HEADER_STRUCT.unpack_from(view, end)
+        if (end := start + size) > len(view):
+            left = len(view) - start
             raise DecodeError(f"a frame of kind {kind} claims {size} bytes; {left} are left")
-        yield kind, number, rest[FRAME_HEADER_STRUCT.size : end]
-        rest = rest[end:]
-    if rest:
-        position = len(message) - len(rest)
-        raise DecodeError(f"a torn frame header at byte {position} of {len(message)}")
+        yield kind, number, view[start:end]
+    if end < len(view):
+        raise DecodeError(f"a torn frame header at byte {end} of {len(message)}")
