@@ -41,7 +41,7 @@ def test_every_call_bears_a_lost_response() -> None:
 def test_a_restore_of_several_commands_begins_only_if_all_are_valid(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(archive_admin, "PARTITIONS_MAX", 3)
+    monkeypatch.setattr(archive_admin, "PARTITIONS_PER_COMMAND_MAX", 3)
     controller = DecidingController()
     controller.cluster.topic("c", [1])
     admin = ArchiveAdmin(controller, controller.cache)  # type: ignore[arg-type]

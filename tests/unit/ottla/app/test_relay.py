@@ -28,7 +28,7 @@ def test_only_events_that_nobody_relays_are_a_problem(owner, written_ms, monkeyp
     def problem_at(seconds):
         monkeypatch.setattr(backlog, "time", SimpleNamespace(monotonic=lambda: seconds))
         database.execute("UPDATE ottla_outbox_relay SET beat = beat + 1 WHERE id = 1")
-        relay._backlog._measure()
+        relay._backlog._measure_count_and_age()
         return relay.problem()
 
     with closing(sqlite3.connect(":memory:")) as database:
