@@ -344,7 +344,11 @@ def test_a_removed_folder_is_missed_although_another_directory_has_fewer_logs():
 
 
 def test_a_folder_with_a_manifest_has_at_most_16_kinds_of_file():
-    suffixes = {value for name, value in vars(names).items() if name.endswith("_SUFFIX")}
+    suffixes = {
+        value
+        for name, value in vars(names).items()
+        if name.endswith("_SUFFIX") and not name.endswith("_FOLDER_SUFFIX")
+    }
     kinds = {
         *suffixes,
         names.PARTITION_METADATA,
