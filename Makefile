@@ -110,4 +110,4 @@ $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 
 .PHONY: help up down format generate install examples clean bench campaign version groups $(TASKS)
 .DEFAULT:
-	$(error There is no target or file '$@'. See 'make help', 'make campaign' and 'make bench WHAT=list')
+	$(error There is no target or file '$@'. See 'make help', 'make campaign', 'make bench WHAT=list' and '.ci/run list')

@@ -255,7 +255,7 @@ def choose(runner: Runner, tasks: Iterable[Task], what: str) -> None:
     for name, task in choices.items():
         _show_entry(name, task.about)
     if what != "list":
-        raise TaskError("choose WHAT from the names above")
+        raise TaskError(f"WHAT cannot be '{what}'; choose from the names above")
 
 
 def _parser() -> argparse.ArgumentParser:
