@@ -30,6 +30,7 @@ from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration import mirror
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
+from ottla.client.errors import UnsupportedApiError
 from ottla.client.inspection.log_ends import bounds_of
 from ottla.core.errors import ProtocolError
 from ottla.core.health import steps
@@ -258,7 +259,8 @@ def _inspect_source(
             ):
                 return SourceCheckResult(is_reversed=True)
     elif link.is_promoted and is_ottla(cluster, [*listed.found]):
-        with contextlib.suppress(ProtocolError):  # the source may have no such link
+        # The source may have no such link, or be behind a proxy that does not pass the request.
+        with contextlib.suppress(ProtocolError, UnsupportedApiError):
             source_promotion = query_link_promotion(cluster, link.name)
             is_later = (
                 source_promotion.is_complete and source_promotion.generation > link.generation
