@@ -302,6 +302,8 @@ class DivergedFolders:
             for directory, folders in self.by_directory().items()
             for name in folders
         ]
+        # Only the first folder is named. Prefer a user's topic, whose records can be replayed.
+        paths.sort(key=lambda path: os.path.basename(path).startswith("__"))
         with contextlib.suppress(OSError):
             paths = [*dropwhile(lambda path: not self._vfs.is_dir(path), paths)]
         if paths:
