@@ -42,6 +42,7 @@ from ottla.core.system.logs import configure_logging, logs_json_to_stderr, reope
 from ottla.core.system.operating_system import raise_descriptor_limit
 from ottla.core.text.characters import escape_unencodable_output, invisible_warning
 from ottla.core.text.redaction import without_secrets
+from storage.loops import FORM, INTERPRETED_VARIABLE
 from storage.process.buffers import let_malloc_keep_freed_memory, use_single_malloc_arena
 from storage.process.dataclass_cache import cached_dataclasses
 from storage.process.garbage_collection import tune_collector
@@ -69,8 +70,9 @@ _PASSWORD_FILE_VARIABLE = "OTTLA_ADD_USER_PASSWORD_FILE"
 def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="ottla-server",
-        description="Run one node of an Ottla cluster. Every setting of the file can also be given "
-        "as a variable: node.id is OTTLA_NODE_ID.",
+        description="Run one node of an Ottla cluster. Every setting of the file can also be\n"
+        "given as a variable: node.id is OTTLA_NODE_ID.",
+        formatter_class=argparse.RawDescriptionHelpFormatter,  # keeps the lines of --version
     )
     parser.add_argument("--config", metavar="FILE.toml", default="", help="the node's settings")
     parser.add_argument(
@@ -124,7 +126,8 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--launcher", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--local-nodes", type=int, default=1, help=argparse.SUPPRESS)
     parser.add_argument("--test-control", type=Path, help=argparse.SUPPRESS)
-    parser.add_argument("--version", action="version", version=f"ottla-server {__version__}")
+    version = f"ottla-server {__version__}\nrecord loops: {FORM}"
+    parser.add_argument("--version", action="version", version=version.replace("%", "%%"))
     return parser
 
 
@@ -327,7 +330,7 @@ def _unknown_variable_warnings(loaded: LoadedSettings[NodeSettings]) -> list[str
     `validate` already mentions the variable.
     """
     explained = {word for remark in loaded.settings.remarks for word in re.findall(r"\w+", remark)}
-    explained |= {_ADD_USER_VARIABLE, _PASSWORD_FILE_VARIABLE}
+    explained |= {_ADD_USER_VARIABLE, _PASSWORD_FILE_VARIABLE, INTERPRETED_VARIABLE}
     return [
         f"the variable {variable} names no setting and is ignored"
         for variable in loaded.unknown_variables
@@ -407,6 +410,7 @@ def _validate_and_configure_logging(
     if shares_output and log.line_format == "text":  # JSON has the node in each line
         logging.getLogger().handlers[0].addFilter(partial(_prefix_node_id, settings.node_id))
     logger.info("ottla-server %s, process %d", __version__, os.getpid())
+    logger.info("record loops: %s", FORM)
     for line in loaded.describe():
         logger.info("setting %s", line)
     for sentence in _unknown_variable_warnings(loaded):

@@ -10,10 +10,11 @@ the records are read only if the topic's settings require it (SAFETY.md, rule 19
 | a key in every record | the records | `cleanup.policy` contains compact |
 | `compression.type` | the header, then the records | it names another codec than the batch has |
 
-The records are decompressed, up to `decompressed_bytes_max`, and each record costs about a
-microsecond. Compressing them again takes 4 to 30 ms per MB at the default levels, depending on the
-codec. The Produce handler therefore calls `prepare` before the append, where other requests may run
-meanwhile. If the recompressed batch does not decompress correctly, the original batch is stored.
+The records are decompressed, up to `decompressed_bytes_max`, and each record costs up to a
+microsecond if the loops are interpreted. Compressing them again takes 4 to 30 ms per MB at the
+default levels, depending on the codec. The Produce handler therefore calls `prepare` before the
+append, where other requests may run meanwhile. If the recompressed batch does not decompress
+correctly, the original batch is stored.
 
 Reading also checks what Kafka always checks: the number of records, the offset deltas 0, 1, 2 …,
 every length, and the header's max timestamp, which is corrected. If no rule requires reading the
@@ -49,7 +50,7 @@ from ottla.record.compression import (
 )
 from ottla.record.frames import check_whole_frame
 from ottla.record.spans import iter_spans
-from ottla.record.walk import NO_TIMESTAMP, walk_records
+from ottla.record.walk import NO_TIMESTAMP
 from storage.config import LogConfig, TimestampType
 from storage.log.validation import (
     INLINE_CRC_BYTES_MAX,
@@ -57,6 +58,7 @@ from storage.log.validation import (
     must_read_records,
     validate_batch,
 )
+from storage.loops.records import check_records
 from storage.process.slicing import NEVER_PAUSING_PACE, Pace
 from storage.process.threads import codec_pool, decompressed_records
 
@@ -72,7 +74,7 @@ _RECORD_ERRORS_MAX = 1_000
 _RECORDS_SEARCHED_MAX = 100_000
 """The most records of a rejected batch that are searched for errors to report.
 
-This search costs twice as much for each record as the first pass (`walk_records`).
+This search costs far more for each record than the first pass (`check_records`).
 """
 
 
@@ -135,7 +137,7 @@ def apply_topic_rules(
     try:
         check_whole_frame(batch[HEADER_SIZE:], header.compression, pace.step)
         with decompressed_records(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
-            return _check_records(batch, header, data, config, timestamp_ms, pace)
+            return _apply_rules_to_records(batch, header, data, config, timestamp_ms, pace)
     except TooLarge as error:
         raise too_large_error(error) from error
     except DecodeError as error:
@@ -150,7 +152,7 @@ def too_large_error(error: TooLarge) -> ProtocolError:
     )
 
 
-def _check_records(
+def _apply_rules_to_records(
     batch: memoryview,
     header: BatchHeader,
     data: Buffer,
@@ -164,7 +166,7 @@ def _check_records(
     is_create_time = config.timestamp_type is TimestampType.CREATE_TIME
     if is_create_time and header.max_timestamp - timestamp_ms > config.timestamp_after_max_ms:
         raise _refusal_error(data, header, config, timestamp_ms, pace)
-    walk = walk_records(data, header, pace.step)
+    walk = check_records(data, header, pace.step)
     has_invalid_timestamp = (
         is_create_time
         and walk.min_timestamp != NO_TIMESTAMP

@@ -12,35 +12,22 @@ A *block* is about 32 KiB of a segment's batches, with one checksum.
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
 from dataclasses import dataclass
-from struct import Struct
 from struct import error as struct_error
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import (
-    CONTROL_BIT,
-    LENGTH_OVERHEAD,
-    TRANSACTIONAL_BIT,
-    BatchHeader,
-    read_header,
-)
+from ottla.record.batch import BatchHeader, read_header
+from storage.loops import loops
 
-# Length, leader epoch, the low byte of the attributes, largest timestamp, producer id.
-_BATCH_HEADER_STRUCT: Final = Struct(">8xIi6xB12xqq")
-# Base offset, last offset delta.
-_OFFSET_FIELDS_STRUCT: Final = Struct(">q15xi")
-_TRANSACTION_BITS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
+if TYPE_CHECKING:
+    from storage.loops.batches import IndexCandidate
+
 _RECENT_TRANSACTIONAL_MAX: Final = 100
 """This many of the last transactional batches are reported too.
 
 The log needs them to exclude aborted records from consumer lag.
 """
-
-IndexCandidate: TypeAlias = tuple[int, int, int, int, int]
-"""A batch that may get an index entry or end a block: its position, its end, its last offset, the
-largest timestamp of the run so far, and the last offset of that timestamp's batch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,87 +61,16 @@ def read_batch_run(data: memoryview, size_max: int, gap: int, batches_kept: int)
         raise DecodeError("a batch is incomplete")
     size_max = min(max(size_max, first.size), len(data))
     try:
-        return _read_batch_run(data, size_max, first.leader_epoch, gap, batches_kept)
-    except struct_error:
-        raise DecodeError("a batch has an incomplete header") from None
-
-
-def _read_batch_run(
-    data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int
-) -> BatchRun:
-    unpack = _BATCH_HEADER_STRUCT.unpack_from
-    by_producer: defaultdict[int, list[int]] = defaultdict(list)
-    transactions = _TransactionPositions()
-    marks: list[IndexCandidate] = []
-    max_timestamp, max_timestamp_position = -1, 0
-    position, last_position, mark_after = 0, 0, gap
-    while position < size_max:
-        length, leader_epoch, attributes, timestamp, producer_id = unpack(data, position)
-        end = position + length + LENGTH_OVERHEAD
-        if end > size_max or leader_epoch != run_epoch:
-            break
-        if timestamp > max_timestamp:
-            max_timestamp, max_timestamp_position = timestamp, position
-        if not attributes & _TRANSACTION_BITS or transactions.note(
-            position, producer_id, attributes
-        ):
-            by_producer[producer_id].append(position)
-        if position > mark_after:
-            marks.append(
-                _read_index_candidate(data, position, end, max_timestamp, max_timestamp_position)
-            )
-            mark_after = position + gap
-        last_position, position = position, end
-    # The last batch is always marked.
-    if mark_after != last_position + gap or not marks:
-        marks.append(
-            _read_index_candidate(
-                data, last_position, position, max_timestamp, max_timestamp_position
-            )
+        marks, by_producer, transactional, beginnings, markers = loops.scan_headers(
+            data, size_max, first.leader_epoch, gap
         )
-    count = transactions.marker_count + sum(map(len, by_producer.values()))
-    latest_positions = (
-        at
-        for key, batch_positions in by_producer.items()
-        if key >= 0
-        for at in batch_positions[-batches_kept:]
-    )
-    positions = {*latest_positions, *transactions.ends, *transactions.recent}
-    return BatchRun(data[:position], count, marks, sorted(positions))
-
-
-def _read_index_candidate(
-    data: memoryview, position: int, end: int, newest: int, newest_position: int
-) -> IndexCandidate:
-    base_offset, delta = _OFFSET_FIELDS_STRUCT.unpack_from(data, position)
-    newest_base_offset, newest_delta = _OFFSET_FIELDS_STRUCT.unpack_from(data, newest_position)
-    return position, end, base_offset + delta, newest, newest_base_offset + newest_delta
-
-
-class _TransactionPositions:
-    """Collects the positions of transactional batches.
-
-    `ends` has the first batch and the marker of each transaction, and `recent` has the latest
-    batches with records.
-    """
-
-    __slots__ = ("_begun", "ends", "marker_count", "recent")
-
-    def __init__(self) -> None:
-        self.ends: list[int] = []
-        self.recent: deque[int] = deque(maxlen=_RECENT_TRANSACTIONAL_MAX)
-        self.marker_count = 0
-        self._begun: set[int] = set()
-
-    def note(self, position: int, producer_id: int, attributes: int) -> bool:
-        """Note a batch of a transaction. Returns whether it has records, and not a marker."""
-        if attributes & CONTROL_BIT:
-            self._begun.discard(producer_id)
-            self.ends.append(position)
-            self.marker_count += 1
-            return False
-        if producer_id not in self._begun:
-            self._begun.add(producer_id)
-            self.ends.append(position)
-        self.recent.append(position)
-        return True
+    except (IndexError, struct_error):
+        raise DecodeError("a batch has an incomplete header") from None
+    positions = {*beginnings, *markers}
+    positions.update(transactional[max(0, len(transactional) - _RECENT_TRANSACTIONAL_MAX) :])
+    for producer_id, producer_positions in by_producer.items():
+        if producer_id >= 0:
+            positions.update(producer_positions[-batches_kept:])
+    count = len(markers) + sum(map(len, by_producer.values()))
+    _, end, *_ = marks[-1]
+    return BatchRun(data[:end], count, marks, sorted(positions))

@@ -26,8 +26,8 @@ from typing import Final, NamedTuple
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX
-from ottla.record.spans import iter_spans
 from storage.lookups import compute_for_lookup
+from storage.loops.records import iter_spans_from_time
 from storage.process.slicing import PAUSING_PACE, Pace
 from storage.process.threads import decompressed_records
 from storage.segments.checked_batches import BatchIterator, BatchWalker, Damage, KnownDamage
@@ -385,7 +385,8 @@ def _find_timestamp_in_records(
     records: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
 ) -> TimestampAndOffset | None:
     with decompressed_records(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
-        for _, _, offset_delta, timestamp_delta, _, _ in iter_spans(data, header):
+        spans = iter_spans_from_time(data, header, timestamp, pace.step)
+        for _, _, offset_delta, timestamp_delta, _, _ in spans:
             record_timestamp = header.base_timestamp + timestamp_delta
             if record_timestamp > _TIMESTAMP_MAX:
                 raise DecodeError("a record's timestamp does not fit 64 bits")

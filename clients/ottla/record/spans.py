@@ -18,16 +18,21 @@ RecordSpan: TypeAlias = tuple[int, int, int, int, bytes | None, bool]
 `end` (exclusive) enclose the record with its length field, in the decompressed records."""
 
 
-def iter_spans(data: Buffer, header: BatchHeader) -> Iterator[RecordSpan]:
+def iter_spans(
+    data: Buffer, header: BatchHeader, *, position: int = 0, skipped: int = 0
+) -> Iterator[RecordSpan]:
     """Yield the spans of the records in `data`, the decompressed records of a batch.
+
+    A caller that has passed the first `skipped` records, whose offsets have no gap, can continue at
+    the byte `position`.
 
     Raises DecodeError if the header has another number of records, a length does not fit, an offset
     does not increase or is outside the batch, or bytes are left over.
     """
     size = len(data)
-    cursor = 0
-    previous_offset_delta = -1
-    for _ in range(header.record_count):
+    cursor = position
+    previous_offset_delta = skipped - 1
+    for _ in range(skipped, header.record_count):
         start = cursor
         try:
             length, cursor = read_varint(data, cursor)

@@ -1,7 +1,8 @@
 """A broker's check of the decompressed records of a batch, without an object per record.
 
 `batch` documents the layout. The check *walks* the batch: it steps from record to record by their
-length fields, and verifies each length.
+length fields, and verifies each length. A broker has a quicker loop for usual batches, and passes
+all others to this module.
 """
 
 from __future__ import annotations
@@ -15,17 +16,8 @@ from ottla.record.compression import Buffer
 
 NO_TIMESTAMP = -1
 _RECORDS_PER_STEP = 128
-_COPIED_BYTES_MAX = 1 << 20
-"""The largest data that is copied to `bytes`, which is faster to index than a view. A larger copy
-would delay the event loop.
-"""
 _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
-# A zig-zag varint of up to two bytes is
-# _VARINT_FIRST_BYTE_VALUE[first] + second * _VARINT_SECOND_BYTE_FACTOR[first].
-# These look-ups are faster than shifts.
-_VARINT_FIRST_BYTE_VALUE = tuple(((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256))
-_VARINT_SECOND_BYTE_FACTOR = tuple(-64 if byte & 1 else 64 for byte in range(256))
 
 
 @dataclass(slots=True)
@@ -50,103 +42,50 @@ def walk_records(
     2 and so on, a length does not fit, a number or a time has too many bits, or bytes follow the
     last record.
     """
-    if len(data) <= _COPIED_BYTES_MAX:
-        data = bytes(data)
-    first_value, second_factor = _VARINT_FIRST_BYTE_VALUE, _VARINT_SECOND_BYTE_FACTOR
-    cursor = 0
-    step_end = _RECORDS_PER_STEP
-    without_key = 0
-    # The timestamp delta of a record that has no timestamp.
-    no_timestamp_delta = NO_TIMESTAMP - header.base_timestamp
-    previous_delta = no_timestamp_delta
-    lowest_delta: int | None = None
-    highest_delta = 0
-    number = 0
+    lowest: int | None = None
+    highest = NO_TIMESTAMP
+    cursor = number = without_key = 0
     try:
         for number in range(header.record_count):
-            if number == step_end:
-                step_end += _RECORDS_PER_STEP
+            if number and not number % _RECORDS_PER_STEP:
                 on_step(_RECORDS_PER_STEP)
-            # Almost all of these varints have one or two bytes. Those cases are written out for
-            # speed.
-            if (byte := data[cursor]) < 0x80:
-                length = first_value[byte]
-                cursor += 1
-            elif (second := data[cursor + 1]) < 0x80:
-                length = first_value[byte] + second * second_factor[byte]
-                cursor += 2
-            else:
-                length, cursor = read_varint(data, cursor)
+            length, cursor = read_varint(data, cursor)
             record_end = cursor + length
-            cursor += 1  # attributes, unused
-            if (byte := data[cursor]) < 0x80:
-                delta = first_value[byte]
-                cursor += 1
-            elif (second := data[cursor + 1]) < 0x80:
-                delta = first_value[byte] + second * second_factor[byte]
-                cursor += 2
-            else:
-                delta, cursor = read_varint(data, cursor)
-            if delta != previous_delta and delta != no_timestamp_delta:
-                previous_delta = delta
-                if lowest_delta is None:
-                    lowest_delta = highest_delta = delta
-                elif delta > highest_delta:
-                    highest_delta = delta
-                elif delta < lowest_delta:
-                    lowest_delta = delta
-            if (byte := data[cursor]) < 0x80:
-                offset_delta = first_value[byte]
-                cursor += 1
-            elif (second := data[cursor + 1]) < 0x80:
-                offset_delta = first_value[byte] + second * second_factor[byte]
-                cursor += 2
-            else:
-                offset_delta, cursor = read_varint(data, cursor)
+            timestamp_delta, cursor = read_varint(data, cursor + 1)  # 1: attributes, unused
+            offset_delta, cursor = read_varint(data, cursor)
             if offset_delta != number:
                 raise DecodeError(f"record {number} has offset delta {offset_delta}")
-            if (byte := data[cursor]) < 0x80:
-                length = first_value[byte]
-                cursor += 1
-            elif (second := data[cursor + 1]) < 0x80:
-                length = first_value[byte] + second * second_factor[byte]
-                cursor += 2
-            else:
-                length, cursor = read_varint(data, cursor)
-            if length >= 0:
-                cursor += length
+            key_length, cursor = read_varint(data, cursor)
+            if key_length >= 0:
+                cursor += key_length
             else:
                 without_key += 1
-            if (byte := data[cursor]) < 0x80:
-                length = first_value[byte]
-                cursor += 1
-            elif (second := data[cursor + 1]) < 0x80:
-                length = first_value[byte] + second * second_factor[byte]
-                cursor += 2
-            else:
-                length, cursor = read_varint(data, cursor)
-            if length >= 0:
-                cursor += length
-            # The key and the value are skipped. This byte begins the header count, and 0 means no
-            # headers.
-            if data[cursor]:
-                cursor = _skip_headers(data, cursor, on_step)
-            else:
-                cursor += 1
+            value_length, cursor = read_varint(data, cursor)
+            if value_length >= 0:
+                cursor += value_length
+            cursor = _skip_headers(data, cursor, on_step) if data[cursor] else cursor + 1
             if cursor != record_end:
                 raise DecodeError(f"record {number} should end {record_end - cursor} bytes later")
+            timestamp = header.base_timestamp + timestamp_delta
+            if timestamp == NO_TIMESTAMP:
+                continue
+            if lowest is None:
+                lowest = highest = timestamp
+            elif timestamp > highest:
+                highest = timestamp
+            elif timestamp < lowest:
+                lowest = timestamp
     except IndexError:
         raise DecodeError(
             f"record {number} of {header.record_count} ends beyond its batch"
         ) from None
     if cursor != len(data):
         raise DecodeError(f"{len(data) - cursor} bytes are left over after the last record")
-    if lowest_delta is None:
+    if lowest is None:
         return Walk(NO_TIMESTAMP, NO_TIMESTAMP, without_key)
-    base = header.base_timestamp
-    if base + lowest_delta < _INT64_MIN or base + highest_delta > _INT64_MAX:
+    if lowest < _INT64_MIN or highest > _INT64_MAX:
         raise DecodeError("a record's timestamp does not fit 64 bits")
-    return Walk(base + lowest_delta, base + highest_delta, without_key)
+    return Walk(lowest, highest, without_key)
 
 
 def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> int:
