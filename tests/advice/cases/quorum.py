@@ -115,6 +115,7 @@ def a_controller_starts_before_its_disk_is_mounted(site):
     before = voters(site)
     for other_id in site.setup.controller_ids[:-1]:
         file = metadata(site, other_id) / "voter.mounts"
+        site.wait_until(file.exists, f"the file {file}")  # a periodic check writes it
         site.wait_until(lambda file=file: str(disk.path) in file.read_text(), "the mount point")
     for controller_id in site.setup.controller_ids:  # as after a power cut
         site.kill(controller_id)
