@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from ottla.client.inspection.stopping import voter_states
+from ottla.client.model import QuorumDescription
 from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import is_voter_absent
 from ottla.core.health.steps import Action, Step, remedy_text, split_alternatives
@@ -158,13 +159,30 @@ class Operator:
     def _members(self, *, only_healthy: bool) -> Members:
         members, running = Members(), self._site.running()
         with contextlib.suppress(OttlaError), self._site.admin() as admin:
-            for voter in voter_states(admin.describe_quorum()):
-                if not only_healthy or not is_voter_absent(voter.silent_ms):
-                    members.voters.update({voter.node_id} & running)
+            quorum = admin.describe_quorum()
+            voter_ids = {voter.node_id for voter in quorum.voters}
+            members.voters.update(
+                self._healthy_voters(quorum) if only_healthy else voter_ids & running
+            )
             for key, partition in self._site.partitions().items():
                 replicas = partition.isr if only_healthy else partition.replicas
                 members.replicas[key] = running.intersection(replicas)
         return members
+
+    def _healthy_voters(self, quorum: QuorumDescription) -> set[int]:
+        """Return the voters that respond, and whose nodes run with their disks.
+
+        A voter counts as present for some seconds after its last response. Within that time, its
+        node can restart on another disk, and the running process is then not this voter.
+        """
+        running = self._site.running()
+        return {
+            voter.node_id
+            for voter, state in zip(quorum.voters, voter_states(quorum), strict=True)
+            if voter.node_id in running
+            and not is_voter_absent(state.silent_ms)
+            and not self._site.runs_on_other_disk(voter.node_id, voter.directory_id)
+        }
 
     def _check_members(self, step: Step, before: Members, after: Members) -> None:
         """A move may exchange replicas, but the number of healthy ones must not fall."""

@@ -13,14 +13,17 @@ from typing import Any
 
 import confluent_kafka
 
+from controller.quorum.bootstrap import read_mark
 from ottla.client import Admin, Consumer
 from ottla.client.model import OffsetSpec
+from ottla.core.errors import ConfigError
 from ottla.core.health.steps import Action, Step, remedy_text
 from ottla.core.identifiers import uuid_text
 from ottla.tools.local.launcher import shared_launcher
 from ottla.tools.local.plan import PORTS_PER_NODE, NodePlan, to_toml
 from ottla.tools.local.ports import free_ports
 from ottla.tools.local.processes import NodeProcess, start_node
+from storage.vfs.real import OsVfs
 from tests.advice.case import Setup
 from tests.advice.site import Advice, Key, Records, Site
 from tests.support.cluster.shell import Ended, run_in_child
@@ -141,6 +144,13 @@ class RealSite(Site):
 
     def running(self) -> set[int]:
         return {node_id for node_id, process in self._processes.items() if process.is_alive()}
+
+    def runs_on_other_disk(self, node_id: int, directory_id: bytes | None) -> bool:
+        try:
+            mark = read_mark(self.settings[node_id]["metadata.log.dir"], OsVfs())
+        except ConfigError:  # a damaged mark proves nothing
+            return False
+        return mark is not None and directory_id not in (None, mark.directory_id)
 
     def start(self, node_id: int, *flags: str) -> None:
         assert node_id not in self.running() | self.gone

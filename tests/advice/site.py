@@ -114,6 +114,10 @@ class Site(ABC):
     def consume(self, key: Key) -> Records:
         """Return all records of a partition."""
 
+    def runs_on_other_disk(self, node_id: int, directory_id: bytes | None) -> bool:
+        """Return whether a controller's metadata folder is known to have another directory id."""
+        return False
+
     # ---- for cases
 
     def lose(self, node_id: int) -> None:
