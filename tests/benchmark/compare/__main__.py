@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import itertools
 import os
-import signal
 import sys
 import tempfile
 import time
@@ -172,7 +171,6 @@ def main() -> None:
     families = {name: FAMILIES[name] for name in chosen(options.only, possible)}
     systems = chosen(options.systems, both)
     software = [f"librdkafka {libversion()[0]}", *kafka_versions()]
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the systems are closed
     with tempfile.TemporaryDirectory(prefix="ottla-compare-") as folder:
         numbers = itertools.count(1)
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import signal
 from collections.abc import Iterator, Mapping
 from statistics import median
 from typing import NamedTuple
@@ -80,7 +79,6 @@ def main() -> None:
         cpu = CpuController.find()
     except OSError as error:
         parser.error(str(error))
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cgroups are removed
     figures = Figures()
     with contextlib.closing(GrowingCluster(cpu, QUOTA_CORES, 1)) as reference:
         reference.grow(1)

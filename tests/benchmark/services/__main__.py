@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import itertools
 import os
-import signal
 import subprocess
 import sys
 import tempfile
@@ -108,7 +107,6 @@ def main() -> None:
         cases = sorted(map(Case.named, options.only.split(",")))
     except ValueError as error:
         parser.error(str(error))
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the clusters are closed
     software = kafka_versions() if options.beside == KAFKA else []
     samples, failures = [], []
     try:
