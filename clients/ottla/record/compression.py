@@ -29,6 +29,7 @@ from typing import TypeAlias
 import cramjam
 
 from ottla.core.errors import DecodeError, InvariantError
+from ottla.record import lz4
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -39,18 +40,14 @@ _GZIP_LEVEL = 6
 _ZSTD_LEVEL = 3
 _LZ4_LEVELS = {None: 4, 9: 1, 1: 3, 2: 3}  # Kafka's levels that differ from the library's
 _LZ4_LEVEL_MAX = 9  # above it, the library's output is made for fast readers, and is larger
-_LZ4_HEADER = bytes.fromhex("04224d18604082")  # independent blocks of 64 KiB without checksums
 _LZ4_BLOCK_BYTES = 64 * 1024
-_LZ4_CONTENT_SIZE_FLAG = 8  # a flag of the header, which then has 8 bytes more
-_LZ4_HAS_BLOCK_CHECKSUMS = 16  # another flag: 4 bytes follow each block
-_LZ4_UNCOMPRESSED_BLOCK_BIT = 1 << 31  # a flag in the length of a block
-_LZ4_END_MARK = bytes(4)
 _COMPARISON_CHUNK_BYTES = 64 * 1024  # Bytes compared in one step, since a comparison holds the GIL.
 _BYTEARRAY_BYTES_MAX = 2 * 1024 * 1024
 _INITIAL_BUFFER_BYTES = 64 * 1024
 _GROWTH_FACTOR = 4
 _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
+_XERIAL_FIRST_BLOCK_POSITION = len(_XERIAL_HEADER) + 4
 _XERIAL_BLOCK_BYTES = 32 * 1024
 _SNAPPY_RATIO_MAX = 22  # a copy element turns 3 bytes into 64
 _INT32_STRUCT = Struct(">i")
@@ -148,6 +145,10 @@ def decompress_to_view(
     data: Buffer, codec: Compression, limit: int, *, expected_bytes: int = _INITIAL_BUFFER_BYTES
 ) -> Buffer:
     """Decompress as `decompress` does, but without copying the output, which would hold the GIL."""
+    if codec is Compression.LZ4:
+        content = lz4.decompress_single_block(data, min(limit, expected_bytes))
+        if content is not None:
+            return content
     try:
         match codec:
             case Compression.NONE:
@@ -245,10 +246,10 @@ def _decompress_snappy(data: Buffer, limit: int) -> memoryview:
 def _compress_lz4(data: memoryview, level: int | None) -> bytes:
     """Join independent blocks. The library's own writer of such blocks holds the GIL."""
     level = min(_LZ4_LEVELS.get(level) or level or 0, _LZ4_LEVEL_MAX)
-    parts: list[Buffer] = [_LZ4_HEADER]
+    parts: list[Buffer] = [lz4.PLAIN_HEADER]
     for start in range(0, len(data), _LZ4_BLOCK_BYTES):
         parts.append(_lz4_block(data[start : start + _LZ4_BLOCK_BYTES], level))
-    return b"".join((*parts, _LZ4_END_MARK))
+    return b"".join((*parts, lz4.END_MARK))
 
 
 def _lz4_block(plain: memoryview, level: int) -> Buffer:
@@ -260,15 +261,15 @@ def _lz4_block(plain: memoryview, level: int) -> Buffer:
     and older begin a new block every 8 KiB.
     """
     frame = memoryview(cramjam.lz4.compress(plain, level=level))
-    blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_CONTENT_SIZE_FLAG) :]
-    block_end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED_BLOCK_BIT)
-    next_block_start = block_end + (4 if frame[4] & _LZ4_HAS_BLOCK_CHECKSUMS else 0)
-    if blocks[next_block_start : next_block_start + 4] == _LZ4_END_MARK:
+    blocks = frame[len(lz4.PLAIN_HEADER) + (frame[4] & lz4.CONTENT_SIZE_FLAG) :]
+    block_end = 4 + (int.from_bytes(blocks[:4], "little") & ~lz4.UNCOMPRESSED_BLOCK_BIT)
+    next_block_start = block_end + (4 if frame[4] & lz4.BLOCK_CHECKSUMS_FLAG else 0)
+    if blocks[next_block_start : next_block_start + 4] == lz4.END_MARK:
         return blocks[:block_end]
     block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
     if len(block) < len(plain):
         return len(block).to_bytes(4, "little") + block
-    return (len(plain) | _LZ4_UNCOMPRESSED_BLOCK_BIT).to_bytes(4, "little") + plain
+    return (len(plain) | lz4.UNCOMPRESSED_BLOCK_BIT).to_bytes(4, "little") + plain
 
 
 def _compress_xerial(data: Buffer) -> bytes:
@@ -282,6 +283,10 @@ def _compress_xerial(data: Buffer) -> bytes:
 
 
 def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
+    # Most small batches have one block, which is raw snappy.
+    only_block = data[_XERIAL_FIRST_BLOCK_POSITION:]
+    if only_block and _INT32_STRUCT.unpack_from(data, len(_XERIAL_HEADER))[0] == len(only_block):
+        return _decompress_snappy(only_block, limit)
     blocks: list[tuple[memoryview, int]] = []
     total = 0
     # Ignore version and compatible version: some writers store them in little endian.
