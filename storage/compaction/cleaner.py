@@ -22,20 +22,16 @@ import os
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import dropwhile
+from struct import Struct
 from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader, iter_headers
+from ottla.record.batch import LENGTH_OVERHEAD, BatchHeader, iter_headers, read_header
 from ottla.record.compression import Buffer, RewriteError
 from ottla.record.control import ControlRecordType
 from storage import names
 from storage.compaction.chunks import Chunk, ChunkReader, DigestMismatch
-from storage.compaction.filter import (
-    BatchFilter,
-    TransactionFilter,
-    control_type_of,
-    standard_marker_type,
-)
+from storage.compaction.filter import BatchFilter, TransactionFilter, control_type_of
 from storage.compaction.job import (
     CleanedSegment,
     CompactionJob,
@@ -58,12 +54,15 @@ from storage.errors import DISK_FULL_ERRNOS
 from storage.producers.markers import read_marker
 from storage.segments import swap
 from storage.segments.indexes import OFFSET_ENTRY_SIZE, RELATIVE_OFFSET_MAX
+from storage.segments.runs import BatchRun
 from storage.segments.saved_offsets import OffsetsFileWriter
 from storage.segments.segment import BatchExpectations, Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _WRITE_BUFFER_BYTES = 1 << 20
+# base offset, length, last offset delta, largest timestamp
+_BATCH_HEADER_STRUCT = Struct(">qi11xi8xq")
 
 
 def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
@@ -212,11 +211,6 @@ def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | No
     Raises DecodeError if the marker is unreadable, since the outcome of its transaction is then
     unknown.
     """
-    if (
-        header.producer_id >= 0
-        and (control_type := standard_marker_type(batch, header)) is not None
-    ):
-        return control_type
     marker = read_marker(batch, 0, header)
     return marker.control_type if marker else None
 
@@ -341,17 +335,45 @@ class _SegmentWriter:
         return self._segment
 
     def _write_pending(self) -> None:
-        segment, aborted, data = self._segment, self._aborted, b"".join(self._pending)
+        segment, data = self._segment, b"".join(self._pending)
         segment.append(data)
-        for start, header in iter_headers(data):
-            segment.note(header, data[start : start + header.size], self._interval)
-            self._offsets.add(header)
-            # Index an aborted transaction only if its marker is kept. Without the marker, readers
-            # would skip all later records of that producer.
-            if aborted and header.last_offset in aborted and header.is_control:
-                segment.transactions.append(aborted[header.last_offset])
+        if data:
+            run = _run_with_all_batches_marked(data)
+            segment.note_batch_run(run, self._interval)
+            self._offsets.add_batches(data)
+            if self._aborted:
+                self._index_aborted_transactions(run)
         self._pending.clear()
         self._pending_bytes = 0
+
+    def _index_aborted_transactions(self, run: BatchRun) -> None:
+        """Index the aborted transactions whose markers are in `run`.
+
+        If a transaction without its marker were indexed, readers would skip all later records of
+        that producer.
+        """
+        for position, _, last_offset, _, _ in run.marks:
+            if last_offset in self._aborted and read_header(run.batches, position).is_control:
+                self._segment.transactions.append(self._aborted[last_offset])
+
+
+def _run_with_all_batches_marked(data: bytes) -> BatchRun:
+    """Describe whole, verified batches so that each may get an index entry or end a block.
+
+    The indexes and checksums are then the same as if the segment had noted each batch alone.
+    """
+    unpack = _BATCH_HEADER_STRUCT.unpack_from
+    candidates = []
+    max_timestamp = max_timestamp_offset = -1
+    start, size = 0, len(data)
+    while start < size:
+        base_offset, length, delta, timestamp = unpack(data, start)
+        end, last_offset = start + length + LENGTH_OVERHEAD, base_offset + delta
+        if timestamp > max_timestamp:
+            max_timestamp, max_timestamp_offset = timestamp, last_offset
+        candidates.append((start, end, last_offset, max_timestamp, max_timestamp_offset))
+        start = end
+    return BatchRun(memoryview(data), len(candidates), candidates, [])
 
 
 def _path(job: CompactionJob, base_offset: int) -> str:

@@ -83,7 +83,7 @@ class TransactionFilter:
     It receives the batches of a pass in order, from `first_offset` (inclusive) on.
     """
 
-    __slots__ = ("_aborted", "_committed", "_upcoming_aborted")
+    __slots__ = ("_aborted", "_committed", "_next_aborted_offset", "_upcoming_aborted")
 
     def __init__(self, aborted: Iterable[AbortedTransaction], first_offset: int) -> None:
         relevant = [
@@ -92,12 +92,14 @@ class TransactionFilter:
         self._upcoming_aborted = sorted(
             relevant, key=lambda transaction: transaction.first_offset, reverse=True
         )
+        self._next_aborted_offset = 0  # no upcoming aborted transaction begins below it
         self._aborted: dict[int, bool] = {}  # producer id -> whether the pass has found a record
         self._committed: set[int] = set()  # producers with records, before their marker
 
     def is_aborted(self, producer_id: int, last_offset: int) -> bool:
         """Whether a transactional data batch is aborted. The same batch may be passed twice."""
-        self._begin_aborted_up_to(last_offset)
+        if self._next_aborted_offset <= last_offset:
+            self._begin_aborted_up_to(last_offset)
         if producer_id in self._aborted:
             self._aborted[producer_id] = True
             return True
@@ -105,11 +107,14 @@ class TransactionFilter:
         return False
 
     def is_marker_obsolete(
-        self, header: BatchHeader, control_type: ControlRecordType | None
+        self, producer_id: int, last_offset: int, control_type: ControlRecordType | None
     ) -> bool:
-        """Whether the log has no records of the transaction that this marker ends."""
-        self._begin_aborted_up_to(header.last_offset)
-        producer_id = header.producer_id
+        """Whether the log has no records of the transaction that this marker ends.
+
+        An obsolete marker may be passed twice.
+        """
+        if self._next_aborted_offset <= last_offset:
+            self._begin_aborted_up_to(last_offset)
         if control_type is ControlRecordType.ABORT:
             return not self._aborted.pop(producer_id, False)
         if control_type is ControlRecordType.COMMIT:
@@ -123,6 +128,7 @@ class TransactionFilter:
         upcoming = self._upcoming_aborted
         while upcoming and upcoming[-1].first_offset <= offset:
             self._aborted[upcoming.pop().producer_id] = False
+        self._next_aborted_offset = upcoming[-1].first_offset if upcoming else NEVER
 
 
 class BatchFilter:
@@ -135,12 +141,16 @@ class BatchFilter:
 
     __slots__ = (
         "_delete_retention_ms",
+        "_expired_offset",
+        "_first_horizon_ms",
         "_keys_end",
+        "_last_horizon_ms",
         "_limits",
+        "_new_delete_horizon_ms",
+        "_pending_end_offset",
         "_producers",
         "_timestamp_ms",
         "_unreadable",
-        "pending",
         "producers_with_kept_batches",
         "records_after",
         "records_before",
@@ -170,14 +180,29 @@ class BatchFilter:
         self._producers = producers
         self._timestamp_ms = timestamp_ms
         self._delete_retention_ms = delete_retention_ms
+        self._new_delete_horizon_ms = min(timestamp_ms + delete_retention_ms, NEVER)
         self.records_before = 0
         self.records_after = 0
-        # The tombstones and markers that this pass keeps, but that a later pass may remove.
-        self.pending = PendingTombstones()
+        (
+            self._pending_end_offset,
+            self._expired_offset,
+            self._first_horizon_ms,
+            self._last_horizon_ms,
+        ) = PendingTombstones()
         self.removed_offset = 0
         """The offset after the last batch that has lost an expired tombstone or marker."""
         self.unreadable_offset: int | None = None
         """The base offset of the last batch with unreadable records."""
+
+    @property
+    def pending(self) -> PendingTombstones:
+        """The tombstones and markers that this pass keeps, but that a later pass may remove."""
+        return PendingTombstones(
+            self._pending_end_offset,
+            self._expired_offset,
+            self._first_horizon_ms,
+            self._last_horizon_ms,
+        )
 
     def apply(
         self, batch: bytes, header: BatchHeader, latest: Container[int], *, must_stay: bool
@@ -227,7 +252,7 @@ class BatchFilter:
             if self._removes_deletions(header):
                 kept_spans = [span for span in kept_spans if span[5]]
             elif header.delete_horizon_ms is None:
-                return self._rebuild_batch(header, data, kept_spans, self._new_delete_horizon_ms())
+                return self._rebuild_batch(header, data, kept_spans, self._new_delete_horizon_ms)
         if not kept_spans:
             return self._remove_all_records(batch, header, must_stay)
         return (
@@ -236,6 +261,26 @@ class BatchFilter:
             else self._rebuild_batch(header, data, kept_spans, None)
         )
 
+    def keeps_marker(
+        self,
+        producer_id: int,
+        last_offset: int,
+        control_type: ControlRecordType,
+        *,
+        must_stay: bool,
+    ) -> bool:
+        """End a transaction, and return whether its records make its marker stay unchanged.
+
+        If not, the marker may still be passed to `apply`.
+        """
+        keeps_batches = producer_id in self.producers_with_kept_batches
+        self.producers_with_kept_batches.discard(producer_id)
+        if self.transactions.is_marker_obsolete(producer_id, last_offset, control_type):
+            return False
+        if not (keeps_batches or must_stay):  # the next pass will set its horizon
+            self._note_pending_deletions(last_offset + 1, self._new_delete_horizon_ms)
+        return True
+
     def _apply_to_marker(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
         """Return what stays of a control batch: the batch, a copy with a delete horizon,
         or None.
@@ -243,11 +288,9 @@ class BatchFilter:
         control_type = control_type_of(batch, header)
         if control_type not in (ControlRecordType.ABORT, ControlRecordType.COMMIT):
             return batch
-        keeps_batches = header.producer_id in self.producers_with_kept_batches
-        self.producers_with_kept_batches.discard(header.producer_id)
-        if not self.transactions.is_marker_obsolete(header, control_type):
-            if not (keeps_batches or must_stay):  # the next pass will set its horizon
-                self._note_pending_deletions(header, self._new_delete_horizon_ms())
+        if self.keeps_marker(
+            header.producer_id, header.last_offset, control_type, must_stay=must_stay
+        ):
             return batch
         if not must_stay and self._removes_deletions(header):
             return None
@@ -255,7 +298,7 @@ class BatchFilter:
             return batch
         data, spans = read_record_spans(batch, header)
         return (
-            self._rebuild_batch(header, data, spans, self._new_delete_horizon_ms())
+            self._rebuild_batch(header, data, spans, self._new_delete_horizon_ms)
             if spans
             else batch
         )
@@ -275,7 +318,7 @@ class BatchFilter:
             self.removed_offset = header.next_offset
             return True
         self._note_pending_deletions(
-            header, self._new_delete_horizon_ms() if horizon_ms is None else horizon_ms
+            header.next_offset, self._new_delete_horizon_ms if horizon_ms is None else horizon_ms
         )
         return False
 
@@ -289,18 +332,14 @@ class BatchFilter:
             and self._timestamp_ms - horizon_ms >= limits.wait_ms_max
         )
 
-    def _note_pending_deletions(self, header: BatchHeader, horizon_ms: int) -> None:
-        """Add the batch to `pending`: its tombstones or its marker wait for a later pass."""
-        old_pending = self.pending
-        if header.next_offset <= self._keys_end:
-            self.pending = PendingTombstones(
-                header.next_offset,
-                header.next_offset
-                if horizon_ms <= self._timestamp_ms
-                else old_pending.expired_offset,
-                min(old_pending.first_horizon_ms, horizon_ms),
-                max(old_pending.last_horizon_ms, horizon_ms),
-            )
+    def _note_pending_deletions(self, next_offset: int, horizon_ms: int) -> None:
+        """Add the batch that ends at `next_offset` to `pending`: it waits for a later pass."""
+        if next_offset <= self._keys_end:
+            self._pending_end_offset = next_offset
+            if horizon_ms <= self._timestamp_ms:
+                self._expired_offset = next_offset
+            self._first_horizon_ms = min(self._first_horizon_ms, horizon_ms)
+            self._last_horizon_ms = max(self._last_horizon_ms, horizon_ms)
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
         """Whether the batch's header must stay, so that the state of its producer is not lost."""
@@ -312,9 +351,6 @@ class BatchFilter:
         if last.last_offset is None:
             return header.is_control and header.producer_epoch == last.producer_epoch
         return header.last_offset == last.last_offset
-
-    def _new_delete_horizon_ms(self) -> int:
-        return min(self._timestamp_ms + self._delete_retention_ms, NEVER)
 
     def _remove_all_records(
         self, batch: bytes, header: BatchHeader, must_stay: bool
@@ -429,21 +465,24 @@ def _bytes_after_timestamp(data: bytes, span: RecordSpan) -> bytes:
     return data[read_varint(data, body + 1)[1] : span[1]]
 
 
-def standard_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
-    """Return the type of a transaction marker, by a fast match of its bytes.
+def standard_marker_type(
+    data: bytes, start: int, end: int, attributes: int
+) -> ControlRecordType | None:
+    """Return the type of the marker in the control batch `data[start:end]`, by a fast match.
 
     Returns None if the marker is not encoded as coordinators usually encode it.
     """
-    match = _STANDARD_MARKER_PATTERN.fullmatch(batch, _RECORD_COUNT_POSITION)
-    if match is None or header.attributes & COMPRESSION_MASK:
+    match = _STANDARD_MARKER_PATTERN.fullmatch(data, start + _RECORD_COUNT_POSITION, end)
+    if match is None or attributes & COMPRESSION_MASK:
         return None
-    has_right_length = batch[HEADER_SIZE] == 2 * (len(batch) - HEADER_SIZE - 1)
+    record_start = start + HEADER_SIZE
+    has_right_length = data[record_start] == 2 * (end - record_start - 1)
     return _MARKER_TYPES[match["type"]] if has_right_length else None
 
 
 def control_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
     """Return the type of a control batch, or None if it is unknown or unreadable."""
-    if (control_type := standard_marker_type(batch, header)) is not None:
+    if (control_type := standard_marker_type(batch, 0, len(batch), header.attributes)) is not None:
         return control_type
     try:
         for record in iter_records(batch, 0, header):

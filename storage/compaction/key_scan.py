@@ -26,7 +26,12 @@ from ottla.record.batch import (
     read_varint,
 )
 from ottla.record.control import ControlRecordType
-from storage.compaction.filter import TransactionFilter, decompress_records, read_record_spans
+from storage.compaction.filter import (
+    TransactionFilter,
+    decompress_records,
+    read_record_spans,
+    standard_marker_type,
+)
 from storage.compaction.latest_offsets import OffsetWithTombstoneBit, encode_offset_and_tombstone
 from storage.compaction.unreadable import UnreadableBatches
 
@@ -48,7 +53,8 @@ class KeyScanner:
     """Extracts the record keys from the chunks of a compaction pass, which it receives in order.
 
     It scans the records from `first_offset` (inclusive) on, in the batches that begin below
-    `end_offset`, except for those of aborted transactions.
+    `end_offset`, except for those of aborted transactions. `control_type_of` reads the control
+    batches that are not usual markers.
     """
 
     def __init__(
@@ -91,7 +97,12 @@ class KeyScanner:
             data, at, stop = chunk, start + HEADER_SIZE, end
             if attributes & _SLOW_PATH_ATTRIBUTE_BITS:
                 if attributes & CONTROL_BIT:
-                    self._note_marker(chunk[start:end])
+                    control_type = standard_marker_type(chunk, start, end, attributes)
+                    if control_type is None or producer_id < 0:
+                        batch = chunk[start:end]
+                        control_type = self._control_type_of(batch, read_header(batch))
+                    # This call ends the marker's transaction.
+                    self._transactions.is_marker_obsolete(producer_id, last_offset, control_type)
                     continue
                 if attributes & TRANSACTIONAL_BIT and self._transactions.is_aborted(
                     producer_id, last_offset
@@ -177,11 +188,6 @@ class KeyScanner:
             self._add_keys_slow_path(chunk[start:end], keys, marks)
         self.next_offset = last_offset + 1
         yield keys, marks
-
-    def _note_marker(self, batch: bytes) -> None:
-        """Pass a marker to the transaction filter, so that the filter ends its transaction."""
-        header = read_header(batch)
-        self._transactions.is_marker_obsolete(header, self._control_type_of(batch, header))
 
     def _add_keys_slow_path(
         self, batch: bytes, keys: list[bytes], marks: list[OffsetWithTombstoneBit]

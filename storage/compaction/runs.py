@@ -3,8 +3,8 @@
 The input is the sorted *marks* of all records that are the latest of their key. A mark is twice the
 record's offset, plus one for a tombstone (latest_offsets.py). A batch that contains no latest
 record is removed. A batch is kept unchanged if all its records are latest and none is a tombstone.
-Adjacent kept batches are yielded together, as one *run*. Every other batch is passed to
-`BatchFilter`, which implements the full rules.
+So is a usual marker whose transaction has records. Adjacent kept batches are yielded together, as
+one *run*. Every other batch is passed to `BatchFilter`, which implements the full rules.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final
 from ottla.record.batch import CONTROL_BIT, LENGTH_OVERHEAD, TRANSACTIONAL_BIT, read_header
 from ottla.record.compression import Buffer
 from storage.compaction.chunks import Chunk
-from storage.compaction.filter import BatchFilter
+from storage.compaction.filter import BatchFilter, standard_marker_type
 from storage.compaction.job import ProducerLastBatch
 from storage.compaction.latest_offsets import OffsetWithTombstoneBit
 
@@ -35,6 +35,10 @@ class ChunkFilter:
         self._batches = batches
         self._keys_end = keys_end
         self._last_offsets = {last.last_offset for last in producers.values()}
+        # The last batch of such a producer is a marker, which needs the full rules.
+        self._producers_without_data = {
+            producer_id for producer_id, last in producers.items() if last.last_offset is None
+        }
         self._marks: Iterator[OffsetWithTombstoneBit] = iter(())
         self._mark = _END_OF_OFFSETS_SENTINEL
         self._leader_epoch: int | None = None
@@ -74,6 +78,11 @@ class ChunkFilter:
             is_fast_path = last_offset < fast_path_end and leader_epoch == current_epoch and count
             if attributes & (CONTROL_BIT | TRANSACTIONAL_BIT) and is_fast_path:
                 if attributes & CONTROL_BIT:
+                    if mark > last_mark and self._keeps_marker(
+                        data, start, end, attributes, producer_id, last_offset
+                    ):
+                        kept_records += count
+                        continue
                     is_fast_path = False
                 elif batches.transactions.is_aborted(producer_id, last_offset):
                     # An aborted batch that has marks needs the full rules.
@@ -112,3 +121,14 @@ class ChunkFilter:
         self._mark, self._leader_epoch = mark, current_epoch
         batches.records_before += removed_records + kept_records
         batches.records_after += kept_records
+
+    def _keeps_marker(
+        self, data: bytes, start: int, end: int, attributes: int, producer_id: int, last_offset: int
+    ) -> bool:
+        """Whether a control batch is a usual marker that its transaction's records keep."""
+        if last_offset in self._last_offsets or producer_id in self._producers_without_data:
+            return False
+        control_type = standard_marker_type(data, start, end, attributes)
+        return control_type is not None and self._batches.keeps_marker(
+            producer_id, last_offset, control_type, must_stay=False
+        )

@@ -23,13 +23,15 @@ from typing import Final, TypeAlias
 
 from crc32c import crc32c
 
-from ottla.record.batch import BatchHeader
+from ottla.record.batch import LENGTH_OVERHEAD, BatchHeader
 from storage.segments.checked_batches import BatchWalker
-from storage.vfs import OpenMode, Vfs, VfsFile, write_all
+from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, write_all
 
 _ENTRY_WITHOUT_CHECK_STRUCT: Final = Struct(">II")
 _ENTRY_STRUCT: Final = Struct(">III")
 _TRAILER_STRUCT: Final = Struct(">Iq")
+# base offset, length, CRC, last offset delta
+_BATCH_HEADER_STRUCT: Final = Struct(">qi5xI2xi")
 _CHUNK_BYTES: Final = 4096 * _ENTRY_STRUCT.size
 
 
@@ -47,20 +49,33 @@ class OffsetsFileWriter:
         self._size = 0
         self._file: VfsFile | None = None
         self._pending = bytearray()
-        self._previous = b""
-        """The entry of the previous batch, which is needed only if a gap follows."""
+        self._previous: tuple[int, int, int] | None = None
+        """The position, base offset and CRC of the previous batch, unless it has an entry.
 
-    def add(self, header: BatchHeader) -> None:
-        """Note a batch. Call this for every batch, in order."""
-        fields = _ENTRY_WITHOUT_CHECK_STRUCT.pack(
-            self._size, header.base_offset - self._base_offset
+        That batch needs an entry only if a gap follows.
+        """
+
+    def add_batches(self, data: Buffer) -> None:
+        """Note whole, verified batches. Call this with all batches of the segment, in order."""
+        unpack, previous, next_offset = (
+            _BATCH_HEADER_STRUCT.unpack_from,
+            self._previous,
+            self._next_offset,
         )
-        entry = fields + crc32c(fields, header.crc).to_bytes(4)
-        if header.base_offset > self._next_offset:
-            self._pending += self._previous + entry
-            entry = b""
-        self._previous, self._next_offset = entry, header.next_offset
-        self._size += header.size
+        start, size = 0, len(data)
+        while start < size:
+            base_offset, length, crc, delta = unpack(data, start)
+            if base_offset > next_offset:
+                if previous is not None:
+                    self._add_entry(*previous)
+                self._add_entry(self._size + start, base_offset, crc)
+                previous = None
+            else:
+                previous = self._size + start, base_offset, crc
+            next_offset = base_offset + delta + 1
+            start += length + LENGTH_OVERHEAD
+        self._previous, self._next_offset = previous, next_offset
+        self._size += size
         if len(self._pending) >= _CHUNK_BYTES:
             self._write()
 
@@ -68,6 +83,10 @@ class OffsetsFileWriter:
         if self._pending or self._file is not None:
             self._pending += _TRAILER_STRUCT.pack(self._size, self._next_offset)
             self._write()
+
+    def _add_entry(self, position: int, base_offset: int, batch_crc: int) -> None:
+        fields = _ENTRY_WITHOUT_CHECK_STRUCT.pack(position, base_offset - self._base_offset)
+        self._pending += fields + crc32c(fields, batch_crc).to_bytes(4)
 
     def _write(self) -> None:
         if self._file is None:

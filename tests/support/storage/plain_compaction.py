@@ -74,7 +74,8 @@ def _last_offsets(job: CompactionJob, batches: Sequence[bytes]) -> tuple[dict[by
             return last_offsets, max(end_offset, job.end_offset)
         if header.is_control:
             marker = read_marker(batch, 0, header)
-            transactions.is_marker_obsolete(header, marker.control_type if marker else None)
+            control_type = marker.control_type if marker else None
+            transactions.is_marker_obsolete(header.producer_id, header.last_offset, control_type)
         elif not (
             header.is_transactional
             and transactions.is_aborted(header.producer_id, header.last_offset)

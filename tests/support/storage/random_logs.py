@@ -129,7 +129,7 @@ def stored_job(
         offsets = OffsetsFileWriter(vfs, path_of(base_offset, names.OFFSETS_SUFFIX), base_offset)
         sums = RunningChecksums.empty(base_offset, has_blocks=has_blocks)
         for header, batch in zip(headers, own, strict=True):
-            offsets.add(header)
+            offsets.add_batches(batch)
             sums.add(header, batch)
         offsets.finish()
         sums.end_block()

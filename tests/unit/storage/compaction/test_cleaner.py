@@ -7,12 +7,13 @@ import pytest
 
 from ottla.record.batch import iter_headers, read_header
 from storage import names
-from storage.compaction import chunks, key_scan
+from storage.compaction import chunks, cleaner, key_scan
 from storage.compaction.cleaner import clean
 from storage.compaction.job import CleanedSegment, Damaged, Finished
 from storage.config import NEVER
 from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, NO_REPLICA_LIMITS
 from storage.segments import checksums as block_checksums
+from storage.segments.segment import BatchExpectations, Segment
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import replicated
@@ -76,6 +77,31 @@ def test_passes_over_a_random_log_write_the_same_bytes_as_the_plain_way(seed, mo
             one.last_offset < cleaned_end for one in log.aborted
         )
         dirty_offset = finished.clean_offset
+
+
+@pytest.mark.parametrize("checksums", ["blocks", "none"])
+@pytest.mark.parametrize("seed", range(5))
+def test_indexes_and_checksums_equal_those_of_single_appends(seed, checksums, monkeypatch):
+    rng = random.Random(seed)
+    monkeypatch.setattr(cleaner, "_WRITE_BUFFER_BYTES", rng.choice((1, 700, 1 << 20)))
+    vfs, job = stored_job(RandomLog(rng, 150).batches, 1_000, checksums)
+    cleaned, _ = clean(vfs, replace(job, index_interval_bytes=300))
+    expected = Segment.create(vfs, job.folder, 0, 0, ending=".expected")
+    expected.expected = BatchExpectations(has_blocks=job.has_blocks)
+    for batch in split(content_of(vfs, cleaned)):
+        expected.append(batch)
+        expected.note(read_header(batch), batch, 300)
+    expected.seal()
+    expected.flush()
+    assert cleaned.content == expected.content
+    for name in vfs.listdir(job.folder):
+        if name.endswith(".expected"):
+            paths = (
+                f"{job.folder}/{name.removesuffix('.expected')}{end}"
+                for end in (".expected", names.CLEANED_SUFFIX)
+            )
+            right, written = (vfs.open(path, OpenMode.READ).pread(1 << 30, 0) for path in paths)
+            assert written == right, name
 
 
 def with_gaps(value=b"v"):

@@ -169,12 +169,16 @@ def test_a_usual_marker_has_the_type_that_its_record_names(commit: bool, has_hor
     original = stored(marker(7, commit=commit))
     if has_horizon:
         original = bytes(apply(filter_of({}), original) or b"")
-    assert standard_marker_type(original, read_header(original)) is not None
+    assert (
+        standard_marker_type(original, 0, len(original), read_header(original).attributes)
+        is not None
+    )
     for position in (22, *range(57, len(original))):
         for byte in range(256):
             batch = original[:position] + bytes([byte]) + original[position + 1 :]
             header = read_header(batch)
-            if header.is_control and (found := standard_marker_type(batch, header)) is not None:
+            found = standard_marker_type(batch * 3, len(batch), 2 * len(batch), header.attributes)
+            if header.is_control and found is not None:
                 assert read_marker(batch, 0, header).control_type is found
 
 
