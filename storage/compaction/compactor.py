@@ -1,9 +1,9 @@
 """Background compaction: chooses the log that is due, runs a pass, and puts its segments in place.
 
 Two passes can run at a time: one for internal topics and one for all others. So a large topic never
-delays `__consumer_offsets`. Overdue logs come first, then the log with the highest dirty ratio. A
-pass runs in another process. Each cleaned segment replaces its source segments as soon as it is
-ready.
+delays `__consumer_offsets`. Overdue logs come first, then the log with the highest dirty ratio.
+That order is computed again after a second of passes. A pass runs in another process. Each cleaned
+segment replaces its source segments as soon as it is ready.
 
 If a pass fails, the log keeps the segments that were not yet replaced. A retry follows after a
 pause that grows with each failure, and that ends when the topic's settings change. A log with
@@ -78,6 +78,11 @@ _LOOKUP_OFFSETS_MIN = 10_000
 """The aborted transactions are looked up in steps of at least this many offsets."""
 _LOOKUPS_MAX = 256
 """For a long log, the steps grow so that there are only about this many."""
+_RANKING_LIFETIME_MS = 1_000
+"""Passes follow one ranking of the logs for this long.
+
+A ranking before each short pass would take a time that grows with the square of the number of logs.
+"""
 _PASS_VALIDITY_POLL_SECONDS = 0.5
 _INTERNAL_TOPIC_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
@@ -149,9 +154,8 @@ class Compactor:
         while True:
             await asyncio.sleep(self.idle_ms() / 1000)
             async with self._workers[is_internal]:
-                # While the process is short of memory, only internal topics are compacted.
-                while (is_internal or not budget.is_short) and await self._compact_most_urgent_log(
-                    is_internal
+                while _has_memory_for_pass(is_internal) and await self._compact_urgent_logs(
+                    is_internal, duration_ms=_RANKING_LIFETIME_MS
                 ):
                     pass
 
@@ -165,13 +169,18 @@ class Compactor:
 
     async def compact_most_urgent_log(self, among: Container[Log] | None = None) -> bool:
         """Run a pass over the log that needs it most. Returns whether any log needed one."""
-        return await self._compact_most_urgent_log(
-            True, among
-        ) or await self._compact_most_urgent_log(False, among)
+        for is_internal in (True, False):
+            if await self._compact_urgent_logs(is_internal, among, duration_ms=0):
+                return True
+        return False
 
-    async def _compact_most_urgent_log(
-        self, is_internal: bool, among: Container[Log] | None = None
+    async def _compact_urgent_logs(
+        self, is_internal: bool, among: Container[Log] | None = None, *, duration_ms: int
     ) -> bool:
+        """Run passes in the order of urgency, until one ends after `duration_ms` (inclusive).
+
+        Returns whether any log needed a pass.
+        """
         async with self._pass_locks[is_internal]:
             self._paused = {
                 log: pause
@@ -185,19 +194,22 @@ class Compactor:
                 and _is_internal(log) == is_internal
                 and (among is None or log in among)
             ]
-            log = await self._choose_log(logs)
-            # The log may have changed meanwhile.
-            if log is None or (plan := self._plan(log)) is None:
-                return False
-            log.rewrites.is_running = True
-            try:
-                await self._compact(log, plan)
-            finally:
-                log.rewrites.is_running = False
-            return True
+            ranking = await self._rank_logs(logs)
+            end_ms, has_compacted = self._clock.now_ms() + duration_ms, False
+            for log in ranking:
+                if (plan := self._plan(log)) is None:  # the log has changed meanwhile
+                    continue
+                log.rewrites.is_running = has_compacted = True
+                try:
+                    await self._compact(log, plan)
+                finally:
+                    log.rewrites.is_running = False
+                if self._clock.now_ms() >= end_ms or not _has_memory_for_pass(is_internal):
+                    break
+            return has_compacted
 
-    async def _choose_log(self, logs: Sequence[Log]) -> Log | None:
-        """Return the log that needs a pass most, or None if none is due."""
+    async def _rank_logs(self, logs: Sequence[Log]) -> list[Log]:
+        """Return the logs that are due, the most urgent first."""
         unprepared: list[Log] = []
         urgencies: dict[Log, tuple[bool, float]] = {}
 
@@ -218,7 +230,7 @@ class Compactor:
         for log in unprepared:
             await self._prepare(log)
             rate(log)
-        return max(urgencies, key=urgencies.__getitem__, default=None)
+        return sorted(urgencies, key=urgencies.__getitem__, reverse=True)
 
     async def _prepare(self, log: Log) -> None:
         """Seal the active segment and load the segments' first timestamps, if the plan
@@ -526,6 +538,11 @@ async def _aborted_transactions(log: Log, plan: CompactionPlan) -> list[AbortedT
 
 def _is_internal(log: Log) -> bool:
     return log.topic.startswith("__")
+
+
+def _has_memory_for_pass(is_internal: bool) -> bool:
+    """Whether a pass may start. While memory is short, only internal topics are compacted."""
+    return is_internal or not budget.is_short
 
 
 def _may_compact(log: Log) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -330,6 +331,66 @@ def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
         log.damage.suspect(0, 2)
         await async_wait_until(lambda: not log.rewrites.is_running)
         task.cancel()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("pass_ms", "expected"), [(999, "bac"), (1_000, "bca")])
+def test_short_passes_follow_one_ranking_for_a_second(pass_ms: int, expected: str) -> None:
+    disk = Disk(COMPACTED)
+    logs = {name: disk.manager.open_log(name, 0, name.encode() * 16, COMPACTED) for name in "abc"}
+    compacted: list[str] = []
+
+    def add_segment(name: str) -> None:
+        log = logs[name]
+        append(log, keyed((b"k", b"1"), (b"k", b"2")))
+        log.seal(log.active_segment)
+        log.flush()
+
+    add_segment("a")
+    assert compact(disk, logs["a"])
+    add_segment("a")  # only a part of this log is dirty, so it ranks last
+    add_segment("b")
+
+    async def takes_time(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+        if not compacted:
+            add_segment("c")
+        compacted.extend(name for name, log in logs.items() if log.folder == job.folder)
+        disk.clock.advance(pass_ms)
+        async for outcome in runs_here(disk.vfs)(job):
+            yield outcome
+
+    async def run() -> None:
+        one = Compactor(CommittedLogs(disk), disk.vfs, disk.clock, run_job=takes_time, backoff_ms=1)
+        task = asyncio.create_task(one.run())
+        await async_wait_until(lambda: one.counts.compactions == 3)
+        task.cancel()
+
+    asyncio.run(run())
+    assert "".join(compacted) == expected
+
+
+def test_no_further_pass_starts_once_memory_is_short(monkeypatch) -> None:
+    disk = Disk(COMPACTED)
+    for partition in range(2):
+        log = disk.manager.open_log("t", partition, TOPIC_ID, COMPACTED)
+        append(log, keyed((b"k", b"1"), (b"k", b"2")))
+        log.seal(log.active_segment)
+        log.flush()
+
+    def uses_memory(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+        monkeypatch.setattr("storage.compaction.compactor.budget", SimpleNamespace(is_short=True))
+        return runs_here(disk.vfs)(job)
+
+    async def run() -> None:
+        one = Compactor(
+            CommittedLogs(disk), disk.vfs, disk.clock, run_job=uses_memory, backoff_ms=1
+        )
+        task = asyncio.create_task(one.run())
+        await async_wait_until(lambda: one.counts.compactions)
+        await one.compact_most_urgent_log(among=())  # waits for running passes
+        task.cancel()
+        assert one.counts.compactions == 1
 
     asyncio.run(run())
 
