@@ -6,8 +6,9 @@ A batch has either data or a *marker*: the control record that commits or aborts
 from __future__ import annotations
 
 from dataclasses import dataclass
+from struct import Struct
 
-from ottla.record.batch import BatchHeader, iter_records
+from ottla.record.batch import COMPRESSION_MASK, CONTROL_BIT, HEADER_SIZE, BatchHeader, iter_records
 from ottla.record.compression import Buffer
 from ottla.record.control import ControlRecordType, control_record_type, coordinator_epoch_of
 from storage.producers.state import ProducerState
@@ -15,8 +16,17 @@ from storage.segments.transaction_index import AbortedTransaction
 
 _MARKER_CONTROL_TYPES = frozenset({ControlRecordType.ABORT, ControlRecordType.COMMIT})
 
+# The record that coordinators write: its first 12 bytes, the coordinator epoch, the header count.
+_USUAL_RECORD_STRUCT = Struct(">12siB")
+_USUAL_BATCH_BYTES = HEADER_SIZE + _USUAL_RECORD_STRUCT.size
+# Length 16, no attributes, both deltas 0, a key of version 0 with the type, a value of version 0.
+_CONTROL_TYPE_BY_USUAL_START = {
+    bytes.fromhex("20 00 00 00 08 0000 0000 0c 0000"): ControlRecordType.ABORT,
+    bytes.fromhex("20 00 00 00 08 0000 0001 0c 0000"): ControlRecordType.COMMIT,
+}
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(slots=True)  # a frozen one takes three times as long to create
 class Marker:
     """The end of a producer's transaction."""
 
@@ -30,8 +40,20 @@ def read_marker(batch: Buffer, position: int, header: BatchHeader) -> Marker | N
 
     Raises DecodeError if the control record violates its format.
     """
-    if not header.is_control or header.producer_id < 0:
+    if not header.attributes & CONTROL_BIT or header.producer_id < 0:
         return None
+    if (
+        header.size == _USUAL_BATCH_BYTES <= len(batch) - position
+        and header.record_count == 1
+        and header.last_offset_delta == 0
+        and not header.attributes & COMPRESSION_MASK
+    ):
+        start, coordinator_epoch, header_count = _USUAL_RECORD_STRUCT.unpack_from(
+            batch, position + HEADER_SIZE
+        )
+        usual_type = _CONTROL_TYPE_BY_USUAL_START.get(start)
+        if usual_type is not None and not header_count:
+            return Marker(usual_type, coordinator_epoch, header.base_offset)
     for record in iter_records(batch, position, header):
         control_type = control_record_type(record.key)
         if control_type in _MARKER_CONTROL_TYPES:
@@ -53,7 +75,7 @@ def note_batch(
     if header.producer_id < 0:
         return None
     if marker is None:
-        if not header.is_control:
+        if not header.attributes & CONTROL_BIT:
             producers.update(header, seen_ms)
         return None
     marker_offset = header.base_offset + header.last_offset_delta

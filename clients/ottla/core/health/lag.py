@@ -80,7 +80,8 @@ class SkippedOffsets:
 
     def note(self, header: Batch, *, is_abort: bool) -> None:
         """Record the next batch of the log. Batches outside transactions may be omitted."""
-        if not (header.is_transactional or header.is_control):
+        is_control = header.is_control
+        if not (is_control or header.is_transactional):
             return
         end = header.next_offset
         # Slide the window forward, and forget the oldest offsets.
@@ -93,8 +94,9 @@ class SkippedOffsets:
                 for producer_id, bits in self._open_transactions.items()
                 if (remaining_bits := bits >> shift)
             }
-        bits = self._mask_below(end) ^ self._mask_below(header.base_offset)
-        if header.is_control:
+        start = header.base_offset if header.base_offset > self._base else self._base
+        bits = ((1 << (end - start)) - 1) << (start - self._base) if start < end else 0
+        if is_control:
             transaction_bits = self._open_transactions.pop(header.producer_id, 0)
             self._skipped |= bits | transaction_bits if is_abort else bits
         else:

@@ -5,7 +5,8 @@ import pytest
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
-from ottla.record.control import ControlRecordType, control_record_key
+from ottla.record.control import ControlRecordType, control_record_key, end_transaction_batch
+from storage.producers import markers
 from storage.producers.markers import Marker, note_batch, read_marker
 from storage.producers.state import ProducerState
 from tests.support.storage.disk import Disk, append, batch, marker
@@ -65,3 +66,29 @@ def test_the_oldest_open_transaction_limits_readers_after_a_restart(producer_ids
     for producer_id in producer_ids:
         append(log, batch(producer_id=producer_id, sequence=0, transactional=True), internal=True)
     assert disk.restart().producers.first_undecided_offset(2) == 0
+
+
+def test_the_quick_reading_of_a_marker_agrees_with_the_general_one(monkeypatch):
+    def read_all():
+        usual = b"gap" + bytes(marker(7))
+        changed = [
+            usual[:at] + bytes([byte]) + usual[at + 1 :]
+            for at in range(3, len(usual))
+            for byte in (0, 1, 2, 0x31, 0xFF)
+        ]
+        for data in (usual, usual[:-1], *changed):
+            try:
+                yield read_marker(data, 3, read_header(data, 3))
+            except DecodeError as error:
+                yield str(error)
+
+    quick = [*read_all()]
+    monkeypatch.setattr(markers, "_CONTROL_TYPE_BY_USUAL_START", {})
+    assert quick == [*read_all()]
+    assert quick[0] == Marker(ControlRecordType.COMMIT, 7, 0)
+
+
+def test_a_coordinators_marker_needs_no_general_parser(monkeypatch):
+    monkeypatch.delattr(markers, "iter_records")
+    data = end_transaction_batch(7, 0, 5, is_commit=False, timestamp_ms=1)
+    assert read_marker(data, 0, read_header(data)) == Marker(ControlRecordType.ABORT, 5, 0)
