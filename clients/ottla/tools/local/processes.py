@@ -142,13 +142,17 @@ def check_settings(settings_file: Path, *options: str) -> str | None:
 
 def node_environment() -> dict[str, str]:
     """Return the environment for a node. It omits the `OTTLA_*` variables, which would override the
-    node's settings file.
+    node's settings file. `OTTLA_INTERPRETED` stays, since it is no setting.
 
     Two added variables declare that all nodes get the same settings, and listen on both loopback
     addresses. They are passed as variables instead of settings because a server of an earlier
     release ignores unknown variables.
     """
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
+    inherited = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("OTTLA_") or name == "OTTLA_INTERPRETED"
+    }
     return {**inherited, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}
 
 
