@@ -153,3 +153,9 @@ def test_a_step_may_end_the_loop_and_frees_the_buffer(form):
     with pytest.raises(TimeoutError):
         form.skip_records(data, 200, -2, batches.DELTA_LIMIT, refuse)
     data.clear()  # raises BufferError while a view of it exists
+
+
+def test_a_negative_key_length_of_a_header_is_not_read_again_as_the_values_length(form):
+    header = read_header(build_batch([(None, None, (), 1)]))
+    with pytest.raises(DecodeError, match="a record header has no key"):
+        records.check_records(bytes.fromhex("0e 00 00 00 01 01 02 01"), header, no_step)
