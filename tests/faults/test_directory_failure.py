@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from ottla.testing import Cluster
+from ottla.tools.local.readiness import why_not_ready
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.partition_probes import partitions
 from tests.support.cluster.topics import create_topic
@@ -83,11 +84,15 @@ def test_a_directory_fails_alone(tmp_path: Path, failing: str) -> None:
             assert set(cluster.running) == {1, 2, 3}
             producer.wait_every_key_after(time.monotonic())
 
-            # The disk is replaced: a fresh directory in its place.
+            # The operator replaces the disk as docs/operate/recovery.md describes. Without a new
+            # file system at the mount point, the directory would stay offline.
             cluster.stop(VICTIM)
             mounted.close()
+            mounted.enter_context(Ext4(broken.path, 64).mounted())
+            assert not held_in(broken.path / "log")
             cluster.start(VICTIM)
             cluster.wait_in_sync(TOPIC)
+            wait_until(lambda: not why_not_ready(cluster.http_address(VICTIM)), "readiness")
             producer.wait_every_key_after(time.monotonic())
             ledger = producer.finish()
         print(  # noqa: T201
