@@ -145,15 +145,19 @@ def cut_a_node_off(scene: Scene) -> None:
 
 @dataclass(frozen=True)
 class Advice:
-    """`words` must occur in a remedy of the doctor. `follow` receives only what they match."""
+    """The pattern `words` must occur in a remedy of the doctor.
+
+    `follow` is called with each distinct match, because each dead node may have its own finding.
+    """
 
     words: str
     follow: Callable[[Scene, str], None]
 
 
 def start_the_named(scene: Scene, advice: str) -> None:
-    for node_id in re.findall(r"\d+", advice):
-        scene.cluster.start(int(node_id), wait=False)
+    named = {int(number) for number in re.findall(r"\d+", advice)}
+    for node_id in sorted(named - set(scene.cluster.running)):
+        scene.cluster.start(node_id, wait=False)
     scene.scrape(ALL)
 
 
@@ -400,6 +404,8 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with Cluster(brokers=3, directory=folder / "cluster", settings=settings) as cluster:
         targets = [cluster.http_address(one) for one in cluster.node_ids]
         with Prometheus(folder / "prometheus", targets, rules=rules) as prometheus:
+            # The dashboard counts a dead node as not ready only if Prometheus has seen it before.
+            wait_until(lambda: len(prometheus.query("up == 1")) == len(ALL), "the first scrapes")
             yield Scene(cluster, prometheus, folder)
 
 
@@ -438,7 +444,8 @@ def test_the_views_agree_with_a_client_and_the_advice_leads_out(
         assert (situation.advice is None) == (situation.finding is None)
         if situation.advice is not None:
             said = findings_of(scene, "doctor")
-            advice = re.search(situation.advice.words, said)
-            assert advice, said
-            situation.advice.follow(scene, advice[0])
+            matches = [found[0] for found in re.finditer(situation.advice.words, said)]
+            assert matches, said
+            for words in dict.fromkeys(matches):
+                situation.advice.follow(scene, words)
             wait_for_agreement(scene, HEALTHY)
