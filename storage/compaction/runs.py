@@ -126,7 +126,7 @@ class ChunkFilter:
         self, data: bytes, start: int, end: int, attributes: int, producer_id: int, last_offset: int
     ) -> bool:
         """Whether a control batch is a usual marker that its transaction's records keep."""
-        if last_offset in self._last_offsets or producer_id in self._producers_without_data:
+        if producer_id in self._producers_without_data:
             return False
         control_type = standard_marker_type(data, start, end, attributes)
         return control_type is not None and self._batches.keeps_marker(

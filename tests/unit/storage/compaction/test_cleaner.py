@@ -9,14 +9,14 @@ from ottla.record.batch import iter_headers, read_header
 from storage import names
 from storage.compaction import chunks, cleaner, key_scan
 from storage.compaction.cleaner import clean
-from storage.compaction.job import CleanedSegment, Damaged, Finished
+from storage.compaction.job import CleanedSegment, Damaged, Finished, ProducerLastBatch
 from storage.config import NEVER
 from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, NO_REPLICA_LIMITS
 from storage.segments import checksums as block_checksums
 from storage.segments.segment import BatchExpectations, Segment
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import keyed
-from tests.support.storage.disk import replicated
+from tests.support.storage.disk import marker, replicated
 from tests.support.storage.plain_compaction import compact_plainly
 from tests.support.storage.random_logs import CHECKSUMS, RandomLog, path_of, stored_job
 
@@ -84,7 +84,13 @@ def test_passes_over_a_random_log_write_the_same_bytes_as_the_plain_way(seed, mo
 def test_indexes_and_checksums_equal_those_of_single_appends(seed, checksums, monkeypatch):
     rng = random.Random(seed)
     monkeypatch.setattr(cleaner, "_WRITE_BUFFER_BYTES", rng.choice((1, 700, 1 << 20)))
-    vfs, job = stored_job(RandomLog(rng, 150).batches, 1_000, checksums)
+    batches = RandomLog(rng, 150).batches
+    if seed % 2:  # a block's largest timestamp is often not that of its last batch
+        unordered = (
+            keyed((b"%d" % n, b"v"), timestamp_ms=rng.randint(n, n + 9)) for n in range(60)
+        )
+        batches = split(bytes(replicated(*unordered, base_offset=0)))
+    vfs, job = stored_job(batches, 1_000, checksums)
     cleaned, _ = clean(vfs, replace(job, index_interval_bytes=300))
     expected = Segment.create(vfs, job.folder, 0, 0, ending=".expected")
     expected.expected = BatchExpectations(has_blocks=job.has_blocks)
@@ -102,6 +108,16 @@ def test_indexes_and_checksums_equal_those_of_single_appends(seed, checksums, mo
             )
             right, written = (vfs.open(path, OpenMode.READ).pread(1 << 30, 0) for path in paths)
             assert written == right, name
+
+
+@pytest.mark.parametrize("is_last_of_producer", [False, True])
+def test_the_marker_of_removed_records_is_pending_unless_its_producer_needs_it(is_last_of_producer):
+    record = keyed((b"k", b"1"), producer_id=7, sequence=0, transactional=True)
+    batches = split(bytes(replicated(record, marker(7), keyed((b"k", b"2")), base_offset=0)))
+    vfs, job = stored_job(batches, 10, "blocks")
+    producers = {7: ProducerLastBatch(None, 0)} if is_last_of_producer else {}
+    _, finished = clean(vfs, replace(job, producers=producers, epochs=((0, 0),)))
+    assert finished.pending.end_offset == (0 if is_last_of_producer else 2)
 
 
 def with_gaps(value=b"v"):

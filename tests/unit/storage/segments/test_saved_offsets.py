@@ -1,15 +1,18 @@
 """A batch that damage has moved within a gap of compaction gets its offset back."""
 
 import gc
+import struct
 from dataclasses import replace
 
 import pytest
 
 from storage.segments import saved_offsets
+from storage.segments.saved_offsets import OffsetsFileWriter
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.compaction import COMPACTED, compact, keyed
 from tests.support.storage.damage import flip, place_of, ranges, scrub, served
-from tests.support.storage.disk import Disk, append
+from tests.support.storage.disk import Disk, append, batch, replicated
+from tests.support.storage.memory_vfs import MemoryVfs
 
 KEPT = (2, 10, 11, 21, 28, 39)
 MOVES = [(2, 2), (2, 4), (10, 2), (11, 4), (21, 1), (21, 2), (28, 4), (28, 3)]
@@ -98,3 +101,17 @@ def test_a_read_of_the_whole_block_restores_the_offset(offset, mask):
     disk.clock.advance(2_000)
     flip(disk, *place_of(log, offset, 7), mask)
     assert (served(log), ranges(log)) == (batches, [])
+
+
+@pytest.mark.parametrize("batches_per_call", [1, 2, 7])
+def test_exactly_the_batches_next_to_a_gap_get_an_entry(batches_per_call: int) -> None:
+    batches = [bytes(replicated(batch(), base_offset=at)) for at in (10, 11, 14, 17, 18, 19, 25)]
+    vfs = MemoryVfs(0)
+    writer = OffsetsFileWriter(vfs, "/offsets", 10)
+    for first in range(0, len(batches), batches_per_call):
+        writer.add_batches(b"".join(batches[first : first + batches_per_call]))
+    writer.finish()
+    data, size = vfs.open("/offsets", OpenMode.READ).pread(1_000, 0), len(batches[0])
+    entries = [entry[:2] for entry in struct.iter_unpack(">III", data[:-12])]
+    assert entries == [(size, 1), (2 * size, 4), (3 * size, 7), (5 * size, 9), (6 * size, 15)]
+    assert struct.unpack(">Iq", data[-12:]) == (7 * size, 26)
