@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import islice
+from operator import attrgetter
 
 from broker.replication.feed import Batches
 from broker.replication.leader.cold_reads import (
@@ -39,8 +41,8 @@ cache, so that clients are not delayed.
 class BatchSource:
     """Reads the batches of one stream from memory, from the page cache, or in a thread.
 
-    It owns the stream's pending disk reads, and the subscriptions that wait for a repair. When such
-    a wait ends, it returns the subscription to `queue`.
+    It owns the stream's pending disk reads, and the subscriptions that wait for a repair or for
+    their turn to read. When such a wait ends, it returns the subscription to `queue`.
 
     The session supplies these callbacks:
 
@@ -72,6 +74,11 @@ class BatchSource:
         self._cold_reads = 0
         self._awaiting_repair: dict[Subscription, None] = {}
         """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
+        self._awaiting_read: dict[Subscription, None] = {}
+        """Subscriptions that wait for one of the pending disk reads to end, oldest first.
+
+        They are not in the queue, because each message would search all their logs again.
+        """
 
     def find(self, subscription: Subscription, message_free_bytes: int) -> Batches | None:
         """Return the next whole batches for the follower, and the offset after them.
@@ -102,8 +109,8 @@ class BatchSource:
         return None
 
     def _read_log(self, subscription: Subscription, bytes_max: int) -> Batches | None:
-        # A thread has already read the next batches.
         """Return the next batches from the log, or None. Starts a thread if they are not cached."""
+        # A thread has already read the next batches.
         if subscription.read is not None:
             loaded_batches, subscription.read = subscription.read, None
             return loaded_batches
@@ -147,8 +154,9 @@ class BatchSource:
         that locating the follower's next batch in the log does not block the event loop.
         """
         if self._cold_reads >= CONCURRENT_DISK_READS_MAX:
-            self._queue.add(subscription, wakes=False)  # woken when another read ends
+            self._awaiting_read[subscription] = None
             return
+        self._awaiting_read.pop(subscription, None)
 
         def done(read: CheckedBatches | OSError) -> None:
             self._cold_reads -= 1
@@ -168,11 +176,18 @@ class BatchSource:
                     self._awaiting_repair[subscription] = None
                 except ProtocolError as error:
                     self._cancel_unreadable(subscription, error.code)
+            # A requeued subscription may not need its turn, so the last read to end requeues all.
+            self._requeue_awaiting_read(1 if self._cold_reads else len(self._awaiting_read))
             self._queue.wake_if_waiting()
 
         self._cold_reads += 1
         subscription.reading = True
         self._reader.read(found, done)
+
+    def _requeue_awaiting_read(self, count: int) -> None:
+        for subscription in [*islice(self._awaiting_read, count)]:
+            del self._awaiting_read[subscription]
+            self._queue.add(subscription)
 
     def _on_damage(self, subscription: Subscription, error: NotRepaired) -> None:
         """Wait for the repair of the leader's log.
@@ -188,7 +203,14 @@ class BatchSource:
             self._send(frames.frame(frames.DAMAGED, subscription.number, body))
             self._queue.add(subscription)
 
-    def requeue_awaiting_repair(self) -> None:
-        """Queue the subscriptions that wait for a repair, so that they read the log again."""
+    def requeue_waiting(self) -> None:
+        """Queue the subscriptions that wait for a repair or for their turn, so that they try again.
+
+        Then a read that hangs cannot keep other subscriptions from the free turns.
+        """
+        if self._awaiting_read:
+            self._awaiting_read = dict.fromkeys(filter(attrgetter("active"), self._awaiting_read))
+            if self._cold_reads < CONCURRENT_DISK_READS_MAX:
+                self._requeue_awaiting_read(len(self._awaiting_read))
         while self._awaiting_repair:
             self._queue.add(self._awaiting_repair.popitem()[0])

@@ -435,7 +435,7 @@ class LeaderSession:
 
     def on_tick(self, now_ms: int) -> None:
         """Send changed high watermarks and deletions, or a heartbeat if idle."""
-        self._source.requeue_awaiting_repair()
+        self._source.requeue_waiting()
         if self._with_unsent_state:
             self._is_state_due = True
             self._wake()

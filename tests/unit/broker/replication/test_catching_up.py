@@ -222,6 +222,57 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
     assert [p.feed.subscriptions for p in partitions] == [[]] * len(partitions)
 
 
+def copying(count):
+    """A catch-up stream for `count` partitions whose batches are not in the page cache."""
+    host, reads = Host(), Reads(cold=True)
+    partitions = [host.partition(index, isr=(1, 3)) for index in range(count)]
+    for partition in partitions:
+        fill(partition, *[RECORD] * 40)
+    session = leader_session(host, *partitions, catch_up=True, reader=reads)
+    for index in range(count):
+        subscribe = Subscribe(TOPIC_ID, index, 0, 20, 0, None, 0)
+        session.receive(frames.encode_subscribe(index + 1, subscribe))
+    told(session)
+    return session, reads
+
+
+def complete_last(reads):
+    *hanging, last = reads.waiting
+    reads.waiting = [last]
+    reads.complete()
+    reads.waiting = hanging
+
+
+def test_a_log_is_not_searched_again_while_it_waits_for_its_turn_to_read(monkeypatch):
+    session, reads = copying(40)
+    searches, find = [], subscription.Subscription.find
+    monkeypatch.setattr(
+        subscription.Subscription, "find", lambda *given: searches.append(1) or find(*given)
+    )
+    numbers = set()
+    while reads.waiting:
+        complete_last(reads)
+        numbers |= {number for kind, number, _ in told(session) if kind == frames.DATA}
+    assert len(numbers) == 40
+    assert len(searches) <= 3 * 40
+
+
+@pytest.mark.parametrize("others_hang", [False, True])
+def test_a_turn_to_read_that_is_not_used_passes_on(others_hang):
+    session, reads = copying(2 * CONCURRENT_DISK_READS_MAX + 1)
+    for number in range(CONCURRENT_DISK_READS_MAX + 1, 2 * CONCURRENT_DISK_READS_MAX + 1):
+        session.receive(frames.frame(frames.UNSUBSCRIBE, number))
+    if others_hang:
+        complete_last(reads)
+        session.on_tick(0)
+    else:
+        reads.complete()
+    told(session)
+    complete_last(reads)
+    numbers = [number for kind, number, _ in told(session) if kind == frames.DATA]
+    assert numbers == [2 * CONCURRENT_DISK_READS_MAX + 1]
+
+
 def test_a_look_up_for_a_follower_waits_for_the_disk_in_a_thread(monkeypatch) -> None:
     host, reads = Host(), Reads()
     partition = host.partition(isr=(1, 3))
