@@ -19,7 +19,10 @@ READY := $(VENV)/.ready-$(firstword $(shell pwd -P | cksum))
 # With a name appended: that dependency group of pyproject.toml is installed.
 GROUP := $(VENV)/.group-
 INSTALL := $(BIN)/python -I deploy/install.py
-# The installation compiles nothing. The first process that imports a module does it for all others.
+COMPILE := $(BIN)/python -I deploy/package/compile_loops.py
+# The record loops of this source are compiled, or the attempt has failed.
+LOOPS := $(VENV)/.loops
+# The installation writes no bytecode. The first process that imports a module does it for all others.
 unexport PYTHONDONTWRITEBYTECODE
 # The runner of tests/tasks.toml. Under `make -n` it runs too (+), but only prints its commands.
 DRY_RUN = $(filter -n% -wn,$(MFLAGS))
@@ -30,11 +33,15 @@ help:
 	@$(RUNNER) help
 
 ##@ Run
-up: $(READY) ## Start three brokers on loopback; data stays in .ottla/
+up: $(LOOPS) ## Start three brokers on loopback; data stays in .ottla/
 	@$(BIN)/ottla up --detach
 
 down: $(READY) ## Stop the brokers; the data stays
 	@$(BIN)/ottla down
+
+compile: $(READY) ## Compile the record loops, or show why that fails
+	@OTTLA_COMPILE=required $(COMPILE)
+	@$(BIN)/ottla-server --version
 
 ##@ Develop
 quick test check docs: ## See tests/tasks.toml
@@ -58,14 +65,14 @@ generate: $(GROUP)generate ## Write the generated code and the generated pages o
 	@PYTHONPATH=. $(BIN)/python -m deploy.helm.render
 	@PYTHONPATH=. $(BIN)/python -m docs.generator
 
-install: $(GROUP)dev ## Install the tools of all targets but docs and the benchmarks
+install: $(GROUP)dev $(LOOPS) ## Install the tools of all targets but docs and the benchmarks
 	@touch $(addprefix $(GROUP),format generate examples test check typing browser package)
 
 # Install what clients/python-shop and the tests in the manual need.
 examples: $(GROUP)examples
 
 clean: ## Remove the virtual environment and caches (never data)
-	rm -rf $(VENV) .kafka-jars .kafka-suite .object-stores .conformance-clients clients/spring-boot/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures .ci/passed
+	rm -rf $(VENV) .kafka-jars .kafka-suite .object-stores .conformance-clients clients/spring-boot/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures .ci/passed storage/loops/*.so
 
 ##@ Measure and break
 chaos: ## See tests/tasks.toml
@@ -87,7 +94,7 @@ version: ## Set the version wherever it stands: NEW=0.3.0
 
 # Each heading of the table is a target. The runner installs its groups with `make groups NEEDED=…`.
 TASKS := $(shell sed -n -e 's/^\[\([a-z0-9-]*\)\]$$/\1/p' -e 's/^\["\(.*\)"\]$$/\1/p' tests/tasks.toml)
-$(TASKS): $(READY)
+$(TASKS): $(LOOPS)
 	@$(RUNNER) run $@
 
 groups: $(addprefix $(GROUP),$(NEEDED))
@@ -108,6 +115,14 @@ $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 	$(INSTALL) -e './clients[app]' -e .
 	@touch $@
 
-.PHONY: help up down format generate install examples clean bench campaign version groups $(TASKS)
+# The installation compiles the loops while it downloads the libraries. This rule follows later
+# changes of their source, and reports a failure once.
+$(LOOPS): $(READY) $(wildcard storage/loops/batches.p* deploy/package/compile_loops.py)
+	@$(COMPILE)
+	@touch $@
+# CI tries again, because .ci/run installs the compiler at the same time as the libraries.
+.PHONY: $(if $(filter true,$(CI)),$(LOOPS))
+
+.PHONY: help up down compile format generate install examples clean bench campaign version groups $(TASKS)
 .DEFAULT:
 	$(error There is no target or file '$@'. See 'make help', 'make campaign', 'make bench WHAT=list' and '.ci/run list')

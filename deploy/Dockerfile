@@ -25,14 +25,19 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing
+# Zig's C compiler comes from the package index too, so the build needs no other source.
+RUN python -m pip install -q -c constraints.txt --no-compile --target /compiler ziglang
 COPY . .
 # Type stubs, sources of extensions and the bytecode of unused modules only take space.
+# batches.pxd stays, because the name of the compiled loops contains its hash.
 # rich and its libraries are imported only to show a wrong use of a command.
-RUN python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
+RUN OTTLA_COMPILE=required CC="/compiler/ziglang/zig cc -mcpu=baseline" \
+    python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
- && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' -delete \
+ && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' ! -name batches.pxd -delete \
  && find pydantic/v1 authlib/integrations authlib/jose authlib/oauth1 cffi pycparser \
-      rich pygments markdown_it -name '*.pyc' -delete
+      rich pygments markdown_it -name '*.pyc' -delete \
+ && /opt/ottla/bin/ottla-server --version | grep -x 'record loops: compiled'
 
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="Ottla" \

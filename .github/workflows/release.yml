@@ -23,9 +23,29 @@ jobs:
         with:
           stages: package
       - run: sudo chown -R "$USER" dist
+      - name: Remove the wheel that fits only this machine's distribution
+        run: rm dist/*-linux_x86_64.whl
       - run: docker save --output "dist/ottla-image-${GITHUB_REF_NAME#v}.tar" "ottla:${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:
           name: ottla-${{ github.ref_name }}
           path: dist
+          if-no-files-found: error
+
+  # pyproject.toml has the settings of cibuildwheel.
+  compiled-wheel:
+    needs: gate
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: pypa/cibuildwheel@v4.4.0
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ottla-${{ github.ref_name }}-wheel-${{ matrix.runner }}
+          path: wheelhouse/*.whl
           if-no-files-found: error

@@ -3,7 +3,12 @@
 import subprocess
 import sys
 
-from tests.support.machine.installed import check_command_line, check_test_cluster, create_project
+from tests.support.machine.installed import (
+    check_command_line,
+    check_form,
+    check_test_cluster,
+    create_project,
+)
 from tests.support.paths import ROOT
 
 
@@ -14,5 +19,6 @@ def test_the_wheels_run_the_command_line_and_a_test_cluster(tmp_path):
     # With the pins, a new release of a library cannot fail an unrelated change.
     requirements = [*dist.glob("*.whl"), "-c", ROOT / "constraints.txt"]
     project = create_project(tmp_path, sys.executable, requirements)
+    check_form(project, "compiled")
     check_command_line(project)
     check_test_cluster(project)

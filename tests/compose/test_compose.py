@@ -55,6 +55,11 @@ def test_the_image_is_small_and_not_root(stack: Stack) -> None:
     assert stack.docker("exec", stack.container("broker-1"), "id", "-u").strip() == "10001"
 
 
+def test_the_image_has_compiled_record_loops(stack: Stack) -> None:
+    version = stack.docker("run", "--rm", stack.image, "--version")
+    assert "record loops: compiled" in version.splitlines()
+
+
 def test_the_commands_are_those_of_the_manual() -> None:
     assert " ".join(("docker", *START)) in (ROOT / "docs/deploy/containers.md").read_text("utf-8")
 

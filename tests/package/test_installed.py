@@ -1,6 +1,6 @@
 """What `make package` built, installed outside the checkout on each Python that is there.
 
-One project installs the last commit with the manual's command for a shared environment instead.
+Two projects install the last commit with the manual's command for a shared environment instead.
 """
 
 import re
@@ -13,6 +13,8 @@ from tests.support.app.first_application import follow, session, write_files
 from tests.support.cluster.shell import first_port
 from tests.support.machine.installed import (
     check_command_line,
+    check_failover,
+    check_form,
     check_test_cluster,
     create_project,
     pythons,
@@ -23,26 +25,29 @@ APPLICATIONS = ROOT / "docs/develop/applications.md"
 MANUAL = ROOT / "docs/reference/installation.md"
 DIST = ROOT / "dist"
 PYTHONS = pythons()
-NEWEST = list(PYTHONS)[-1]
+OLDEST, NEWEST = next(iter(PYTHONS)), list(PYTHONS)[-1]
 
 
-def install(version, source):
+def install(version, source, form):
     """The tests of one project run in one worker."""
-    name = f"{version}-{source}"
-    return pytest.param((version, source), id=name, marks=pytest.mark.xdist_group(name))
+    name = f"{version}-{source}-{form}"
+    return pytest.param((version, source, form), id=name, marks=pytest.mark.xdist_group(name))
 
 
 INSTALLS = [
-    *(install(version, "wheels") for version in list(PYTHONS)[:-1] or PYTHONS),
-    install(NEWEST, "git"),
+    *(install(version, "wheels", "compiled") for version in list(PYTHONS)[:-1] or PYTHONS),
+    install(OLDEST, "wheels", "interpreted"),
+    install(NEWEST, "git", "compiled"),
+    install(OLDEST, "git", "interpreted"),
 ]
 
 
-def requirements(source):
+def requirements(source, form):
     if source == "git":
         (words,) = re.findall("^pip install (.*ottla-server.*)", MANUAL.read_text("utf-8"), re.M)
         return shlex.split(words.replace("$URL", ROOT.as_uri()))
-    wheels = [str(file) for file in DIST.glob("*.whl")]
+    server = "ottla_server-*-abi3-*.whl" if form == "compiled" else "ottla_server-*-any.whl"
+    wheels = [*DIST.glob("ottla-*.whl"), *DIST.glob(server)]
     assert len(wheels) == 2
     return wheels
 
@@ -50,11 +55,17 @@ def requirements(source):
 @pytest.fixture(scope="module", params=INSTALLS)
 def project(request, tmp_path_factory):
     """A folder with the user's packages, and a function that runs commands there."""
-    version, source = request.param
+    version, source, form = request.param
     began = time.monotonic()
     folder = tmp_path_factory.mktemp(f"project-{version}")
-    run = create_project(folder, PYTHONS[version], requirements(source))
-    run.source, run.install_seconds = source, time.monotonic() - began
+    wanted = requirements(source, form)
+    # pip would take a wheel of the same commit from its cache, in whichever form it was built.
+    if source == "git":
+        wanted += ["--cache-dir", folder / "cache"]
+    # A compiled wheel needs no compiler, but the library lmdb does on Python 3.15.
+    has_compiler = (source, form) == ("git", "compiled") or version == "3.15"
+    run = create_project(folder, PYTHONS[version], wanted, has_compiler=has_compiler)
+    run.source, run.form, run.install_seconds = source, form, time.monotonic() - began
     return run
 
 
@@ -79,3 +90,17 @@ def test_the_command_line_works(project):
 
 def test_a_project_uses_the_test_cluster_beside_packages_of_the_same_names(project):
     check_test_cluster(project)
+
+
+def test_the_expected_form_runs_and_a_killed_leader_loses_no_record(project):
+    check_form(project, project.form)
+    check_failover(project, project.form)
+
+
+def test_the_binary_has_its_c_types(project):
+    """Only the untyped forms export the functions that batches.pxd declares with `cdef`."""
+    code = (
+        "import ottla_server; ottla_server.add_to_path(); from storage.loops import loops; "
+        "print(hasattr(loops, '_read_varint'))"
+    )
+    assert project("python", "-c", code) == f"{project.form == 'interpreted'}\n"

@@ -9,7 +9,7 @@ from tests.package.account import PIP, PYTHON, Account
 from tests.support.cluster.shell import first_port
 from tests.support.paths import ROOT
 
-WHEELS = sorted((ROOT / "dist").glob("*.whl"))
+WHEELS = [*ROOT.glob("dist/ottla-*.whl"), *ROOT.glob("dist/ottla_server-*-abi3-*.whl")]
 PROGRAM = """
 from http.client import HTTPConnection
 from ottla.testing import Cluster

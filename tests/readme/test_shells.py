@@ -48,7 +48,7 @@ def test_both_shells_pass_the_same_arguments(page, tmp_path):
     # zsh refuses a pattern that matches no file.
     (tmp_path / ".ottla/node-1/log").mkdir(parents=True)
     (tmp_path / "dist").mkdir()
-    for wheel in ("ottla-1.whl", "ottla_server-1.whl"):
+    for wheel in ("ottla-1.whl", "ottla_server-1-abi3-linux.whl"):
         (tmp_path / "dist" / wheel).touch()
     script = "\n".join(shell_blocks(page))
     in_bash = calls(tmp_path, script, "bash")

@@ -4,6 +4,7 @@ The project has packages of the names that the server's own packages have.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -36,6 +37,40 @@ def test_records_arrive_and_our_own_packages_are_ours(ottla_cluster):
         http.request("GET", path)
         assert re.search(b'[>"]one[<"]', http.getresponse().read())
 """
+FAILOVER = """
+from ottla.client import Consumer, Producer
+from ottla.testing import Cluster
+
+COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "segment.ms": 3_600_000}
+
+
+def write(cluster, topic, keys, value):
+    with Producer(cluster.bootstrap, compression="lz4") as producer:
+        for key in keys:
+            producer.send(topic, value, b"%d" % key)
+    return {b"%d" % key: value for key in keys}
+
+
+with Cluster(brokers=3) as cluster:
+    topic = cluster.fresh_topic(partitions=1, replication_factor=3, settings=COMPACTED)
+    acknowledged = write(cluster, topic, range(600), b"first")
+    acknowledged |= write(cluster, topic, range(300), b"second")
+    leader = cluster.leader(topic, 0)
+    cluster.kill(leader)
+    acknowledged |= write(cluster, topic, range(500, 700), b"third")
+    cluster.start(leader)
+    cluster.wait_in_sync(topic)
+    cluster.advance(hours=2)  # compacts the topic
+    records = []
+    with Consumer(cluster.bootstrap) as consumer:
+        consumer.assign_topic(topic, "earliest")
+        for record in consumer.records(idle_seconds=60.0):
+            records.append((record.key, record.value))
+            if record.key == b"699":
+                break
+    assert sorted(records) == sorted(acknowledged.items())
+    print(*(cluster.log(node) for node in cluster.node_ids))
+"""
 
 
 def pythons():
@@ -49,7 +84,7 @@ def pythons():
     return found
 
 
-def create_project(folder, python, requirements):
+def create_project(folder, python, requirements, *, has_compiler=True):
     """Install into a new environment, and return a function that runs its commands in `folder`."""
     environment = folder / "venv"
     subprocess.run([python, "-m", "venv", "--without-pip", environment], check=True)
@@ -57,7 +92,12 @@ def create_project(folder, python, requirements):
     # Python compiles the modules that the tests import, which are a small part of the libraries.
     pip = (sys.executable, "-m", "pip", "--python", environment, "--disable-pip-version-check")
     wanted = (*requirements, "pytest")
-    subprocess.run([*pip, "install", "-q", "--no-compile", *wanted], check=True, timeout=600)
+    subprocess.run(
+        [*pip, "install", "-q", "--no-compile", *wanted],
+        check=True,
+        timeout=600,
+        env=os.environ | ({} if has_compiler else {"CC": "/nonexistent"}),
+    )
     for name in ("broker", "controller", "storage"):
         (folder / name).mkdir()
         (folder / name / "__init__.py").write_text("OURS = True\n")
@@ -99,3 +139,14 @@ def check_command_line(project):
 
 def check_test_cluster(project):
     assert "1 passed" in project("python", "-m", "pytest", "-q", "-p", "no:cacheprovider")
+
+
+def check_form(project, form):
+    """`form` is "compiled" or "interpreted"."""
+    assert f"\nrecord loops: {form}" in project("ottla-server", "--version")
+
+
+def check_failover(project, form):
+    """A compacted topic loses no acknowledged record when its leader is killed."""
+    logs = project("python", "-c", FAILOVER)
+    assert {*re.findall(r"record loops: (\w+)", logs)} == {form}
