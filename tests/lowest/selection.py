@@ -11,6 +11,7 @@ TESTS = (
     "tests/unit/storage/checkpoints",
     # Codecs: cramjam, crc32c.
     "tests/integration/storage/test_rewritten_batches.py",
+    "tests/property/test_loops.py",
     "tests/property/test_record_batches.py",
     "tests/unit/ottla/record",
     "tests/unit/storage/test_rewritten_batches.py",
