@@ -23,6 +23,8 @@ class FaultResultRow:
     date: str
     software: str
     hardware: str
+    form: str = "interpreted"
+    """The form of Ottla's loops over records. Rows of Kafka ignore it."""
 
 
 def load_rows(system: str, folder: Path = FOLDER) -> dict[str, FaultResultRow]:
@@ -55,8 +57,8 @@ def lasting_faults_table(
         loads = ", ".join(f"{run.load_average:.0f}" if run else "–" for run in runs)
         lines.append([*name.split(": "), *gaps, loads])
     sources = dict.fromkeys(
-        f"{row.software} on {row.hardware}, {row.date}"
-        for row in (*ottla.values(), *kafka.values())
+        [f"{row.software}, {row.form}, on {row.hardware}, {row.date}" for row in ottla.values()]
+        + [f"{row.software} on {row.hardware}, {row.date}" for row in kafka.values()]
     )
     return f"{table([*head, 'load averages'], lines)}\n*{'; '.join(sources)}.*\n"
 

@@ -2,17 +2,20 @@
 
 In measurements.md.in, `{{ NAME }}` stands for the table of NAME.json, and `{{ NAME.svg }}` for a
 plot. `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is left out.
+NAME-interpreted.json adds a column to the table of NAME.json.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
+from statistics import median
 
 from docs.generator.lasting_faults import lasting_faults_table, load_rows
 from docs.generator.plots import bar_chart
-from docs.generator.results import Figure, Result, figure_table
+from docs.generator.results import INTERPRETED_SUFFIX, Figure, Result, figure_table
 from docs.generator.tables import table
 
 TEMPLATE = Path(__file__).with_name("measurements.md.in")
@@ -23,13 +26,13 @@ README_ROWS = (
     "writes resume after `kill -9` of a leader",
     "produce, librdkafka",
     "requests on 1,000 connections",
+    "median delay beside a compacted topic",
 )
 """The rows of the comparison that need no explanation."""
-PLOT_ROWS = (
-    *README_ROWS,
-    "median delay beside a compacted topic",
-    "a backlog is moved to another broker",
-)
+PLOT_ROWS = (*README_ROWS, "a backlog is moved to another broker")
+_INTERPRETED_COLUMN = "Ottla, interpreted"
+_README_DIFFERENCE_MIN = 0.1
+"""The README shows an interpreted figure only if it differs by more than this share."""
 Results = Mapping[str, Result]
 
 
@@ -48,10 +51,10 @@ def render_measurement_files(results: Results, readme: str) -> dict[str, str]:
         ),
     }
     files = {"README.md": _update_readme(results, readme)}
-    blocks = {
-        name: f"{figure_table(result.figures)}\n*{_release_and_hardware(result)}.*\n"
-        for name, result in results.items()
-    }
+    blocks = {}
+    for name, result in results.items():
+        text = figure_table([*result.figures, *_interpreted_figures(results, name)])
+        blocks[name] = f"{text}\n*{_release_and_hardware(result)}.*\n"
     blocks |= {"campaigns": _campaigns_table(results), "runs": _runs_tables(results)}
     blocks["lasting-faults"] = lasting_faults_table(load_rows("ottla"), load_rows("kafka"))
     for name, (title, figures) in plots.items():
@@ -64,7 +67,16 @@ def render_measurement_files(results: Results, readme: str) -> dict[str, str]:
 
 
 def _release_and_hardware(result: Result) -> str:
-    return f"Ottla {result.release} on {result.hardware}"
+    return f"Ottla {result.release}, {result.form}, on {result.hardware}"
+
+
+def _interpreted_figures(results: Results, name: str) -> list[Figure]:
+    """Return the figures of the result's interpreted repetition, if it is of the same release."""
+    repeated = results.get(name + INTERPRETED_SUFFIX)
+    if repeated is None or repeated.release != results[name].release:
+        return []
+    figures = _figures(results, name + INTERPRETED_SUFFIX, "Ottla")
+    return [replace(figure, column=_INTERPRETED_COLUMN, kafka=[]) for figure in figures]
 
 
 def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
@@ -73,7 +85,8 @@ def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
 
 
 def _figures_for_rows(results: Results, rows: tuple[str, ...]) -> list[Figure]:
-    by_row = {figure.row: figure for name in results for figure in _figures(results, name, "Ottla")}
+    names = (name for name in results if not name.endswith(INTERPRETED_SUFFIX))
+    by_row = {figure.row: figure for name in names for figure in _figures(results, name, "Ottla")}
     return [by_row[row] for row in rows if row in by_row]
 
 
@@ -81,11 +94,19 @@ def _update_readme(results: Results, readme: str) -> str:
     """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
     rows = _figures_for_rows(results, README_ROWS)
     sources = {
-        f"{_release_and_hardware(result)}, interpreted by {result.software[0]}"
+        f"{_release_and_hardware(result)}, with {result.software[0]}"
         for result in results.values()
         if any(row in result.figures for row in rows)
     }
-    text = f"\n{figure_table(rows, ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
+    medians = {figure.row: median(figure.ottla) for figure in rows}
+    differing = [
+        figure
+        for name in results
+        for figure in _interpreted_figures(results, name)
+        if figure.row in medians
+        and abs(median(figure.ottla) / medians[figure.row] - 1) > _README_DIFFERENCE_MIN
+    ]
+    text = f"\n{figure_table([*rows, *differing], ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
     before, after = re.split(
         r"(?s)(?<=<!-- comparison -->\n).*(?=<!-- /comparison -->)", readme, maxsplit=1
     )

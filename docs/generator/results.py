@@ -12,6 +12,8 @@ from docs.generator.tables import table
 
 FOLDER = Path(__file__).parents[2] / "tests" / "benchmark" / "results"
 ROUNDS_MIN = 3
+INTERPRETED_SUFFIX = "-interpreted"
+"""Ends the name of a result that repeats another one with OTTLA_INTERPRETED=1."""
 _TRIAL_OPTIONS = ("SHORT=", "SECONDS=", "PARTITIONS=")
 """With one of these, a run differs from the method that the manual describes."""
 _FOOTNOTES = {
@@ -89,6 +91,8 @@ class Result:
     rounds: int
     figures: list[Figure]
     row: dict[str, str]
+    form: str = "interpreted"
+    """The form of the loops over records. Releases before 0.7.0 have only this one."""
 
 
 def load(folder: Path = FOLDER) -> dict[str, Result]:

@@ -13,7 +13,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import ottla
-from docs.generator.results import FOLDER, ROUNDS_MIN, Figure, Result, figure_table
+from docs.generator.results import (
+    FOLDER,
+    INTERPRETED_SUFFIX,
+    ROUNDS_MIN,
+    Figure,
+    Result,
+    figure_table,
+)
+from storage.loops import INTERPRETED_VARIABLE, loops
 
 
 class Figures(list[Figure]):
@@ -78,6 +86,8 @@ def _save(
     figures: Sequence[Figure],
     row: dict[str, str],
 ) -> None:
+    if os.environ.get(INTERPRETED_VARIABLE) == "1":
+        name, command = name + INTERPRETED_SUFFIX, f"{INTERPRETED_VARIABLE}=1 {command}"
     result = Result(
         command=command,
         release=ottla.__version__,
@@ -87,12 +97,17 @@ def _save(
         rounds=rounds,
         figures=[*figures],
         row=row,
+        form=form_of_loops(),
     )
     fields = json.loads(json.dumps(asdict(result)), parse_float=lambda text: round(float(text), 5))
     text = json.dumps(fields, indent=1, ensure_ascii=False)
     FOLDER.mkdir(exist_ok=True)
     one_line_each = re.sub(r"\n {3,}|\n {2}(?=\})", " ", text)  # so that a diff is readable
     (FOLDER / f"{name}.json").write_text(one_line_each + "\n", "utf-8")
+
+
+def form_of_loops() -> str:
+    return "compiled" if loops.IS_COMPILED else "interpreted"
 
 
 def hardware() -> str:

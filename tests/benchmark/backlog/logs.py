@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import struct
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -35,6 +35,7 @@ class Case:
 
 CASES = {
     "plain": Case(),
+    "fifth": Case(batches=BATCHES // 5),
     "tenth": Case(batches=BATCHES // 10),
     "compressed": Case(compression=Compression.LZ4),
     "transactions": Case(has_transactions=True),
@@ -43,17 +44,18 @@ CASES = {
 }
 
 
-def append_batches(segment: Path, case: Case, timestamp_ms: int) -> array[int]:
+def append_batches(segment: Path, batches: Iterable[bytes]) -> array[int]:
     """Continue a segment that has offset 0. Returns where each offset's batch ends in the file."""
     ends = array("q", [segment.stat().st_size])
     with segment.open("ab") as file:
-        for batch in _batches(case, timestamp_ms):
+        for batch in batches:
             file.write(batch)
             ends.append(ends[-1] + len(batch))
     return ends
 
 
-def _batches(case: Case, first_ms: int) -> Iterator[bytes]:
+def partition_batches(case: Case, first_ms: int) -> Iterator[bytes]:
+    """Yield the batches of one partition, from offset 1 on."""
     value, keys = random.Random(0).randbytes(200), KEYS * case.batches // BATCHES // case.partitions
     sequences = [0] * PRODUCERS
     period = TRANSACTION_BATCHES + 1 if case.has_transactions else 1

@@ -28,7 +28,7 @@ from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse
-from tests.benchmark.backlog.logs import Case, append_batches
+from tests.benchmark.backlog.logs import Case, append_batches, partition_batches
 from tests.benchmark.compare.system import NODES, System
 from tests.support.waiting import wait_until
 
@@ -69,10 +69,10 @@ class Backlogs:
         for topic in topics:
             self._send(topic, case.partitions)
         self._system.kill(1)
-        now_ms = int(time.time() * 1000)
+        batches = [*partition_batches(case, int(time.time() * 1000))]
         for topic in topics:
             segments = (self._first_segment(topic, index) for index in range(case.partitions))
-            self._ends[topic] = [append_batches(one, case, now_ms) for one in segments]
+            self._ends[topic] = [append_batches(segment, batches) for segment in segments]
         os.sync()
         self._system.spawn(1)
         for topic in topics:

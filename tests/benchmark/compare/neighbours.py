@@ -248,7 +248,7 @@ def run(session: Session) -> None:
             session.note(f"throughput of the {name} load", row.throughput, neighbour.unit)
 
     with neighbourhood.quiet_producer() as producer:
-        for name in ("bulk", "compacted"):
+        for name in ("nobody", "bulk", "compacted", "recompressed"):
             session.when_warm(partial(measure, producer, name))
 
 

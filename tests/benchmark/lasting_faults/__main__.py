@@ -17,7 +17,7 @@ from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.lasting_faults.clusters import SYSTEMS, running
 from tests.benchmark.lasting_faults.faults import FAULTS
 from tests.benchmark.lasting_faults.play import Outcome, create_topic, play
-from tests.benchmark.recorded import hardware
+from tests.benchmark.recorded import form_of_loops, hardware
 
 
 def row_of(system: str, outcome: Outcome) -> FaultResultRow:
@@ -29,6 +29,7 @@ def row_of(system: str, outcome: Outcome) -> FaultResultRow:
         if system == "kafka"
         else f"Ottla at metadata.version {Level.LATEST}",
         hardware=hardware(),
+        form=form_of_loops(),
     )
 
 

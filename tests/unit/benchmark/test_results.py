@@ -18,6 +18,7 @@ ROW = "produce, librdkafka"
 @pytest.fixture
 def record(tmp_path, monkeypatch):
     monkeypatch.setattr(recorded, "FOLDER", tmp_path)
+    monkeypatch.delenv("OTTLA_INTERPRETED", raising=False)
 
     def run(arguments, *rounds, **more):
         parser = recorded.Parser("compare", None)
@@ -35,9 +36,24 @@ def test_a_result_reaches_the_page_the_plot_and_the_readme(record):
     files = render_measurement_files(results, README)
     assert f"| {ROW} | 20 MB/s (10–90) | 7 MB/s |" in files[PAGE]
     assert "| `make bench WHAT=compare ROUNDS=4` | 4 |" in files[PAGE]
-    assert f"| {ROW} | 20 MB/s | 7 MB/s |\n\nOttla {ottla.__version__} on" in files["README.md"]
+    source = f"Ottla {ottla.__version__}, {recorded.form_of_loops()}, on"
+    assert f"| {ROW} | 20 MB/s | 7 MB/s |\n\n{source}" in files["README.md"]
     assert {"20 MB/s", "7 MB/s"} <= {*ElementTree.fromstring(files[PLOT]).itertext()}
     assert render_measurement_files(results, files["README.md"]) == files
+
+
+@pytest.mark.parametrize(("interpreted", "differs"), [(89, True), (91, False), (111, True)])
+def test_the_readme_has_an_interpreted_figure_if_it_differs_by_over_a_tenth(
+    record, monkeypatch, interpreted, differs
+):
+    record("--render", [100] * 3, [7] * 3)
+    monkeypatch.setenv("OTTLA_INTERPRETED", "1")
+    files = render_measurement_files(record("--render", [interpreted] * 3), README)
+    line = f"| {ROW} | 100 MB/s | 7 MB/s | {interpreted} MB/s |"
+    assert line in files[PAGE]
+    assert "| `OTTLA_INTERPRETED=1 make bench WHAT=compare` | 3 |" in files[PAGE]
+    assert (line in files["README.md"]) == differs
+    assert f"| {ROW} | 100 MB/s | 7 MB/s |" in files["README.md"]
 
 
 def test_absent_results_are_left_out(record, tmp_path):
@@ -89,8 +105,8 @@ def test_a_figure_keeps_its_release_after_a_new_version_number(record, monkeypat
     results, measured = record("--render", [1] * 3), ottla.__version__
     monkeypatch.setattr(ottla, "__version__", "99.0.0")
     assert not [*reasons_not_to_publish(results)]
-    assert f"Ottla {measured} on" in render_measurement_files(results, README)["README.md"]
-    assert f"|\n\n*Ottla {measured} on" in render_measurement_files(results, README)[PAGE]
+    assert f"Ottla {measured}, " in render_measurement_files(results, README)["README.md"]
+    assert f"|\n\n*Ottla {measured}, " in render_measurement_files(results, README)[PAGE]
 
 
 def test_figures_have_three_significant_digits():
