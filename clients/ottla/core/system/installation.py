@@ -170,7 +170,8 @@ def _extra_install_arguments(client: Distribution | None, extra: str) -> list[st
         folder, _, name = url.rpartition("/")
         if origin.get("subdirectory") == "clients":  # an archive of the repository
             repository = url
-        # A built package. A release publishes the server's package in the same folder.
+        # A built package. A release publishes the server's package in the same folder. Only the
+        # name of the pure wheel follows from the client's.
         elif name.startswith("ottla-"):
             if extra != "server":
                 return [f"ottla[{extra}] @ {url}"]
@@ -184,11 +185,36 @@ def _extra_install_arguments(client: Distribution | None, extra: str) -> list[st
 def _find_server_source(client: Path) -> Path | None:
     """Return the server's source, if `client` is a folder of a clone or one of two built
     packages.
+
+    The path of one file is returned, because with `--find-links` an installer may still prefer a
+    stranger's package from an index.
     """
     if client.is_dir():
         return client.parent if (client.parent / "deploy/package/ottla_server").is_dir() else None
     package = client.with_name(_server_package_name(client.name))
-    return package if package.exists() else None
+    compiled = sorted(client.parent.glob(package.name.replace("-py3-none-any.", "-cp311-abi3-*.")))
+    return next(filter(_fits_this_python, compiled), package if package.exists() else None)
+
+
+def _fits_this_python(wheel: Path) -> bool:
+    """Return whether a compiled wheel's name has a platform tag that this Python accepts."""
+    import platform
+    import sysconfig
+
+    is_free_threaded = sysconfig.get_config_var("Py_GIL_DISABLED")
+    if sys.implementation.name != "cpython" or is_free_threaded or sys.maxsize < 2**32:
+        return False
+    if f"-{sys.platform}_{platform.machine()}." in wheel.name:  # `make package` on Linux
+        return True
+    # These tags contain the oldest version of macOS or glibc on which the wheel runs.
+    if sys.platform == "darwin":
+        system, version = "macosx", platform.mac_ver()[0]
+    else:
+        libc, version = platform.libc_ver()
+        system = "manylinux" if libc == "glibc" else "musllinux"
+    tag = re.search(rf"{system}_(\d+)_(\d+)_(?:{platform.machine()}|universal2)\.", wheel.name)
+    installed = [int(number) for number in re.findall(r"\d+", version)]
+    return tag is not None and [int(tag[1]), int(tag[2])] <= installed
 
 
 def _server_package_name(client_file: str) -> str:

@@ -1,9 +1,11 @@
 """The folders that a node imports from, and the advice for a missing extra."""
 
 import json
+import platform
 import re
 import shlex
 import sys
+import sysconfig
 
 import pytest
 
@@ -77,6 +79,40 @@ def test_wheels_are_advised_only_if_both_exist(record, tmp_path):
         assert advice[1] == "ottla-server @ git+URL_OF_OTTLAS_REPOSITORY"
         wheel.touch()
     assert server_advice(record, url=wheels[0].as_uri()) == list(map(str, wheels))
+
+
+@pytest.mark.parametrize(
+    ("system", "ending", "fits"),
+    [
+        ("glibc", "1-cp311-abi3-linux_x86_64", True),
+        ("glibc", "2-cp311-abi3-linux_x86_64", False),
+        ("glibc", "1-cp311-abi3-linux_aarch64", False),
+        ("glibc", "1-cp311-abi3-manylinux2014_x86_64.manylinux_2_5_x86_64", True),
+        ("glibc", "1-cp311-abi3-manylinux_2_28_aarch64", False),
+        ("glibc", "1-cp311-abi3-manylinux_2_34_x86_64", False),
+        ("glibc", "1-cp311-abi3-macosx_11_0_universal2", False),
+        ("musl", "1-cp311-abi3-manylinux_2_5_x86_64", False),
+        ("macos", "1-cp311-abi3-macosx_11_0_universal2", True),
+        ("macos", "1-cp311-abi3-macosx_15_0_x86_64", False),
+        ("macos", "1-cp311-abi3-linux_x86_64", False),
+        ("free-threaded", "1-cp311-abi3-linux_x86_64", False),
+    ],
+)
+def test_a_compiled_wheel_is_advised_if_it_fits(
+    record, tmp_path, monkeypatch, system, ending, fits
+):
+    client, pure = (tmp_path / f"{name}-1-py3-none-any.whl" for name in ("ottla", "ottla_server"))
+    compiled = tmp_path / f"ottla_server-{ending}.whl"
+    for wheel in (client, pure, compiled):
+        wheel.touch()
+    with monkeypatch.context() as patch:
+        patch.setitem(sysconfig.get_config_vars(), "Py_GIL_DISABLED", system == "free-threaded")
+        patch.setattr(sys, "platform", "darwin" if system == "macos" else "linux")
+        patch.setattr(platform, "machine", lambda: "x86_64")
+        patch.setattr(platform, "libc_ver", lambda: (system, "2.28"))
+        patch.setattr(platform, "mac_ver", lambda: ("14.2.1",))
+        advice = server_advice(record, url=client.as_uri())
+    assert advice == [str(client), str(compiled if fits else pure)]
 
 
 def test_the_server_comes_from_the_download_of_the_client(record):
