@@ -15,27 +15,35 @@ RUN python -m venv --without-pip /opt/ottla
 COPY constraints.txt pyproject.toml ./
 COPY clients/pyproject.toml clients/
 COPY deploy/strip_libraries.py /
+# The libraries' bytecode has line numbers but no columns, which only underline a traceback.
+# No code imports the removed parts. Only a traceback needs a lexer of Pygments, the one for Python.
 RUN python -c "import tomllib; \
 files = [open(name, 'rb') for name in ('pyproject.toml', 'clients/pyproject.toml')]; \
 root, clients = map(tomllib.load, files); server, client = root['project'], clients['project']; \
 needs = server['dependencies'] + client['dependencies'] + client['optional-dependencies']['schemas']; \
 needs += root['dependency-groups']['image']; \
 print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /libraries.txt \
- && python -m pip --python /opt/ottla/bin/python install -q -c constraints.txt -r /libraries.txt \
+ && PYTHONNODEBUGRANGES=1 \
+    python -m pip --python /opt/ottla/bin/python install -q -c constraints.txt -r /libraries.txt \
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
- && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing
+ && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
+ && rm -r authlib/integrations authlib/oauth1 pydantic/v1 \
+ && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete
 # Zig's C compiler comes from the package index too, so the build needs no other source.
 RUN python -m pip install -q -c constraints.txt --no-compile --target /compiler ziglang
 COPY . .
-# Type stubs, sources of extensions and the bytecode of unused modules only take space.
+# Type stubs, sources of extensions, READMEs, the generator of the protocol's code and the bytecode
+# of unused modules only take space. Applications and their tests do not run in a node's container.
 # batches.pxd stays, because the name of the compiled loops contains its hash.
-# rich and its libraries are imported only to show a wrong use of a command.
+# No node imports rich and its libraries. Commands do so for tables and to show a wrong use.
 RUN OTTLA_COMPILE=required CC="/compiler/ziglang/zig cc -mcpu=baseline" \
     python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
  && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' ! -name batches.pxd -delete \
- && find pydantic/v1 authlib/integrations authlib/jose authlib/oauth1 cffi pycparser \
+ && find ottla ottla_server -name '*.md' -delete \
+ && rm -r ottla/protocol/generator.py ottla/protocol/generation ottla/protocol/schemas \
+ && find ottla/app ottla/pytest_plugin ottla/testing authlib/jose cffi pycparser \
       rich pygments markdown_it -name '*.pyc' -delete \
  && /opt/ottla/bin/ottla-server --version | grep -x 'record loops: compiled'
 
