@@ -116,10 +116,12 @@ $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 	@touch $@
 
 # The installation compiles the loops while it downloads the libraries. This rule follows later
-# changes of their source, and reports a failure once.
-$(LOOPS): $(READY) $(wildcard storage/loops/batches.p* deploy/package/compile_loops.py)
+# changes of their source or binary, and reports a failure once.
+$(LOOPS): $(READY) $(wildcard storage/loops/batches* deploy/package/compile_loops.py)
 	@$(COMPILE)
 	@touch $@
+# The installation may remove a stale binary after make has listed it.
+storage/loops/%.so: ;
 # CI tries again, because .ci/run installs the compiler at the same time as the libraries.
 .PHONY: $(if $(filter true,$(CI)),$(LOOPS))
 

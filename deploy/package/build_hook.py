@@ -36,7 +36,7 @@ class CompileLoops(BuildHookInterface[Any]):
         self._scratch = TemporaryDirectory(prefix="ottla-loops-")
         try:
             if version == "editable":
-                compile_loops.remove_stale_binaries(loops)
+                compile_loops.remove_unusable_binaries(loops)
                 if not compile_loops.is_up_to_date(loops):
                     compile_loops.build_in_place(loops)
                 return

@@ -130,12 +130,8 @@ def build(loops: Path, scratch: Path) -> Path:
 
 
 def is_up_to_date(loops: Path) -> bool:
-    """Return whether `loops` has a binary of its source that this Python loads."""
-    try:
-        _check_loads(loops / f"{_module_name(loops)}{_SUFFIX}")
-    except CannotCompile:
-        return False
-    return True
+    """Return whether `loops` has a binary of its source."""
+    return (loops / f"{_module_name(loops)}{_SUFFIX}").exists()
 
 
 def build_in_place(loops: Path) -> None:
@@ -146,16 +142,22 @@ def build_in_place(loops: Path) -> None:
         partial = loops / f".{os.getpid()}.so"
         try:
             shutil.copy(binary, partial)
+            with partial.open("rb") as file:
+                os.fsync(file.fileno())  # a power cut must not leave a shorter file
             partial.replace(loops / binary.name)
         finally:
             partial.unlink(missing_ok=True)
 
 
-def remove_stale_binaries(loops: Path) -> None:
-    """Remove the binaries of other sources. A running node keeps the one that it has mapped."""
+def remove_unusable_binaries(loops: Path) -> None:
+    """Remove the binaries of other sources, and one that cannot be loaded.
+
+    A binary that is cut short would end a node with SIGBUS. A running node keeps the one that it
+    has mapped.
+    """
     current = f"{_module_name(loops)}{_SUFFIX}"
-    for binary in loops.glob("*.so"):
-        if binary.name != current and not binary.name.startswith("."):
+    for binary in loops.glob("[!.]*.so"):
+        if binary.name != current or not _loads(binary):
             with suppress(OSError):
                 binary.unlink()
 
@@ -190,6 +192,14 @@ def _words(variable: str) -> list[str]:
 
 def _module_name(folder: Path) -> str:
     return str(runpy.run_path(str(folder / "binary.py"))["module_name"](folder))
+
+
+def _loads(binary: Path) -> bool:
+    try:
+        _check_loads(binary)
+    except CannotCompile:
+        return False
+    return True
 
 
 def _check_loads(binary: Path) -> None:
@@ -229,7 +239,7 @@ def main() -> None:
     """Update the binary of the checkout. Cython is installed only if it is needed."""
     loops = _ROOT / "storage/loops"
     try:
-        remove_stale_binaries(loops)
+        remove_unusable_binaries(loops)
         if not is_up_to_date(loops):
             find_compiler()
             sys.stderr.write("Compiling the record loops.\n")

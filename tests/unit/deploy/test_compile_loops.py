@@ -304,3 +304,11 @@ def test_make_tries_once_for_each_source_and_again_on_request_or_in_ci(checkout)
     later = (root / ".venv/.loops").stat().st_mtime + 2
     os.utime(checkout.loops / "batches.pxd", (later, later))
     assert make("up") == (0, True)
+
+    # A damaged binary is removed, even if no new one can be built.
+    os.utime(checkout.loops / "batches.pxd", (0, 0))
+    assert make("up") == (0, False)
+    (checkout.loops / checkout.binary_name()).write_text("cut short")
+    os.utime(checkout.loops / checkout.binary_name(), (later + 60, later + 60))
+    assert make("up") == (0, True)
+    assert checkout.binaries() == []
