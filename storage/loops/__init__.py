@@ -19,17 +19,26 @@ from typing import TYPE_CHECKING, Final
 from storage.loops.binary import module_name
 
 INTERPRETED_VARIABLE: Final = "OTTLA_INTERPRETED"
+_NO_BINARY: Final = (
+    "no binary was built from this source; 'make compile' or an installation with "
+    "OTTLA_COMPILE=required builds one, or shows why that fails"
+)
+
+
+def is_binary_turned_off() -> bool:
+    """Whether OTTLA_INTERPRETED has any value that does not mean "no"."""
+    return os.environ.get(INTERPRETED_VARIABLE, "").lower() not in ("", "0", "false", "no", "off")
 
 
 def _load() -> tuple[ModuleType, str]:
     """Return the loops, and the description of their form."""
-    if os.environ.get(INTERPRETED_VARIABLE) == "1":
-        reason = f"{INTERPRETED_VARIABLE}=1 is set"
+    if is_binary_turned_off():
+        reason = f"{INTERPRETED_VARIABLE} is set"
     else:
         try:
             return import_module(f"{__name__}.{module_name(os.path.dirname(__file__))}"), "compiled"
         except ModuleNotFoundError:
-            reason = "no binary was built from this source"
+            reason = _NO_BINARY
         except (ImportError, OSError) as error:
             reason = f"the binary cannot be loaded: {error}"
     return import_module(f"{__name__}.batches"), f"interpreted ({reason})"

@@ -21,7 +21,7 @@ from docs.generator.results import (
     Result,
     figure_table,
 )
-from storage.loops import INTERPRETED_VARIABLE, loops
+from storage.loops import INTERPRETED_VARIABLE, is_binary_turned_off, loops
 
 
 class Figures(list[Figure]):
@@ -86,7 +86,7 @@ def _save(
     figures: Sequence[Figure],
     row: dict[str, str],
 ) -> None:
-    if os.environ.get(INTERPRETED_VARIABLE) == "1":
+    if is_binary_turned_off():
         name, command = name + INTERPRETED_SUFFIX, f"{INTERPRETED_VARIABLE}=1 {command}"
     result = Result(
         command=command,

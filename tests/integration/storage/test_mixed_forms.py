@@ -60,7 +60,7 @@ def test_each_form_copies_and_serves_what_the_other_has_accepted(monkeypatch):
         assert committed_keys_from(cluster, topic, FIRST_MS + 1_000, len(expected)) == expected
         cluster.stop(compiled)
 
-        assert "record loops: interpreted (OTTLA_INTERPRETED=1" in cluster.log(interpreted)
+        assert "record loops: interpreted (OTTLA_INTERPRETED is set)" in cluster.log(interpreted)
         assert "record loops: interpreted" not in cluster.log(compiled)
         assert "record loops: compiled" in cluster.log(compiled)
         first, second = (

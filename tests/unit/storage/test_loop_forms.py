@@ -31,19 +31,21 @@ def form(folder, **variables):
     return subprocess.check_output(command, cwd=folder.parent.parent, env=environment, text=True)
 
 
-def test_a_binary_of_the_same_source_is_used(folder):
-    assert form(folder) == "True compiled"
+@pytest.mark.parametrize("value", ["", "0", "False"])
+def test_a_binary_of_the_same_source_is_used(folder, value):
+    assert form(folder, OTTLA_INTERPRETED=value) == "True compiled"
 
 
-def test_a_variable_turns_the_binary_off(folder):
-    assert form(folder, OTTLA_INTERPRETED="1") == "False interpreted (OTTLA_INTERPRETED=1 is set)"
+@pytest.mark.parametrize("value", ["1", "true"])
+def test_a_variable_turns_the_binary_off(folder, value):
+    assert form(folder, OTTLA_INTERPRETED=value) == "False interpreted (OTTLA_INTERPRETED is set)"
 
 
 @pytest.mark.parametrize("name", ["batches.py", "batches.pxd"])
 def test_a_binary_of_another_source_is_not_used(folder, name):
     with (folder / name).open("a") as file:
         file.write("# changed\n")
-    assert form(folder) == "False interpreted (no binary was built from this source)"
+    assert form(folder).startswith("False interpreted (no binary was built from this source; ")
 
 
 def test_a_binary_that_cannot_be_loaded_stops_nothing(folder):
