@@ -9,13 +9,17 @@ from __future__ import annotations
 import contextlib
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import chain
 from pathlib import Path
+from typing import TypeVar
 
 from ottla.client.admin import Admin
 from ottla.client.model import PartitionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.waiting import attempts
+
+T = TypeVar("T")
 
 NODES = (1, 2, 3)
 PARTITIONS = 3
@@ -76,13 +80,8 @@ class System(ABC):
 
     def resident_mib(self) -> list[float]:
         """Resident memory of each node, the pages of files that it maps included."""
-        found = []
-        for node_pid in self.pids():
-            pages = 0
-            for pid in _family(node_pid):
-                pages += int(Path(f"/proc/{pid}/statm").read_text().split()[1])
-            found.append(pages * os.sysconf("SC_PAGE_SIZE") / 2**20)
-        return found
+        page_mib = os.sysconf("SC_PAGE_SIZE") / 2**20
+        return [sum(_read_family(pid, _resident_pages)) * page_mib for pid in self.pids()]
 
     def leaders(self, topic: str, seconds_max: float = 60.0) -> list[int]:
         """The leader of each partition; waits until each has one."""
@@ -115,8 +114,8 @@ class System(ABC):
 def compiler_threads(pids: Sequence[int]) -> dict[int, float]:
     """The CPU seconds of each JIT compiler thread of JVMs, by thread id."""
     found = {}
-    for pid in (pid for node_pid in pids for pid in _family(node_pid)):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
+    for node_pid in pids:
+        for thread in chain.from_iterable(_read_family(node_pid, _threads)):
             with contextlib.suppress(OSError):  # the thread has ended
                 if "CompilerThre" in (thread / "comm").read_text():  # 15 characters at most
                     found[int(thread.name)] = _cpu_seconds_in(thread)
@@ -129,7 +128,24 @@ def cpu_seconds_of(pid: int) -> float:
 
 
 def cpu_seconds_with_children(pids: Sequence[int]) -> float:
-    return sum(cpu_seconds_of(pid) for parent in pids for pid in _family(parent))
+    return sum(sum(_read_family(pid, cpu_seconds_of)) for pid in pids)
+
+
+def _read_family(node_pid: int, read: Callable[[int], T]) -> list[T]:
+    """Read something of a node and of its descendants. Only a descendant may have ended."""
+    found = [read(node_pid)]
+    for pid in set(_family(node_pid)) - {node_pid}:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found.append(read(pid))
+    return found
+
+
+def _threads(pid: int) -> list[Path]:
+    return [*Path(f"/proc/{pid}/task").iterdir()]
+
+
+def _resident_pages(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1])
 
 
 def _cpu_seconds_in(folder: Path) -> float:
