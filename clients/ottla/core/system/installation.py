@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ottla import __version__
-from ottla.core.system.operating_system import IS_POSIX
+from ottla.core.system.operating_system import IS_POSIX, PLATFORM
 
 if TYPE_CHECKING:
     from importlib.metadata import Distribution
@@ -204,10 +204,10 @@ def _fits_this_python(wheel: Path) -> bool:
     is_free_threaded = sysconfig.get_config_var("Py_GIL_DISABLED")
     if sys.implementation.name != "cpython" or is_free_threaded or sys.maxsize < 2**32:
         return False
-    if f"-{sys.platform}_{platform.machine()}." in wheel.name:  # `make package` on Linux
+    if f"-{PLATFORM}_{platform.machine()}." in wheel.name:  # `make package` on Linux
         return True
     # These tags contain the oldest version of macOS or glibc on which the wheel runs.
-    if sys.platform == "darwin":
+    if PLATFORM == "darwin":
         system, version = "macosx", platform.mac_ver()[0]
     else:
         libc, version = platform.libc_ver()

@@ -107,7 +107,7 @@ def test_a_compiled_wheel_is_advised_if_it_fits(
         wheel.touch()
     with monkeypatch.context() as patch:
         patch.setitem(sysconfig.get_config_vars(), "Py_GIL_DISABLED", system == "free-threaded")
-        patch.setattr(sys, "platform", "darwin" if system == "macos" else "linux")
+        patch.setattr(installation, "PLATFORM", "darwin" if system == "macos" else "linux")
         patch.setattr(platform, "machine", lambda: "x86_64")
         patch.setattr(platform, "libc_ver", lambda: (system, "2.28"))
         patch.setattr(platform, "mac_ver", lambda: ("14.2.1",))
