@@ -185,13 +185,13 @@ async def test_a_stream_of_ours_ends_when_its_connection_falls_silent() -> None:
 
 CHILDREN = """
 import asyncio, sys, uvloop
-from broker.control.locator import open_channel
+from broker.control.locator import make_channel_opener
 from controller.generated import control_pb2, control_pb2_grpc
 
 async def main():
     over = asyncio.Event()
     async def talk(port):
-        stub = control_pb2_grpc.ControlStub(open_channel(None)(f"127.0.0.1:{port}"))
+        stub = control_pb2_grpc.ControlStub(make_channel_opener(None)(f"127.0.0.1:{port}"))
         while not over.is_set():
             try: await stub.Locate(control_pb2.LocateRequest(), timeout=1)
             except Exception: await asyncio.sleep(0.001)
