@@ -4,6 +4,7 @@ import shutil
 from itertools import cycle, groupby
 
 import confluent_kafka
+import pytest
 
 from ottla.client import Admin, Producer
 from ottla.testing import Cluster
@@ -107,3 +108,20 @@ def test_a_single_replica_is_repaired_from_the_archive(tmp_path):
             assert read(cluster, name) == VALUES
             assert {path: path.read_bytes() for path in whole} == whole
         assert "repaired from the archive" in cluster.log(1)
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A consumer receives a damaged record if a running follower's new batch changes in its "
+    "file, and that follower then leads.",
+)
+def test_a_new_leader_serves_no_record_that_changed_after_it_was_written():
+    with Cluster(3, settings=SETTINGS) as cluster:
+        topic = filled_topic(cluster)
+        leader = cluster.leader(topic, 0)
+        followers = (node for node in cluster.node_ids if node != leader)
+        for follower, offset in zip(followers, (12, 22), strict=True):
+            flip(replica_folder(cluster, follower, topic), offset)
+        cluster.stop(leader)
+        assert read(cluster, topic) == VALUES
