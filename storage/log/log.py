@@ -358,9 +358,13 @@ class Log(LogOffsets):
     def begin_epoch(self, leader_epoch: int, start_offset: int) -> None:
         """Begin this broker's leader epoch at `start_offset`, the log end. Records may or may not
         follow.
+
+        The batches of earlier epochs are checked before they are sent, however new they are.
+        Otherwise an election could expose readers to a damaged copy while an intact one exists.
         """
         self.mark_higher_epochs_damaged(leader_epoch)
         self.epochs.assign(leader_epoch, start_offset)
+        self.reader.reset_log_end_samples(self.clock.now_ms(), self.log_end_offset)
 
     def mark_higher_epochs_damaged(self, leader_epoch: int) -> None:
         """Treat the last batches as damaged if they claim a higher epoch than the partition's

@@ -4,7 +4,6 @@ import shutil
 from itertools import cycle, groupby
 
 import confluent_kafka
-import pytest
 
 from ottla.client import Admin, Producer
 from ottla.testing import Cluster
@@ -110,12 +109,6 @@ def test_a_single_replica_is_repaired_from_the_archive(tmp_path):
         assert "repaired from the archive" in cluster.log(1)
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="A consumer receives a damaged record if a running follower's new batch changes in its "
-    "file, and that follower then leads.",
-)
 def test_a_new_leader_serves_no_record_that_changed_after_it_was_written():
     with Cluster(3, settings=SETTINGS) as cluster:
         topic = filled_topic(cluster)

@@ -73,6 +73,12 @@ def test_only_what_this_process_has_just_appended_is_fresh():
     assert not disk.process_crash().read(1, 1000, end_offset=2).is_fresh
 
 
+def test_what_a_new_leader_has_appended_before_its_election_is_not_fresh():
+    _, log = filled(1)
+    log.begin_epoch(1, log.log_end_offset)
+    assert not log.read(0, 1000, end_offset=1).is_fresh
+
+
 @in_loop
 async def test_a_reader_waits_for_the_repair():
     disk, log = filled()
