@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -86,4 +87,5 @@ def _repeat(fault: Fault, numbers: list[int]) -> Iterator[results.Result]:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # cleans up, like Ctrl-C
     sys.exit(main())
