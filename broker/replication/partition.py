@@ -399,7 +399,8 @@ class Partition:
         # An optional self-check, which recomputes cached values.
         if checked.is_on:
             machine.compare_cached_isr_state()
-        if acks == ACKS_ALL and not machine.enough_replicas:
+        # A leader that is resigning treats acks=1 like acks=all (SAFETY rule 65).
+        if not machine.enough_replicas and (acks == ACKS_ALL or (acks and machine.is_resigning)):
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 f"in-sync replicas {list(machine.isr)}; min.insync.replicas is "

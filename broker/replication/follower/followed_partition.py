@@ -251,6 +251,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
+        self._report_discarded_acknowledgements(log)
         partition.on_truncated()
 
     def reset(self, log_start_offset: int) -> None:
@@ -275,6 +276,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
+        self._report_discarded_acknowledgements(log)
         partition.on_truncated()
 
     def empty_outdated_log(self, deleted_below: int, *, keeps_copy: bool) -> None:
@@ -307,6 +309,17 @@ class FollowedPartition:
             partition.note_failure(error)
             raise
         partition.on_truncated()
+
+    def _report_discarded_acknowledgements(self, log: Log) -> None:
+        """Report `records_lost` if `log` has just lost records that this broker acknowledged."""
+        end_offset = self.partition.machine.acknowledged_end
+        if log.log_end_offset < end_offset:
+            loss = (
+                f"{log.name} has discarded offsets {log.log_end_offset} to {end_offset - 1}, which "
+                "its new leader lacks, with records that this broker had acknowledged with acks=1"
+            )
+            logger.warning("%s", loss)
+            log.directory.losses.note(loss, log.clock.now_ms())
 
     def _check_uncommitted(self, offset: int) -> None:
         """Raise Diverged if a record from `offset` on may be committed."""

@@ -39,9 +39,9 @@ class WaitingRequests:
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
         """Call `waiter` when the records below `next_offset` are committed, or have failed.
 
-        With acks=1, wait only for the local write. The errors are those of
-        `Partition.wait_committed`. Return an id for `forget`. If the outcome is known at once, call
-        `waiter` before returning, and return None.
+        With acks=1, wait only for the local write, unless the leader is resigning. The errors are
+        those of `Partition.wait_committed`. Return an id for `forget`. If the outcome is known at
+        once, call `waiter` before returning, and return None.
         """
         if self._dropped_in_epoch is not None and self._was_batch_discarded(
             next_offset, leader_epoch

@@ -20,12 +20,14 @@ OFFSET_MAX = 2**63 - 1
 class OffsetWaiters:
     """Requests that each wait for an offset. `ids` supplies the waiter ids, in ascending order."""
 
-    __slots__ = ("_heap", "_ids", "_waiting")
+    __slots__ = ("_heap", "_ids", "_waiting", "last_released_offset")
 
     def __init__(self, ids: Iterator[int]) -> None:
         self._heap: list[tuple[int, int]] = []
         self._waiting: set[int] = set()
         self._ids = ids
+        self.last_released_offset = 0
+        """The offset of the waiter that `release` has returned last."""
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -49,8 +51,10 @@ class OffsetWaiters:
         """Remove and return the waiters at or below `watermark`, lowest first."""
         released = []
         while self._heap and self._heap[0][0] <= watermark:
-            if (waiter := heapq.heappop(self._heap)[1]) in self._waiting:
+            offset, waiter = heapq.heappop(self._heap)
+            if waiter in self._waiting:
                 self._waiting.remove(waiter)
+                self.last_released_offset = offset
                 released.append(waiter)
         return tuple(released)
 

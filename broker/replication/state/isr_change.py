@@ -25,7 +25,9 @@ members are left out for two reasons:
 The followers may have left the ISR before they fell silent, for example because they were fenced.
 From metadata.version 31 on, the successor is then an eligible leader replica (ELR): one that is
 outside the ISR but has all committed records. If all brokers are cut off from each other, each new
-leader would resign in turn, so repeated resignations are delayed (resignation_pause.py).
+leader would resign in turn, so repeated resignations are delayed (resignation_pause.py). An ELR
+lacks the uncommitted records, so a leader that has acknowledged one with acks=1 stays (SAFETY rule
+65). The state machine then passes no electable replica.
 
 An old leader that can still connect to its successor can follow it, and so helps the successor to
 meet min.insync.replicas. If one of three replicas is dead and the other is silent, the leader
@@ -133,6 +135,15 @@ def is_disk_too_slow_for_isr(
         and (member == facts.node_id or followers[member].log_end_offset is not None)
     )
     return is_far_slower(delay_ms, others, facts.required_in_sync)
+
+
+def would_resign_to_elr(
+    facts: IsrDecisionInputs,
+    followers: Mapping[int, FollowerProgress],
+    brokers: Mapping[int, BrokerView],
+) -> bool:
+    """Whether one of `facts.electable` could meet min.insync.replicas in place of the leader."""
+    return bool(facts.electable and _choose_elr_successor(facts, followers, brokers))
 
 
 def _choose_successor(

@@ -9,6 +9,8 @@ Invariants, checked by property tests:
 - At most one ISR change is pending. It never times out, but stays pending until the controller
   responds or metadata with a higher partition epoch arrives.
 - A waiting request succeeds only in the leader epoch in which it began (SAFETY rule 8).
+- A leader resigns to a replica outside the ISR only if all records that it has acknowledged are
+  committed. While a resignation is pending, it acknowledges only committed records (rule 65).
 
 Only the `on_…`, `wait…` and `forget` methods change the state. The `on_…` methods return *effects*:
 actions such as sending an ISR change to the controller, which partition.py performs in order.
@@ -46,6 +48,7 @@ from broker.replication.state.isr_change import (
     IsrDecisionInputs,
     decide_isr_change,
     is_disk_too_slow_for_isr,
+    would_resign_to_elr,
 )
 from broker.replication.state.progress import BrokerView, FollowerProgress, PartitionView
 from broker.replication.state.resignation_pause import NO_PAUSE
@@ -98,6 +101,7 @@ class PartitionMachine:
         "_unreachable",
         "_waiters",
         "_write_waiters",
+        "acknowledged_end",
         "adding_replicas",
         "counted_end",
         "enough_replicas",
@@ -147,6 +151,9 @@ class PartitionMachine:
         self.high_watermark = high_watermark
         self.log_end_offset = log_end_offset
         self.counted_end = log_end_offset
+        self.acknowledged_end = 0
+        """The end of the records that this process has acknowledged with acks=1, in any leader
+        epoch, and that are still in its log."""
         self.epoch_start_offset = 0
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
@@ -237,8 +244,17 @@ class PartitionMachine:
         return None if isinstance(state, CommittedIsr) else state.change
 
     @property
-    def _is_resigning(self) -> bool:
+    def is_resigning(self) -> bool:
+        """Whether this leader has proposed an ISR without itself, and the outcome is unknown."""
         return isinstance(self.isr_state, PendingShrink) and self.node_id in self.isr_state.removed
+
+    @property
+    def stays_for_acknowledged_records(self) -> bool:
+        """Whether this leader would resign, if that did not discard acknowledged records."""
+        if not (self._elr and self.is_leader and self.acknowledged_end > self.high_watermark):
+            return False
+        facts = self._with_elr_successors(self._isr_decision_inputs())
+        return not self.is_resigning and would_resign_to_elr(facts, self.followers, self._brokers)
 
     @property
     def has_slow_disk(self) -> bool:
@@ -276,7 +292,7 @@ class PartitionMachine:
         new_epoch = view.leader_epoch > self.leader_epoch
         if not view.elr:
             self._resignation_pause = NO_PAUSE
-        elif new_epoch and self._is_resigning:
+        elif new_epoch and self.is_resigning:
             # This leader has resigned. Wait longer before resigning again.
             self._resignation_pause = self._resignation_pause.doubled(now_ms)
         self._elr = view.elr
@@ -386,6 +402,7 @@ class PartitionMachine:
             for follower in self.followers.values():
                 follower.on_leader_appended(log_end_offset, now_ms)
             if released := self._write_waiters.release(log_end_offset):
+                self._note_acknowledged(self._write_waiters.last_released_offset)
                 effects.append(WaitersReleased(released))
         self.counted_end = counted_end
         self._maybe_advance_high_watermark(effects, now_ms)
@@ -447,6 +464,7 @@ class PartitionMachine:
         check(self.role is not Role.LEADER, "a leader truncates nothing", log_end=log_end_offset)
         self.log_end_offset = self.counted_end = log_end_offset
         self.high_watermark = min(self.high_watermark, log_end_offset)
+        self.acknowledged_end = min(self.acknowledged_end, log_end_offset)
         self.low_watermark.saved = min(self.low_watermark.saved, log_start_offset)
 
     def on_log_start_saved(self, log_start_offset: int) -> Sequence[Effect]:
@@ -641,9 +659,17 @@ class PartitionMachine:
     def wait_written(self, next_offset: int, leader_epoch: int) -> int | None:
         """Register a wait for the leader's own write (acks=1), as `wait` does. Ignores the ISR
         size.
+
+        A leader that is resigning waits for the commit instead, because its successor would
+        discard any other record.
         """
+        if self.is_resigning:
+            return self.wait(next_offset, leader_epoch)
         self._check_epoch(leader_epoch)
-        return None if self.log_end_offset >= next_offset else self._write_waiters.add(next_offset)
+        if self.log_end_offset < next_offset:
+            return self._write_waiters.add(next_offset)
+        self._note_acknowledged(next_offset)
+        return None
 
     def wait_deleted(self, before_offset: int, leader_epoch: int) -> int | None:
         """Register a wait for DeleteRecords, as `wait` does, but ignore the ISR size.
@@ -666,6 +692,9 @@ class PartitionMachine:
     def _check_epoch(self, leader_epoch: int) -> None:
         if self.role is not Role.LEADER or leader_epoch != self.leader_epoch:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "leadership changed meanwhile")
+
+    def _note_acknowledged(self, next_offset: int) -> None:
+        self.acknowledged_end = max(self.acknowledged_end, next_offset)
 
     def _set_isr(self, state: IsrState) -> None:
         self.isr_state = state
@@ -766,13 +795,26 @@ class PartitionMachine:
         facts = self._isr_decision_inputs()
         if is_slow:
             facts = replace(facts, slow=self._find_member_with_slow_disk(facts, now_ms))
-        if self._elr and self._silent_brokers and self._resignation_pause.is_over(now_ms):
-            electable = tuple(r for r in self._elr if r not in self._full_replicas)
-            facts = replace(facts, silent_brokers=self._silent_brokers, electable=electable)
+        if self._elr and self._silent_brokers and self._may_resign_to_elr(now_ms):
+            facts = self._with_elr_successors(facts)
         pending = decide_isr_change(facts, self.followers, self._brokers, now_ms)
         if pending is not None:
             self._set_isr(pending)
             effects.append(ProposeIsr(pending.change))
+            if self.is_resigning and (waiters := self._write_waiters.pop_all()):
+                effects.append(WaitersFailed(waiters, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+
+    def _may_resign_to_elr(self, now_ms: int) -> bool:
+        """Whether the pause is over, and the ELR has all records that this leader acknowledged.
+
+        An eligible leader replica is only known to have the records below the high watermark.
+        """
+        is_committed = self.acknowledged_end <= self.high_watermark
+        return is_committed and self._resignation_pause.is_over(now_ms)
+
+    def _with_elr_successors(self, facts: IsrDecisionInputs) -> IsrDecisionInputs:
+        electable = tuple(r for r in self._elr if r not in self._full_replicas)
+        return replace(facts, silent_brokers=self._silent_brokers, electable=electable)
 
     def _find_member_with_slow_disk(self, facts: IsrDecisionInputs, now_ms: int) -> int | None:
         """Return an ISR member whose disk has stayed far slower than the others' for 5 s."""
