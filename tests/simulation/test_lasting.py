@@ -21,6 +21,7 @@ SYMPTOMS = {
     "a refusal counts for ever": "not served: leaders in Metadata",
     "a client stays with stale brokers": "not served: acks=1 .*NOT_LEADER_OR_FOLLOWER",
     "a leader keeps a partition from its last follower": "not served: acks=all",
+    "a leader resigns with acknowledged records": "resigns to .* lacks the acknowledged offset",
 }
 SERVICES = (
     "acks=all",

@@ -1,7 +1,7 @@
 """`make bench WHAT=lasting-faults`: how long one fault that stays keeps clients from a partition.
 
-Plays each fault once on Ottla and on Apache Kafka, and fails if Ottla serves later than it
-promises. Needs root, because the nodes run in network namespaces.
+Plays each fault once on Ottla and on Apache Kafka, and fails if Ottla serves later or loses more
+than it promises. Needs root, because the nodes run in network namespaces.
 """
 
 from __future__ import annotations
@@ -54,21 +54,24 @@ def main() -> int:
         parser.error(f"the systems are {' and '.join(SYSTEMS)}")
     logging.disable()  # the admin clients report every time-out
     rows: dict[str, dict[str, FaultResultRow]] = {system: {} for system in SYSTEMS}
-    is_late = False
+    has_failed = False
     for system in systems:
         with running(system) as (nodes, network):
             create_topic()
             for fault in (fault for fault in FAULTS if fault.name.startswith(beginnings)):
                 outcome = play(fault, nodes, network)
-                print(f"{system}, {fault.name}: {outcome.gap_seconds}", flush=True)
+                lost = f"{len(outcome.lost_at_seconds)} records with acks=1 lost"
+                if outcome.lost_at_seconds:
+                    lost += f", the last from second {max(outcome.lost_at_seconds)}"
+                print(f"{system}, {fault.name}: {outcome.gap_seconds}; {lost}", flush=True)
                 rows[system][fault.name] = row_of(system, outcome)
                 if options.render:
                     record(system, fault.name, rows[system][fault.name])
-                if system == "ottla" and outcome.late_clients(fault):
-                    is_late = True
-                    print(f"served too late: {outcome.story}", flush=True)
+                if system == "ottla" and (outcome.late_clients(fault) or outcome.forbidden_losses):
+                    has_failed = True
+                    print(f"served too late, or lost too much: {outcome.story}", flush=True)
     print(f"\n{lasting_faults_table(rows['ottla'], rows['kafka'])}")
-    return int(is_late)
+    return int(has_failed)
 
 
 if __name__ == "__main__":

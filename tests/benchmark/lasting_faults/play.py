@@ -1,4 +1,7 @@
-"""Plays one fault on a running cluster, and measures how long each client is not served."""
+"""Plays one fault on a running cluster, and measures how long each client is not served.
+
+After the fault, it checks which of the records that were acknowledged with acks=1 are lost.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise, product
 from pathlib import Path
+from typing import NamedTuple
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from ottla.client.admin import Admin
@@ -21,11 +25,19 @@ from ottla.core.errors import OttlaError
 from tests.benchmark.lasting_faults import traffic
 from tests.benchmark.lasting_faults.clusters import ADDRESSES, BOOTSTRAP, NODES, Nodes
 from tests.benchmark.lasting_faults.faults import Fault, lasting
-from tests.benchmark.lasting_faults.traffic import ACTIONS, PARTITIONS, TOPIC, WAIT_SECONDS
+from tests.benchmark.lasting_faults.traffic import (
+    ACTIONS,
+    LEADER_ONLY,
+    PARTITIONS,
+    TOPIC,
+    WAIT_SECONDS,
+)
 from tests.chaos.namespaces import Network
 from tests.support.waiting import attempts, wait_until
 
 PROMISED_SECONDS = 15.0
+LOSS_SECONDS_MAX = 10.0
+"""A record may be lost if it was acknowledged with acks=1 this close to the start of the fault."""
 STALL_SECONDS = 3.0
 """A longer gap interrupts the service."""
 STEADY_SECONDS = 20.0
@@ -39,6 +51,15 @@ Stream = tuple[str, str, int]
 """A client, an action and a partition."""
 
 
+class _Acknowledged(NamedTuple):
+    """A record that was acknowledged with acks=1."""
+
+    key: str
+    partition: int
+    offset: int
+    moment: float
+
+
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """What one play showed."""
@@ -50,6 +71,13 @@ class Outcome:
     load_average: float
     story: str
     """The interruptions, and what the nodes and the clients logged."""
+    lost_at_seconds: tuple[float, ...] = ()
+    """When each lost record was acknowledged with acks=1, from the start of the fault."""
+
+    @property
+    def forbidden_losses(self) -> list[float]:
+        """The entries of `lost_at_seconds` that the start of the fault does not explain."""
+        return [seconds for seconds in self.lost_at_seconds if abs(seconds) > LOSS_SECONDS_MAX]
 
     def late_clients(self, fault: Fault) -> list[str]:
         """Return the clients that were not served in the promised time."""
@@ -71,10 +99,20 @@ class _Clients:
     def times(self) -> dict[Stream, list[float]]:
         streams = product(WAIT_SECONDS, ACTIONS, PARTITIONS)
         times: dict[Stream, list[float]] = {stream: [] for stream in streams}
-        for line in self.progress.read_text().split("\n")[:-1]:
-            client, action, partition, moment = line.split()
-            times[client, action, int(partition)].append(float(moment))
+        for client, action, partition, *_, moment in self._lines():
+            if client != LEADER_ONLY:
+                times[client, action, int(partition)].append(float(moment))
         return times
+
+    def acknowledged(self) -> list[_Acknowledged]:
+        lines = (fields for client, *fields in self._lines() if client == LEADER_ONLY)
+        return [
+            _Acknowledged(key, int(partition), int(offset), float(moment))
+            for key, partition, offset, moment in lines
+        ]
+
+    def _lines(self) -> list[list[str]]:
+        return [line.split() for line in self.progress.read_text().split("\n")[:-1]]
 
     def gaps(self, began_at: float) -> list[tuple[Stream, float, float]]:
         """Return the start and end of each gap, from `began_at`. The last gaps end now."""
@@ -108,10 +146,11 @@ def create_topic() -> None:
 
 def play(fault: Fault, nodes: Nodes, network: Network) -> Outcome:
     """Wait for a whole cluster, start new clients, and keep the fault until the result is clear."""
-    wait_until(_make_whole, "a whole cluster", seconds_max=_RECOVERY_SECONDS_MAX, pause_seconds=1)
+    _wait_until_whole()
     give_up_after = SILENT_GIVE_UP_SECONDS if fault.silences_clients else GIVE_UP_SECONDS
     with _clients() as clients:
         wait_until(lambda: all(len(times) > 4 for times in clients.times().values()), "traffic")
+        wait_until(lambda: len(clients.acknowledged()) > 4 * len(PARTITIONS), "acks=1")
         with Admin(BOOTSTRAP) as admin:
             controller = admin.describe_quorum().leader_id
         earlier_lines = set(_log_lines(nodes))
@@ -129,6 +168,10 @@ def play(fault: Fault, nodes: Nodes, network: Network) -> Outcome:
             story += [line for line in _log_lines(nodes) if line not in earlier_lines]
             story.append(f"clients:\n{clients.log.read_text()[-5000:]}")
             load_average = os.getloadavg()[0]
+            acknowledged = clients.acknowledged()
+    _wait_until_whole()
+    lost_at = tuple(round(record.moment - began_at, 1) for record in _lost(acknowledged))
+    story.insert(1, f"of {len(acknowledged)} records with acks=1, lost from the seconds {lost_at}")
     longest: dict[str, float | None] = {}
     served_after = {}
     for client in WAIT_SECONDS:
@@ -136,7 +179,32 @@ def play(fault: Fault, nodes: Nodes, network: Network) -> Outcome:
         served_after[client] = round(max(ends, default=0.0), 1)
         seconds = max(end - start for stream, start, end in gaps if stream[0] == client)
         longest[client] = round(seconds, 1) if served_after[client] <= give_up_after else None
-    return Outcome(longest, served_after, round(load_average, 1), "\n".join(story))
+    return Outcome(longest, served_after, round(load_average, 1), "\n".join(story), lost_at)
+
+
+def _lost(acknowledged: list[_Acknowledged]) -> list[_Acknowledged]:
+    """Return the records that the topic lacks."""
+    starts = [
+        TopicPartition(TOPIC, index, min(r.offset for r in acknowledged if r.partition == index))
+        for index in PARTITIONS
+    ]
+    settings = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True}
+    keys, unfinished = set(), set(PARTITIONS)
+    with contextlib.closing(Consumer({"bootstrap.servers": BOOTSTRAP, **settings})) as consumer:
+        consumer.assign(starts)
+        for _ in attempts("the end of the topic"):
+            for record in consumer.consume(10_000, 0.2):
+                if (error := record.error()) is None:
+                    keys.add(record.key())
+                elif error.code() == KafkaError._PARTITION_EOF:
+                    unfinished.discard(record.partition())
+            if not unfinished:
+                break
+    return [record for record in acknowledged if record.key.encode() not in keys]
+
+
+def _wait_until_whole() -> None:
+    wait_until(_make_whole, "a whole cluster", seconds_max=_RECOVERY_SECONDS_MAX, pause_seconds=1)
 
 
 def _log_lines(nodes: Nodes) -> list[str]:

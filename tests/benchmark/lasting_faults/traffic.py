@@ -3,6 +3,9 @@
 The clients have their defaults, except for acks=all. The program prints a line for each record that
 is acknowledged or read: the client, the action, the partition and the monotonic time. It runs until
 it is killed, because a client with a silent connection takes long to close.
+
+A further producer writes with acks=1, because such records can keep a leader from resigning. Its
+lines have `LEADER_ONLY`, the record's key, the partition, the offset and the time.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ WAIT_SECONDS = {"librdkafka": 60.0, "aiokafka": 3 * 40.0}
 After a request has timed out, aiokafka may wait for two new connections to the same broker, one
 for metadata and one for records. It opens only one connection at a time."""
 ACTIONS = ("writes", "reads")
+LEADER_ONLY = "acks=1"
 _PAUSE_SECONDS = 0.25
 _RECORD = os.urandom(2000)
 
@@ -53,6 +57,21 @@ def _librdkafka(bootstrap: str) -> None:
                 _note("librdkafka", "reads", record.partition())
 
 
+def _write_with_acks_1(bootstrap: str) -> None:
+    def delivered(error, record) -> None:
+        if error is None:
+            place = f"{record.key().decode()} {record.partition()} {record.offset()}"
+            os.write(sys.stdout.fileno(), f"{LEADER_ONLY} {place} {time.monotonic()}\n".encode())
+
+    producer = confluent_kafka.Producer({"bootstrap.servers": bootstrap, "acks": 1})
+    while True:
+        for index in PARTITIONS:
+            key = os.urandom(8).hex()
+            producer.produce(TOPIC, _RECORD, key, partition=index, on_delivery=delivered)
+        time.sleep(_PAUSE_SECONDS)
+        producer.poll(0)
+
+
 async def _aiokafka(bootstrap: str) -> None:
     def delivered(sent) -> None:
         if sent.exception() is None:
@@ -78,5 +97,6 @@ async def _aiokafka(bootstrap: str) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(format="%(asctime)s %(name)s %(message)s")
-    threading.Thread(target=_librdkafka, args=(sys.argv[1],), daemon=True).start()
+    for client in (_librdkafka, _write_with_acks_1):
+        threading.Thread(target=client, args=(sys.argv[1],), daemon=True).start()
     asyncio.run(_aiokafka(sys.argv[1]))

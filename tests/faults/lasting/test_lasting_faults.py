@@ -1,4 +1,7 @@
-"""While one fault lasts, every partition serves librdkafka and aiokafka (rule 61). Needs root."""
+"""While one fault lasts, every partition serves librdkafka and aiokafka (rule 61). Needs root.
+
+A producer with acks=1 loses only records from the start of the fault (rule 65).
+"""
 
 from __future__ import annotations
 
@@ -25,3 +28,4 @@ def test_every_partition_serves_again_and_keeps_serving(
 ) -> None:
     outcome = play(fault, *cluster)
     assert not outcome.late_clients(fault), outcome.story
+    assert not outcome.forbidden_losses, outcome.story

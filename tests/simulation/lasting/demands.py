@@ -99,8 +99,15 @@ class Demands:
 
     async def check(self, *, restarted_share: float = 0.0) -> None:
         """Raise Violation unless all that is due is served. Some clients start again first."""
+        # A write with acks=1 comes last, because it would excuse a leader that fails to resign.
+        last = [demand for demand in self._users if demand.service == "acks=1"]
+        await self._check([demand for demand in self._users if demand not in last], restarted_share)
+        await self._check(last, restarted_share)
+
+    async def _check(self, demands: list[Demand], restarted_share: float) -> None:
         survey, attempts = Survey(self._world), []
-        for demand, user in self._users.items():
+        for demand in demands:
+            user = self._users[demand]
             if self._chance.random() < restarted_share:
                 user.client.restart()
             if demand.is_due(survey):

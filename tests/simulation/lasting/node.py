@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -39,6 +40,7 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 from storage.process.slicing import SharedLoopTimeBudget
 from tests.simulation.broker_node import BrokerNode, as_sent, run_on
 from tests.simulation.network import Network
+from tests.simulation.records import Batch, Key
 
 if TYPE_CHECKING:
     from tests.simulation.lasting.world import LastingWorld
@@ -87,6 +89,32 @@ class LastingNode(BrokerNode):
     """The services are connected as in broker/server/broker.py."""
 
     world: LastingWorld
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._acknowledged: dict[Key, set[Batch]] = defaultdict(set)
+        """The batches that this process has acknowledged with acks=1."""
+
+    def uncommitted_acknowledged(self, key: Key) -> set[Batch]:
+        """Return the uncommitted batches in this log that this process has acknowledged."""
+        if (ledger := self.world.ledger.of(*key)) is None:
+            return set()
+        stored = self._acknowledged[key].intersection(ledger.replica(self.broker_id).batches)
+        return {batch for batch in stored if batch.next > ledger.committed_end}
+
+    async def handle(self, spec: HandlerSpec, version: int, session: Session, request: Any) -> Any:
+        response = await super().handle(spec, version, session, request)
+        if spec.api_key is ApiKey.PRODUCE and request.acks == 1 and response is not None:
+            for topic in response.responses:
+                for result in topic.partition_responses:
+                    self._note_acknowledged((topic.topic_id, result.index), result.base_offset)
+        return response
+
+    def _note_acknowledged(self, key: Key, base_offset: int) -> None:
+        """The base offset of a refused batch is -1."""
+        if (ledger := self.world.ledger.of(*key)) is not None:
+            batches = ledger.replica(self.broker_id).batches
+            self._acknowledged[key].update(batch for batch in batches if batch.base == base_offset)
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
         services, cache, clock = self._services, self.cache, self.process

@@ -49,6 +49,8 @@ class Placement:
     """The brokers that have received this leader epoch."""
     isr_before: frozenset[int]
     """The ISR before the first fault."""
+    has_acknowledged_tail: bool
+    """Whether the leader works, and has acknowledged records that are not committed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,8 @@ def _with_controller(topology: Topology, partition: Placement) -> Can:
     candidates = (partition.isr | partition.eligible) & topology.heard
     if not candidates:
         return Can.NOTHING
+    if partition.has_acknowledged_tail and partition.leader in topology.heard:
+        candidates &= partition.isr  # the others would discard those records (rule 65)
     replicas = partition.possible & topology.heard
     for leader in candidates:
         if sum(topology.reaches(replica, leader) for replica in replicas) >= topology.min_isr:
@@ -110,13 +114,28 @@ def _without_controller(topology: Topology, partition: Placement, has_consent: b
         can |= Can.READ | Can.READ_END
     # If all of them refuse, a firewall around the leader may hide a successor that accepts writes.
     if successors == confirming | refusing and (confirming or not successors):
-        can |= Can.APPEND
+        can |= Can.NOTHING if _may_be_resigning(topology, partition, leader) else Can.APPEND
     if Can.READ in can and following == partition.isr and len(following) >= topology.min_isr:
         can |= Can.COMMIT if confirming or not successors else Can.NOTHING
     if following != partition.isr or len(following) < topology.min_isr:
         # As above, but a leader from before the faults has the highest high watermark.
         can &= ~Can.READ_END if partition.isr != partition.isr_before else can
     return can
+
+
+def _may_be_resigning(topology: Topology, partition: Placement, leader: int) -> bool:
+    """Whether so few replicas reach the leader that it may have proposed a successor.
+
+    A controller that returns would accept the proposal, and the successor would discard all records
+    that the leader has acknowledged alone since then (rule 65).
+    """
+    reaching = {r for r in partition.possible & topology.working if topology.reaches(r, leader)}
+    cut_off = partition.possible - reaching
+    if len(reaching & partition.isr) >= topology.min_isr:
+        return False
+    if len(partition.isr) >= topology.min_isr:
+        return len(cut_off) >= topology.min_isr
+    return bool(cut_off & partition.eligible) and not partition.has_acknowledged_tail
 
 
 def are_connected(topology: Topology, first: Placement, second: Placement) -> bool:

@@ -1,4 +1,4 @@
-"""Planted faults that stop a cluster which could safely serve."""
+"""Planted faults that stop a cluster which could safely serve, or that lose records to serve."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, DepartedBroker
 from broker.api.handlers import metadata
 from broker.confirmation.verdict import Verdict
 from broker.replication.state import isr_change
+from broker.replication.state.partition_machine import PartitionMachine
 from controller.active.succession import SuccessorChooser
 from tests.simulation.lasting.stories import STORIES
 from tests.simulation.planted import Planted
@@ -75,5 +76,11 @@ LASTING_PLANTED = (
         "a leader resigns if it can follow the only live follower, which cannot reach it",
         "last follower",
         lambda: (isr_change, "_choose_elr_successor", lambda *_: ()),
+    ),
+    _planted(
+        "a leader resigns with acknowledged records",
+        "65: a leader resigns to an eligible leader replica only if that discards no acks=1 record",
+        "last follower and acks=1",
+        lambda: (PartitionMachine, "_note_acknowledged", lambda *_: None),
     ),
 )

@@ -79,4 +79,5 @@ def draw_lasting(seed: int) -> LastingSettings:
         retired=min(spare, chance.choice((0, 0, 0, 1, 2))),
         faults=tuple(Fault(kind, chance.choice(targets)) for kind in kinds),
         clock_skew=chance.choice((0.0, 0.01)),
+        producers=chance.choice((("idempotent",), ("idempotent", "loose"))),
     )

@@ -1,7 +1,8 @@
-"""Lasting faults under which release 0.6.0 stops serving."""
+"""Lasting faults under which the planted faults show."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from tests.simulation.lasting.settings import Fault, LastingSettings
@@ -20,6 +21,9 @@ def _small(fault: Fault, *, replicas: int, is_combined: bool) -> LastingSettings
 
 
 _SILENT_CONTROLLER: Final = Fault("silent node", "active controller")
+_LAST_FOLLOWER: Final = LastingSettings(
+    is_combined=False, retired=1, faults=(Fault("link refused", "leader"),)
+)
 
 STORIES: Final = {
     "two survivors": LastingSettings(controllers=1, faults=(_SILENT_CONTROLLER,)),
@@ -29,9 +33,8 @@ STORIES: Final = {
     "stale pair": LastingSettings(
         controllers=1, faults=(Fault("internal port dropped", "active controller"),)
     ),
-    "last follower": LastingSettings(
-        is_combined=False, retired=1, faults=(Fault("link refused", "leader"),)
-    ),
+    "last follower": replace(_LAST_FOLLOWER, producers=("idempotent",)),
+    "last follower and acks=1": _LAST_FOLLOWER,
     "deaf controller": LastingSettings(
         faults=(Fault("internal port refused", "active controller"),)
     ),

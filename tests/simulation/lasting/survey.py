@@ -78,4 +78,6 @@ class Survey:
                 if cache.state.partition(*key).leader_epoch == partition.leader_epoch
             ),
             isr_before=world.isr_before.get(key, frozenset()),
+            has_acknowledged_tail=partition.leader_id in views
+            and bool(world.brokers[partition.leader_id].uncommitted_acknowledged(key)),
         )

@@ -13,6 +13,7 @@ from broker.control.requests import NewTopic
 from broker.shares.state import wire
 from broker.shares.state.interfaces import SharePartitionKey
 from broker.shares.state.operations import Operation, OperationKind
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ProtocolError
 from tests.simulation.broker_node import BrokerNode
 from tests.simulation.controller_node import ControllerNode
@@ -25,6 +26,7 @@ from tests.simulation.lasting.services import SHARE_GROUP, User
 from tests.simulation.lasting.settings import TOPIC, LastingSettings
 from tests.simulation.ledger import Violation
 from tests.simulation.loop import Process
+from tests.simulation.quorum import Entry
 from tests.simulation.records import Key
 from tests.simulation.report import EventLog
 from tests.simulation.world import World
@@ -74,6 +76,29 @@ class LastingWorld(World):
     async def next_producer_id(self) -> int:
         """A real broker has a block of ids in reserve."""
         return next(self.numbers)
+
+    def committed(self, entry: Entry) -> None:
+        topic = self.oracle.state.topic_named(TOPIC)
+        partitions = [] if topic is None else [*topic.partitions]
+        super().committed(entry)
+        for before in partitions:
+            self._check_resignation(before)
+
+    def _check_resignation(self, before: PartitionMetadata) -> None:
+        """Fail if a serving leader has yielded to a replica outside the ISR that lacks a record
+        which the leader has acknowledged (rule 65)."""
+        state, key = self.oracle.state, (before.topic_id, before.index)
+        after, leader_id = state.partition(*key), before.leader_id
+        if leader_id is None or after.leader_id in (None, *before.isr):
+            return
+        if not state.brokers[leader_id].active or leader_id in after.offline_replicas:
+            return  # a failover
+        successor = self.ledger.of(*key).replica(after.leader_id)
+        if lost := self.brokers[leader_id].uncommitted_acknowledged(key) - {*successor.batches}:
+            self.ledger.fail(
+                f"{TOPIC}-{before.index}: broker {leader_id} resigns to broker {after.leader_id}, "
+                f"which lacks the acknowledged offset {min(lost).base}"
+            )
 
     # ---- nodes
 

@@ -27,6 +27,11 @@ def test_only_a_silent_connection_excuses_a_late_service(fault, gap, served_afte
     assert outcome.late_clients(BY_NAME[fault]) == ["librdkafka"] * is_late
 
 
+def test_only_records_from_the_start_of_a_fault_may_be_lost():
+    outcome = Outcome({}, {}, 1.0, "", lost_at_seconds=(-12.0, -0.2, 3.1, 10.5))
+    assert outcome.forbidden_losses == [-12.0, 10.5]
+
+
 def test_saved_rows_reach_the_table(tmp_path):
     for system, gap in (("ottla", 0.4), ("kafka", None)):
         row = FaultResultRow({"aiokafka": gap}, 2.2, "2027-01-01", system, "a machine")
