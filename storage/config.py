@@ -91,12 +91,16 @@ class LogConfig:
     """
     is_mirrored: bool = False
     """Whether only a mirror may append. Users cannot set it."""
+    syncs_transactions: bool = False
+    """Whether transactional batches and markers count only when they are synced, as every batch
+    does with `flush.messages=1`. Users cannot set it.
+    """
     codec: Compression | None = field(init=False, compare=False)
     """The codec that `compression_type` names; None keeps the producer's codec."""
     compacts: bool = field(init=False, compare=False)
     """Whether compaction keeps only the last record of each key."""
     has_flush_limit: bool = field(init=False, compare=False)
-    """Whether `flush.messages` or `flush.ms` is set."""
+    """Whether `flush.messages`, `flush.ms` or `syncs_transactions` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
     """The threshold above which validation must parse the records of a produced batch.
 
@@ -113,7 +117,8 @@ class LogConfig:
                 raise ConfigError(f"compression.type: {error}") from None
         object.__setattr__(self, "codec", codec)
         object.__setattr__(self, "compacts", "compact" in self.cleanup_policy)
-        object.__setattr__(self, "has_flush_limit", min(self.flush_messages, self.flush_ms) < NEVER)
+        has_flush_limit = min(self.flush_messages, self.flush_ms) < NEVER or self.syncs_transactions
+        object.__setattr__(self, "has_flush_limit", has_flush_limit)
         has_client_time = self.timestamp_type is TimestampType.CREATE_TIME
         ahead_ms = self.timestamp_after_max_ms if has_client_time else math.inf
         if self.compacts or (has_client_time and self.timestamp_before_max_ms != NEVER):

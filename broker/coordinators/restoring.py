@@ -23,11 +23,11 @@ from typing import TYPE_CHECKING
 
 from broker.control.producer_ranges import estimate_producer_id_bound
 from broker.coordinators.groups.requests import FetchRequest
-from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC
 from broker.coordinators.transactions import records
 from broker.coordinators.transactions.machine import IDS_PER_DEADLINE_CALL, TransactionStateMachine
 from broker.coordinators.transactions.records import BackupRestoreMarker, Record, StoredTransaction
 from broker.coordinators.transactions.restored import state_after_restore
+from controller.metadata.state import TRANSACTIONS_TOPIC
 from ottla.core.errors import DecodeError
 from ottla.record.batch import iter_headers, iter_records
 from storage.archive.manifests import extents_of, read_bytes_at_location, read_message

@@ -321,14 +321,19 @@ class Partition:
 
     @property
     def durable(self) -> bool:
-        """Whether records are acknowledged only after fsync (`flush.messages=1`)."""
-        return self.log is not None and self.log.config.flush_messages == 1
+        """Whether all records (`flush.messages=1`), or those of transactions, are acknowledged only
+        after fsync.
+        """
+        log = self.log
+        return log is not None and (log.config.flush_messages == 1 or log.config.syncs_transactions)
 
     @property
     def flush_due(self) -> bool:
-        """Whether at least `flush.messages` records are not synced."""
+        """Whether `flush.messages` records are not synced, or a transaction waits for a sync."""
         if (log := self.log) is None:
             return False
+        if log.config.syncs_transactions and log.transactions_synced_below < log.log_end_offset:
+            return True
         return log.log_end_offset - log.recovery_point >= log.config.flush_messages
 
     @property
@@ -336,11 +341,15 @@ class Partition:
         """This replica's log end offset, as used to compute the high watermark.
 
         Batches that are still queued for writing do not count. With `flush.messages=1`, only synced
-        batches count.
+        batches count. With `syncs_transactions`, the count ends at the first unsynced transaction.
         """
         if (log := self.log) is None:
             return 0
-        return log.recovery_point if log.config.flush_messages == 1 else log.written_end_offset
+        if log.config.flush_messages == 1:
+            return log.recovery_point
+        if log.config.syncs_transactions:
+            return min(log.transactions_synced_below, log.written_end_offset)
+        return log.written_end_offset
 
     # ---- clients' requests
 
@@ -574,7 +583,7 @@ class Partition:
                 view,
                 log_end_offset=end,
                 now_ms=self.host.clock.now_ms(),
-                counted_end=log.recovery_point if log is not None and self.durable else end,
+                counted_end=self.counted_end,
                 queued_end=end if log is None else log.log_end_offset,
             )
         )

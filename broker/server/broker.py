@@ -187,7 +187,9 @@ class Broker:
         self.high_watermarks = HighWatermarkService(
             settings.node_id, settings.cluster_id, self.replicas
         )
-        producer_ids = ProducerIdBlock(self.client.needs_new_producer_id_range)
+        producer_ids = ProducerIdBlock(
+            self.client.needs_new_producer_id_range, lambda: cache.state.stale_producer_id_end
+        )
         self.transactions = TransactionCoordinator(
             self.replicas,
             cache,

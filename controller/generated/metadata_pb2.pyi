@@ -1109,15 +1109,21 @@ class ProducerIdsRecord(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NEXT_PRODUCER_ID_FIELD_NUMBER: _builtins.int
+    STALE_PRODUCER_ID_END_FIELD_NUMBER: _builtins.int
     next_producer_id: _builtins.int
+    stale_producer_id_end: _builtins.int
+    """A transaction coordinator may have lost the latest epochs of the ids below this. Only snapshots
+    have the field. It needs no level: no decision reads it, and earlier releases ignore it.
+    """
     def __init__(
         self,
         *,
         next_producer_id: _builtins.int = ...,
+        stale_producer_id_end: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_producer_id", b"next_producer_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_producer_id", b"next_producer_id", "stale_producer_id_end", b"stale_producer_id_end"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -429,8 +429,11 @@ def record_message(record: Record) -> pb.Record:
             return pb.Record(
                 remove_delegation_token=pb.RemoveDelegationTokenRecord(token_id=token_id)
             )
-        case ProducerIdsAllocated(next_producer_id):
-            return pb.Record(producer_ids=pb.ProducerIdsRecord(next_producer_id=next_producer_id))
+        case ProducerIdsAllocated(next_producer_id, stale_producer_id_end):
+            producer_ids = pb.ProducerIdsRecord(
+                next_producer_id=next_producer_id, stale_producer_id_end=stale_producer_id_end
+            )
+            return pb.Record(producer_ids=producer_ids)
         case ArchiveHead():
             return pb.Record(archive_head=pb.ArchiveHead(**asdict(record)))
         case TieredLogStartOffset(topic_id, index, offset):
@@ -538,7 +541,9 @@ def record_from_message(message: pb.Record) -> Record:
         case "remove_delegation_token":
             return DelegationTokenRemoved(message.remove_delegation_token.token_id)
         case "producer_ids":
-            return ProducerIdsAllocated(message.producer_ids.next_producer_id)
+            return ProducerIdsAllocated(
+                message.producer_ids.next_producer_id, message.producer_ids.stale_producer_id_end
+            )
         case "archive_head":
             return ArchiveHead(message.archive_head.generation, message.archive_head.manifest_key)
         case "archive_floor":

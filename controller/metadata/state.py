@@ -76,7 +76,9 @@ REPLICAS_PER_RECORD: Final = 30_000
 keeps a record within 3 MB.
 """
 SHARE_STATE_TOPIC: Final = "__share_group_state"
-INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC})
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+TRANSACTIONS_TOPIC: Final = "__transaction_state"
+INTERNAL_TOPICS: Final = frozenset({OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC})
 
 
 QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
@@ -565,6 +567,8 @@ class ProducerIdsAllocated:
     """Record: every producer id below `next_producer_id` is allocated."""
 
     next_producer_id: int
+    stale_producer_id_end: int = 0
+    """In a snapshot, `ClusterState.stale_producer_id_end`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -786,6 +790,7 @@ class ClusterState:
         "replica_directories",
         "restores",
         "scram_credentials",
+        "stale_producer_id_end",
         "topic_ids",
         "topics",
     )
@@ -825,6 +830,13 @@ class ClusterState:
         self.delegation_tokens: dict[str, DelegationToken] = {}
         """The delegation tokens, by token id."""
         self.next_producer_id = 0
+        self.stale_producer_id_end = 0
+        """The producer ids below this (exclusive) are *stale*: they were allocated before a
+        partition of `__transaction_state` got a leader that may lack committed records.
+
+        Other partitions may know later epochs and transactions of such an id than its coordinator
+        (SAFETY.md, rule 64). No decision may read this value, because earlier releases lack it.
+        """
         self.archive_head: ArchiveHead | None = None
         self.archive_floors: dict[tuple[Uuid, int], int] = {}
         """The archive floors, by topic id and partition. They stay until the topic is purged."""
@@ -1098,6 +1110,9 @@ class ClusterState:
                 del self.delegation_tokens[record.token_id]
             case ProducerIdsAllocated():
                 self.next_producer_id = record.next_producer_id
+                self.stale_producer_id_end = max(
+                    self.stale_producer_id_end, record.stale_producer_id_end
+                )
             case ArchiveHead():
                 self.archive_head = record
             case TieredLogStartOffset():
@@ -1169,8 +1184,11 @@ class ClusterState:
         partitions = list(topic.partitions)
         for partition in record.partitions:
             if partition.index < len(partitions):
+                before = partitions[partition.index]
                 if self.replica_directories:
-                    self._forget_directories(partitions[partition.index], partition.replicas)
+                    self._forget_directories(before, partition.replicas)
+                if topic.name == TRANSACTIONS_TOPIC and _may_have_lost_records(before, partition):
+                    self.stale_producer_id_end = self.next_producer_id
                 partitions[partition.index] = partition
             else:
                 check(
@@ -1225,7 +1243,7 @@ class ClusterState:
             yield AclAdded(acl)
         yield from self.delegation_tokens.values()
         if self.next_producer_id:
-            yield ProducerIdsAllocated(self.next_producer_id)
+            yield ProducerIdsAllocated(self.next_producer_id, self.stale_producer_id_end)
         if self.archive_head is not None:
             yield self.archive_head
         for (topic_id, index), offset in self.archive_floors.items():
@@ -1235,3 +1253,11 @@ class ClusterState:
         yield from self.mirrored_topics.values()
         yield from self.goals.values()
         yield from self.replica_directories.values()
+
+
+def _may_have_lost_records(before: PartitionMetadata, after: PartitionMetadata) -> bool:
+    """Return whether this change elects a leader that was neither in sync nor eligible."""
+    if after.leader_id is None or after.leader_id in (*before.isr, *before.elr):
+        return False
+    # One change can add the last replica of a reassignment to the ISR, and make it the leader.
+    return not (before.isr and after.leader_id in before.adding_replicas)

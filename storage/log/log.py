@@ -211,6 +211,9 @@ class Log(LogOffsets):
         self.epochs = loaded.epochs
         self._unconfirmed_epochs = loaded.unconfirmed_epochs
         self.producers = loaded.producers
+        # The transactional batches and markers that are not synced lie between these two offsets.
+        self._unsynced_transactions_start = 0
+        self._unsynced_transactions_end = self.log_end_offset if len(self.producers) else 0
         # How many bytes recovery has read.
         self.scanned_bytes = loaded.scanned_bytes
         self.cut_files = recovered.cut_files
@@ -648,6 +651,16 @@ class Log(LogOffsets):
             self.segment_list.active.transactions.append(aborted)
         if header.producer_id >= 0 and header.attributes & TRANSACTIONAL_BIT:
             self.skipped.note(header, is_abort=is_abort(marker))
+        if self.recovery_point >= self._unsynced_transactions_end:
+            self._unsynced_transactions_start = header.base_offset
+        self._unsynced_transactions_end = header.next_offset
+
+    @property
+    def transactions_synced_below(self) -> int:
+        """The offset below which every transactional batch and marker is synced (exclusive)."""
+        if self.recovery_point >= self._unsynced_transactions_end:
+            return self.log_end_offset
+        return max(self.recovery_point, self._unsynced_transactions_start)
 
     # Rolling
 
@@ -852,6 +865,8 @@ class Log(LogOffsets):
             self.rewrites.note_clean_offset(end_offset)
         self.epochs.truncate_to(end_offset)
         self.skipped.truncate_to(end_offset)
+        self._unsynced_transactions_start = 0
+        self._unsynced_transactions_end = min(self._unsynced_transactions_end, end_offset)
         self.reader.reset_log_end_samples(self.clock.now_ms(), end_offset)
         self.on_rewritten()
         self.snapshots.rebuild_producers()

@@ -19,12 +19,11 @@ from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
 from broker.control.topic_creation import CreationFailureLog, not_created_text, too_few_brokers_text
 from broker.coordinators.runtime.topic_settings import (
-    OFFSETS_TOPIC,
     TRANSACTION_LOG_MIN_ISR,
     MetadataSource,
     settings_of,
 )
-from controller.metadata.state import TopicMetadata
+from controller.metadata.state import OFFSETS_TOPIC, TopicMetadata
 from controller.partitions.cordons import cordoned_brokers, uncordon_step
 from ottla.core.configs.broker_configs import CORDONED_LOG_DIRS
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -54,14 +54,15 @@ def accepts_previous_identity(stored: StoredTransaction, identity: ProducerIdent
     the end of its transaction (KIP-890). Returns False once another producer has started, and in
     ONGOING, because the end is not decided yet.
     """
+    has_epoch_before = 0 <= identity.producer_epoch == stored.producer_epoch - 1
     if identity.producer_id == stored.producer_id:
-        is_before = 0 <= identity.producer_epoch == stored.producer_epoch - 1
-    else:
-        is_before = (
-            stored.producer_epoch == 0
-            and identity.producer_id == stored.previous_producer_id
-            and identity.producer_epoch >= USABLE_EPOCH_MAX
-        )
+        is_before = has_epoch_before
+    elif identity.producer_id != stored.previous_producer_id:
+        is_before = False
+    elif stored.producer_epoch == 0:  # the previous id had used up its epochs
+        is_before = identity.producer_epoch >= USABLE_EPOCH_MAX
+    else:  # InitProducerId has replaced a stale id
+        is_before = has_epoch_before and stored.state is TransactionState.EMPTY
     match stored.state:
         case TransactionState.ONGOING:
             return False

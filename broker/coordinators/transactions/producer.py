@@ -16,6 +16,12 @@ transaction is under way.
 After the last epoch, the producer gets a new id with epoch 0. A request that fits no column
 gets PRODUCER_FENCED.
 
+A producer id is *stale* if the coordinator's log may have lost its end since the id was allocated,
+for example in a power cut. A partition may then have an open transaction or a later epoch of this
+id that the coordinator does not know, so no epoch of it is safe (SAFETY.md, rule 64). The producer
+gets a new id, with the epoch from the table. Epoch 0 would not do: Flink takes it as the sign of an
+unused transactional id, and stops looking for transactions to abort.
+
 A producer repeats its request after CONCURRENT_TRANSACTIONS and after a lost response, with the
 same id and epoch as the first time. If the end of its own transaction has raised the epoch since,
 this does not fence it.
@@ -38,7 +44,12 @@ from broker.coordinators.transactions.identities import (
     identity_of,
     producer_fenced_error,
 )
-from broker.coordinators.transactions.records import NO_PRODUCER_ID, Record, StoredTransaction
+from broker.coordinators.transactions.records import (
+    NO_PRODUCER_ID,
+    USABLE_EPOCH_MAX,
+    Record,
+    StoredTransaction,
+)
 from broker.coordinators.transactions.requests import (
     InitProducerRequest,
     NeedsProducerId,
@@ -82,19 +93,21 @@ def decide_init_producer_id(
             ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "an open transaction is aborted"),
         )
         return
+    producer_epoch = stored.producer_epoch + 1
     if expected is not None and not wants_next_epoch:
         if not accepts_previous_identity(stored, expected):
             raise producer_fenced_error(stored, expected)
-        if not stored.has_fencing_epoch:
-            _assign_identity(stored, identity_of(stored), request, ticket, turn)
-            return
-    if not stored.is_epoch_exhausted:
-        identity = ProducerIdentity(stored.producer_id, stored.producer_epoch + 1)
+        producer_epoch = stored.producer_epoch
+    is_exhausted = producer_epoch > USABLE_EPOCH_MAX
+    is_stale = stored.producer_id < request.stale_producer_id_end
+    if not (is_exhausted or is_stale):
+        identity = ProducerIdentity(stored.producer_id, producer_epoch)
     elif request.fresh_producer_id is None:
         turn.respond(ticket, NeedsProducerId())
         return
     else:
-        identity = ProducerIdentity(request.fresh_producer_id, 0)
+        first_epoch = 0 if is_exhausted else producer_epoch
+        identity = ProducerIdentity(request.fresh_producer_id, first_epoch)
     _assign_identity(stored, identity, request, ticket, turn)
 
 
@@ -106,12 +119,17 @@ def _assign_identity(
     turn: DecisionEffects[Record],
 ) -> None:
     """Give the producer its new `identity`."""
-    is_another = identity.producer_id != stored.producer_id
+    if identity.producer_id != stored.producer_id:
+        previous_producer_id = stored.producer_id
+    elif identity.producer_epoch == stored.producer_epoch:
+        previous_producer_id = stored.previous_producer_id
+    else:  # Forget it, or a producer with that id could pass for the one that asks here.
+        previous_producer_id = NO_PRODUCER_ID
     started = replace(
         stored,
         producer_id=identity.producer_id,
         producer_epoch=identity.producer_epoch,
-        previous_producer_id=stored.producer_id if is_another else stored.previous_producer_id,
+        previous_producer_id=previous_producer_id,
         next_producer_id=NO_PRODUCER_ID if request.expected is None else identity.producer_id,
         timeout_ms=request.timeout_ms,
         state=TransactionState.EMPTY,

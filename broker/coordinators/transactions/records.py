@@ -61,7 +61,7 @@ class StoredTransaction:
     client_version: int = TRANSACTION_VERSION_0
     """The version of the transaction protocol that the client uses."""
     previous_producer_id: int = NO_PRODUCER_ID
-    """The id that the current one replaced, because its epochs were used up."""
+    """The id that the current one replaced, because it was stale or had used up its epochs."""
     next_producer_id: int = NO_PRODUCER_ID
     """In PREPARE_*, the new producer id that takes effect once the markers are written, if any.
 

@@ -40,6 +40,8 @@ class InitProducerRequest:
 
     It is set only when the request is repeated after `NeedsProducerId`.
     """
+    stale_producer_id_end: int = 0
+    """A stored producer id below this (exclusive) is replaced. See producer.py."""
 
 
 @dataclass(frozen=True, slots=True)

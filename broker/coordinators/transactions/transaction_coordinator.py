@@ -27,7 +27,7 @@ from broker.coordinators.runtime.responses import failed_future
 from broker.coordinators.runtime.router import ShardRouter
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
-from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC, MetadataSource
+from broker.coordinators.runtime.topic_settings import MetadataSource
 from broker.coordinators.transactions.backlog import CompletionBacklog
 from broker.coordinators.transactions.commit_hold import CommitMarkerPause
 from broker.coordinators.transactions.connections import NewestProducerConnections
@@ -53,7 +53,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.waiting_requests import ConcurrentTxnRequestQueue
 from broker.replication.interfaces import LeadershipChange
-from controller.metadata.state import PartitionMetadata
+from controller.metadata.state import TRANSACTIONS_TOPIC, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -105,6 +105,7 @@ class TransactionCoordinator:
         note_missed: StoreMissedMarkers | None = None,
     ) -> None:
         self._settings = settings
+        self._metadata = metadata
         self._take_producer_id = take_producer_id
         self.topic = InternalTopic(
             TOPIC,
@@ -183,7 +184,10 @@ class TransactionCoordinator:
             )
 
         def decide(fresh: int | None) -> _Decide:
-            request = InitProducerRequest(transactional_id, timeout_ms, expected, fresh)
+            stale_id_end = self._metadata.state.stale_producer_id_end
+            request = InitProducerRequest(
+                transactional_id, timeout_ms, expected, fresh, stale_id_end
+            )
 
             def init(
                 machine: TransactionStateMachine, ticket: RequestTicket, turn: DecisionEffects[Any]
@@ -452,19 +456,36 @@ class ProducerIdBlock:
     No producer id is used twice. A block is committed in the metadata before its first id is used.
     The ids that a broker has not used when it stops are lost for ever. The rest of a block is also
     discarded if `is_outdated` returns True. Allocating the next block must make `is_outdated`
-    return False again.
+    return False again. A block that begins below `stale_id_end()` is discarded too, because a
+    transactional producer could not keep such an id (producer.py).
     """
 
-    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "_prefetch_wanted", "before_block")
+    __slots__ = (
+        "_end",
+        "_lock",
+        "_needs_new_range",
+        "_next",
+        "_prefetch_wanted",
+        "_stale_id_end",
+        "before_block",
+    )
 
-    def __init__(self, is_outdated: Callable[[], bool] = lambda: False) -> None:
-        self._is_outdated = is_outdated
+    def __init__(
+        self,
+        is_outdated: Callable[[], bool] = lambda: False,
+        stale_id_end: Callable[[], int] = lambda: 0,
+    ) -> None:
+        self._needs_new_range = is_outdated
+        self._stale_id_end = stale_id_end
         self.before_block: Callable[[], Awaitable[None]] | None = None
         """A function that runs before each new block, and may refuse it with a ProtocolError."""
         self._next = 0
         self._end = 0  # exclusive
         self._lock = asyncio.Lock()
         self._prefetch_wanted = asyncio.Event()
+
+    def _is_outdated(self) -> bool:
+        return self._needs_new_range() or self._next < self._stale_id_end()
 
     @property
     def _needs_new_block(self) -> bool:

@@ -36,6 +36,7 @@ class TransactionDriver:
         self.settings = settings or TransactionSettings()
         self.clock = ManualClock(now_ms=1_000)
         self.records: list[tuple[bytes, bytes | None]] = []
+        self.stale_producer_id_end = 0
         self.machine = TransactionStateMachine(self.settings)
         self.machine.loaded(self.moment)
 
@@ -87,7 +88,8 @@ class TransactionDriver:
         timeout_ms: int = 60_000,
         name: str = NAME,
     ) -> Any:
-        return self.run("init", InitProducerRequest(name, timeout_ms, expected, fresh))
+        request = InitProducerRequest(name, timeout_ms, expected, fresh, self.stale_producer_id_end)
+        return self.run("init", request)
 
     def add(
         self,

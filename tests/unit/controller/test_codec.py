@@ -46,6 +46,7 @@ RECORDS: list[Record] = [
     PartitionsChanged(TOPIC, (LED, WAITING)),
     ConfigsChanged("topic", "t", {"a": "1", "b": ""}),
     ProducerIdsAllocated(2**40),
+    ProducerIdsAllocated(2**40, stale_producer_id_end=2**39),
 ]
 
 

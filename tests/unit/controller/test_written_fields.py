@@ -224,6 +224,8 @@ SINCE = {
     31: frozenset({"BrokerRecord.offline_mounts", "RegisterBroker.offline_paths"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
+WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})
+"""Fields of snapshots that no decision reads, so that earlier releases may ignore them."""
 SINCE_26 = frozenset(
     {
         "alter_scram_credentials",
@@ -268,7 +270,7 @@ def set_fields(message: Message) -> Iterator[str]:
 def test_every_field_of_commands_and_records_belongs_to_a_level() -> None:
     seen: set[str] = set()
     known = {*known_fields(pb.Command.DESCRIPTOR, seen), *known_fields(pb.Record.DESCRIPTOR, seen)}
-    assert known == FIRST.union(*SINCE.values())
+    assert known == FIRST.union(WITHOUT_LEVEL, *SINCE.values())
 
 
 async def send_every_command(harness: Harness) -> set[str]:

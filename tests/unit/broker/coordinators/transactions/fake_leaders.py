@@ -15,6 +15,7 @@ class FakeLeaders:
 
     def __init__(self, *, delay_seconds: float = 0) -> None:
         self.state = self  # as in a metadata cache
+        self.stale_producer_id_end = 0
         self.calls: list[tuple[int, list[MarkerWrite]]] = []
         """The broker and the markers of each call that has arrived."""
         self.responses: list[dict[TopicPartition, ErrorCode] | ProtocolError] = []
