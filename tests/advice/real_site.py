@@ -229,7 +229,7 @@ class RealSite(Site):
             def is_read() -> bool:
                 while polled := consumer.poll(0.2):
                     records.update((record.offset, record.value or b"") for record in polled)
-                return max((offset + 1 for offset, _ in records), default=start) >= end
+                return consumer.positions().get(key, start) >= end
 
             self.wait_until(is_read, f"the records of {key}")
         return records

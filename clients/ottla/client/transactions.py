@@ -212,7 +212,7 @@ def find_hanging(
         producer
         for producer in producers
         if producer.transaction_start_offset is not None
-        and now_ms - producer.last_timestamp_ms >= older_than_ms
+        and max(now_ms - producer.last_timestamp_ms, 0) >= older_than_ms
     ]
     if not suspects:
         return []

@@ -1,10 +1,15 @@
 """The doctor's own findings and hints: lost nodes, placement, throttles and the checklist."""
 
+import os
 import socket
 
+import confluent_kafka
+
+from ottla.client import TransactionalProducer
 from ottla.core.health.steps import Action
 from ottla.tools.local.findings import FindingKind
 from tests.advice.case import case
+from tests.support.waiting import SECONDS_MAX
 
 UNCLEAN = "unclean.leader.election.enable"
 
@@ -62,6 +67,34 @@ def throttles_are_left_behind(site):
     site.ottla("config", "set", "follower.replication.throttled.replicas=0:1", "--topic", "orders")
     site.ottla("config", "set", "follower.replication.throttled.rate=1000", "--broker", 1)
     site.ottla("config", "set", "leader.replication.throttled.rate=1000", "--all-brokers")
+
+
+@case(FindingKind.TRANSACTION_HANGS, brokers=1, replication_factor=1)
+def a_power_cut_makes_the_coordinator_forget_a_transaction(site):
+    site.create_topic("invoices", [1])
+    with TransactionalProducer(site.bootstrap, transactional_id="billing") as producer:
+        producer.init_transactions()
+    site.stop(1)
+    synced = {
+        segment: segment.stat().st_size
+        for segment in site.log_directory(1).glob("__transaction_state-*/*.log")
+    }
+    site.start(1)
+    site.wait_serving(1)
+    producer = confluent_kafka.Producer(
+        {"bootstrap.servers": site.bootstrap, "transactional.id": "billing", "log_level": 0}
+    )
+    producer.init_transactions(SECONDS_MAX)
+    producer.begin_transaction()
+    producer.produce("invoices", b"never committed")
+    assert producer.flush(SECONDS_MAX) == 0
+    site.kill(1)
+    for segment, size in synced.items():
+        os.truncate(segment, size)
+    (site.log_directory(1) / "stop.mark").unlink()
+    site.start(1)
+    site.wait_serving(1)
+    site.write("invoices", 0)
 
 
 def restart_in_racks(site, racks):

@@ -99,6 +99,20 @@ def test_a_hanging_transaction_is_found_and_aborted(cluster: Cluster) -> None:
     assert "no open transaction" in ottla(cluster, *abort, "--execute", code=1)
 
 
+def test_the_doctor_reports_a_hanging_transaction_until_its_command_has_run(
+    cluster: Cluster,
+) -> None:
+    write_without_transaction(cluster.bootstrap, "forgotten")
+    report = run_in_child("doctor", bootstrap=cluster.bootstrap, code=1).output
+    assert "orders-1" in report
+    assert "ottla txn abort --all-hanging --execute" in " ".join(report.split())
+    assert "--all-hanging" in ottla(cluster, "txn", "abort", "--topic", "orders", code=2)
+    for options in ((), ("--execute",)):
+        (found,) = ottla_json(cluster, "txn", "abort", "--all-hanging", *options)
+        assert (found["topic"], found["partition"]) == ("orders", 1)
+    run_in_child("doctor", bootstrap=cluster.bootstrap, code=0)
+
+
 def test_a_transaction_that_its_coordinator_knows_is_listed_and_not_aborted(
     cluster: Cluster,
 ) -> None:
@@ -116,6 +130,8 @@ def test_a_transaction_that_its_coordinator_knows_is_listed_and_not_aborted(
     (open_one,) = ottla_json(cluster, "txn", "producers", "--topic", "orders", "--partition", "0")
     start = str(open_one["transaction_start_offset"])
     abort = ("txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", start)
+    assert "No transaction hangs." in ottla(cluster, "txn", "abort", "--all-hanging", "--execute")
+    assert "transaction" not in run_in_child("doctor", bootstrap=cluster.bootstrap, code=0).output
     assert "will end it" in ottla(cluster, *abort, "--execute", code=1)
     producer.commit_transaction(WAIT_S)
 

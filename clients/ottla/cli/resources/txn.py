@@ -208,84 +208,123 @@ def find_hanging(
 
 @app.command()
 def abort(
-    topic: RequiredTopicOption,
-    partition: Annotated[int, typer.Option("--partition", min=0)],
+    topic: Annotated[str | None, typer.Option("--topic", metavar="TOPIC")] = None,
+    partition: Annotated[int | None, typer.Option("--partition", min=0)] = None,
     start_offset: Annotated[
-        int,
+        int | None,
         typer.Option(
             "--start-offset",
             metavar="OFFSET",
             parser=offset,
             help="First offset of the transaction, as 'ottla txn find-hanging' shows it.",
         ),
-    ],
+    ] = None,
+    all_hanging: Annotated[
+        bool,
+        typer.Option(
+            "--all-hanging",
+            help="Abort every hanging transaction, in all topics or in the one that is named.",
+        ),
+    ] = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Abort a hanging transaction in one partition.
+    """Abort a hanging transaction in one partition, or all hanging transactions.
 
     Example:
 
       ottla txn abort --topic orders --partition 0 --start-offset 17 --execute
     """
+    from ottla.client.inspection.hanging_transactions import hanging_transactions
     from ottla.client.transactions import has_hidden_owner
     from ottla.core.errors import ErrorCode, ProtocolError
 
+    names_one = topic is not None and partition is not None and start_offset is not None
+    if not (start_offset is None if all_hanging else names_one):
+        raise typer.BadParameter(
+            "name one transaction with --topic, --partition and --start-offset, or use "
+            "--all-hanging without --start-offset"
+        )
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
         # Check that the metadata is current. A coordinator that has been replaced does not know
         # about newer transactions, so a running transaction would look like a hanging one.
         admin.cluster.confirm(required=execute)
-        matches = [
-            producer
-            for producer in _describe_producers(admin, topic, partition)
-            if producer.transaction_start_offset == start_offset
-        ]
-        if not matches:
-            raise ProtocolError(
-                ErrorCode.INVALID_TXN_STATE,
-                f"no open transaction of {topic}-{partition} begins at offset {start_offset}; "
-                "'ottla txn producers' shows those that are open",
-            )
-        if mirror := admin.mirror_of(topic):
-            raise ProtocolError(
-                ErrorCode.INVALID_TXN_STATE,
-                f"the link '{mirror.link}' has copied this transaction; end it at the source",
-            )
-        if not admin.find_hanging_transactions(matches, 0):
-            raise ProtocolError(
-                ErrorCode.INVALID_TXN_STATE,
-                f"producer {matches[0].producer_id}'s coordinator knows this transaction and will "
-                "end it; this command only aborts hanging ones",
-            )
-        if has_hidden_owner(admin.cluster, matches[0].producer_id):
-            raise ProtocolError(
-                ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-                f"producer {matches[0].producer_id} may still commit this transaction; to check "
-                "that it hangs, you need the right to describe its transactional id",
-            )
+        if topic is None or partition is None or start_offset is None:
+            matches = hanging_transactions(admin, _partitions(admin, topic, partition, led=True))
+        else:
+            matches = _hanging_transaction_at(admin, topic, partition, start_offset)
+        for producer_id in sorted({producer.producer_id for producer in matches}):
+            if has_hidden_owner(admin.cluster, producer_id):
+                raise ProtocolError(
+                    ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+                    f"producer {producer_id} may still commit this transaction; to check "
+                    "that it hangs, you need the right to describe its transactional id",
+                )
         if execute:
-            admin.abort_transaction(matches[0])
+            for producer in matches:
+                admin.abort_transaction(producer)
     _print_producers(matches, json_output=json_output)
-    if not json_output:
+    if json_output:
+        return
+    if not matches:
+        say("No transaction hangs.")
+    else:
         say("Aborted." if execute else "Nothing is changed yet: add --execute to abort it.")
+
+
+def _hanging_transaction_at(
+    admin: Admin, topic: str, partition: int, start_offset: int
+) -> list[ActiveProducer]:
+    """Return the producer whose transaction begins there. Raises ProtocolError unless it hangs."""
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    matches = [
+        producer
+        for producer in _describe_producers(admin, topic, partition)
+        if producer.transaction_start_offset == start_offset
+    ]
+    if not matches:
+        raise ProtocolError(
+            ErrorCode.INVALID_TXN_STATE,
+            f"no open transaction of {topic}-{partition} begins at offset {start_offset}; "
+            "'ottla txn producers' shows those that are open",
+        )
+    if mirror := admin.mirror_of(topic):
+        raise ProtocolError(
+            ErrorCode.INVALID_TXN_STATE,
+            f"the link '{mirror.link}' has copied this transaction; end it at the source",
+        )
+    if not admin.find_hanging_transactions(matches, 0):
+        raise ProtocolError(
+            ErrorCode.INVALID_TXN_STATE,
+            f"producer {matches[0].producer_id}'s coordinator knows this transaction and will "
+            "end it; this command only aborts hanging ones",
+        )
+    return matches
 
 
 def _describe_producers(
     admin: Admin, topic: str | None, partition: int | None
 ) -> list[ActiveProducer]:
+    return admin.describe_producers(_partitions(admin, topic, partition))
+
+
+def _partitions(
+    admin: Admin, topic: str | None, partition: int | None, *, led: bool = False
+) -> list[tuple[str, int]]:
+    """Return the partitions that the options select. With `led`, only those that have a leader."""
     if partition is not None and topic is None:
         raise typer.BadParameter("a partition belongs to a topic: name it with --topic")
     topics = admin.list_topics(internal=True) if topic is None else [admin.describe_topic(topic)]
-    partitions = [
+    return [
         (description.name, p.index)
         for description in topics
         for p in description.partitions
-        if partition is None or p.index == partition
+        if partition in (None, p.index) and not (led and p.leader_id is None)
     ]
-    return admin.describe_producers(partitions)
 
 
 def _print_producers(active: list[ActiveProducer], *, json_output: bool) -> None:

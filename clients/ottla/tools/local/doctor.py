@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from ottla.core.health.definitions import PartitionState
 from ottla.core.health.problems import ReportedProblem
-from ottla.core.health.steps import Action, manual_step
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.health.unseen import UncheckedReason
 from ottla.tools.local.diagnosis.addresses import check_addresses, check_metadata_agreement
 from ottla.tools.local.diagnosis.facts import (
@@ -33,7 +33,7 @@ from ottla.tools.local.diagnosis.nodes import (
 )
 from ottla.tools.local.diagnosis.partitions import check_partitions, defer_stale_broker_start_steps
 from ottla.tools.local.diagnosis.placement import shared_machine_findings, shared_rack_findings
-from ottla.tools.local.findings import Finding, FindingKind
+from ottla.tools.local.findings import Finding, FindingKind, partitions_text
 
 __all__ = [
     "FREE_BYTES_LOW",
@@ -113,6 +113,7 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
             *shared_rack_findings(facts, pause)
         ]
     findings += [
+        *_check_transactions(facts),
         *_check_archives(facts),
         *_check_free_space(facts),
         *_findings_for_unchecked_parts(facts),
@@ -121,6 +122,19 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
         [*defer_stale_broker_start_steps(facts, findings)],
         [*urgent_hints(facts), *backup_hints(facts)],
     )
+
+
+def _check_transactions(facts: ClusterFacts) -> Iterator[Finding]:
+    if blocked := [p for p in facts.partitions if (p.topic, p.index) in facts.hanging_transactions]:
+        yield Finding.with_steps(
+            FindingKind.TRANSACTION_HANGS,
+            f"consumers with read_committed wait in {partitions_text(blocked)} for a transaction "
+            "that its coordinator has lost, for example in a power cut",
+            command_step(
+                "run {}, which discards the records of that transaction",
+                *("txn", "abort", "--all-hanging", "--execute"),
+            ),
+        )
 
 
 def _check_archives(facts: ClusterFacts) -> Iterator[Finding]:

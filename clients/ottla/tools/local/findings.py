@@ -52,6 +52,7 @@ class FindingKind(StrEnum):
     UNSEEN = "unseen"
     OVERLOADED = "overloaded"
     STALLED_MEMBER = "stalled_member"
+    TRANSACTION_HANGS = "transaction_hangs"
     # The production checklist
     FEW_MACHINES = "few_machines"
     NOT_LINUX = "not_linux"
@@ -93,6 +94,7 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.UNSEEN: procedures.UNCHECKED_PART_LINK,
     FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,
     FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER_LINK,
+    FindingKind.TRANSACTION_HANGS: procedures.HANGING_TRANSACTION_LINK,
 }
 
 

@@ -22,6 +22,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from ottla.client import network
@@ -33,6 +34,7 @@ from ottla.client.connections.connection import Address
 from ottla.client.errors import AuthenticationError, NoClusterError
 from ottla.client.inspection.demotion import demoted_brokers
 from ottla.client.inspection.group_progress import lags_of, positions_of_all
+from ottla.client.inspection.hanging_transactions import hanging_transactions
 from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 from ottla.client.inspection.stopping import voter_states
 from ottla.client.inspection.survey import (
@@ -48,6 +50,7 @@ from ottla.client.inspection.survey import (
 from ottla.client.model import BrokerDescription, ClusterDescription, OffsetSpec, TopicDescription
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
+from ottla.client.transactions import STATE_TOPIC, has_hidden_owner
 from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
@@ -340,7 +343,7 @@ def observe_for_doctor(
     """Connect to every address that is known or advertised, and record the results.
 
     `http_addresses` are the HTTP ports of further nodes. `with_groups` adds the stalled members of
-    groups, which are only hints.
+    groups, which are only hints, and the hanging transactions.
     """
     facts = _probe_all_addresses(bootstrap, local, security)
     responding = [probe.address for probe in facts.addresses if probe.error is None]
@@ -366,7 +369,11 @@ def observe_for_doctor(
         facts = _with_topics(_with_fenced_brokers(facts, admin, security), admin)
         members = (probe for probe in facts.addresses if probe.broker_id in facts.places)
         if with_groups and all(probe.error is None for probe in members):
-            facts = replace(facts, stalled_members=_stalled_members(admin))
+            facts = replace(
+                facts,
+                stalled_members=_stalled_members(admin),
+                hanging_transactions=_partitions_with_hanging_transactions(admin, facts),
+            )
     facts = _with_problems(facts, local, http_addresses, security)
     leader_id = None if quorum.unseen else quorum.leader_id
     # If the active controller is not one of the listed brokers, it has not been asked for its
@@ -481,6 +488,25 @@ def _stalled_members(admin: Admin) -> list[Finding]:
         ]
     except OttlaError:
         return []
+
+
+def _partitions_with_hanging_transactions(
+    admin: Admin, facts: ClusterFacts
+) -> frozenset[tuple[str, int]]:
+    """Return the partitions in which a transaction provably hangs.
+
+    Nothing is provable while a coordinator is down, or without the right to read the partitions.
+    """
+    if all(partition.topic != STATE_TOPIC for partition in facts.partitions):
+        return frozenset()
+    led = [(p.topic, p.index) for p in facts.partitions if p.leader_id is not None]
+    try:
+        hanging = hanging_transactions(admin, led)
+        producer_ids = {producer.producer_id for producer in hanging}
+        hidden = {*filter(partial(has_hidden_owner, admin.cluster), producer_ids)}
+    except OttlaError:
+        return frozenset()
+    return frozenset((p.topic, p.partition) for p in hanging if p.producer_id not in hidden)
 
 
 def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:

@@ -121,6 +121,8 @@ class ClusterFacts:
     """Whether the cluster accepts `ottla broker remove`, which needs metadata.version 29."""
     run_time_defaults: frozenset[str] = frozenset()
     """The settings that were set at run time for all brokers, which overrides their files."""
+    hanging_transactions: frozenset[tuple[str, int]] = frozenset()
+    """The partitions with an open transaction that no coordinator will end."""
 
     @property
     def active_controller_id(self) -> int | None:
