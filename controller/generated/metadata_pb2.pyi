@@ -1112,8 +1112,8 @@ class ProducerIdsRecord(_message.Message):
     STALE_PRODUCER_ID_END_FIELD_NUMBER: _builtins.int
     next_producer_id: _builtins.int
     stale_producer_id_end: _builtins.int
-    """A transaction coordinator may have lost the latest epochs of the ids below this. Only snapshots
-    have the field. It needs no level: no decision reads it, and earlier releases ignore it.
+    """A log may have lost records of the ids below this, so transactions must not reuse them. Only
+    snapshots have the field. It needs no level: no decision reads it, and earlier releases ignore it.
     """
     def __init__(
         self,

@@ -832,9 +832,9 @@ class ClusterState:
         self.next_producer_id = 0
         self.stale_producer_id_end = 0
         """The producer ids below this (exclusive) are *stale*: they were allocated before a
-        partition of `__transaction_state` got a leader that may lack committed records.
+        partition got a leader that may lack committed records.
 
-        Other partitions may know later epochs and transactions of such an id than its coordinator
+        A coordinator may have lost a transaction of such an id, or a partition its marker
         (SAFETY.md, rule 64). No decision may read this value, because earlier releases lack it.
         """
         self.archive_head: ArchiveHead | None = None
@@ -1187,7 +1187,7 @@ class ClusterState:
                 before = partitions[partition.index]
                 if self.replica_directories:
                     self._forget_directories(before, partition.replicas)
-                if topic.name == TRANSACTIONS_TOPIC and _may_have_lost_records(before, partition):
+                if _may_have_lost_records(before, partition):
                     self.stale_producer_id_end = self.next_producer_id
                 partitions[partition.index] = partition
             else:

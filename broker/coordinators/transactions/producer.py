@@ -16,11 +16,11 @@ transaction is under way.
 After the last epoch, the producer gets a new id with epoch 0. A request that fits no column
 gets PRODUCER_FENCED.
 
-A producer id is *stale* if the coordinator's log may have lost its end since the id was allocated,
-for example in a power cut. A partition may then have an open transaction or a later epoch of this
-id that the coordinator does not know, so no epoch of it is safe (SAFETY.md, rule 64). The producer
-gets a new id, with the epoch from the table. Epoch 0 would not do: Flink takes it as the sign of an
-unused transactional id, and stops looking for transactions to abort.
+A producer id is *stale* if any log may have lost its end since the id was allocated, for example in
+a power cut. A partition may then have an open transaction or a later epoch of this id that the
+coordinator does not know, so no epoch of it is safe (SAFETY.md, rule 64). The producer gets a new
+id, with the epoch from the table. Epoch 0 would not do: Flink takes it as the sign of an unused
+transactional id, and stops looking for transactions to abort.
 
 A producer repeats its request after CONCURRENT_TRANSACTIONS and after a lost response, with the
 same id and epoch as the first time. If the end of its own transaction has raised the epoch since,

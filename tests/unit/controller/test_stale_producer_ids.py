@@ -1,4 +1,4 @@
-"""The metadata remembers that a transaction coordinator's log may have lost its end (rule 64)."""
+"""The metadata remembers that a log may have lost its end (rule 64)."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_restarts_and_the_power_cut_of_one_replica_make_no_id_stale() -> None:
     assert cluster.state.stale_producer_id_end == 0
 
 
-def test_a_loss_in_another_topic_makes_no_id_stale() -> None:
+def test_a_partition_that_may_have_lost_a_marker_makes_the_allocated_ids_stale() -> None:
     cluster = cluster_with("orders", [1])
     restart_all(cluster, "orders", pb.STOP_STATE_UNCLEAN)
-    assert cluster.state.stale_producer_id_end == 0
+    assert cluster.state.stale_producer_id_end == ALLOCATED

@@ -129,7 +129,7 @@ def _check_transactions(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding.with_steps(
             FindingKind.TRANSACTION_HANGS,
             f"consumers with read_committed wait in {partitions_text(blocked)} for a transaction "
-            "that its coordinator has lost, for example in a power cut",
+            "that no coordinator will end, for example after a power cut",
             command_step(
                 "run {}, which discards the records of that transaction",
                 *("txn", "abort", "--all-hanging", "--execute"),
