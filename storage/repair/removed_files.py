@@ -4,8 +4,7 @@ A removed file stays readable until its descriptor is closed, and appends to it 
 check, the broker would acknowledge records that its next start cannot find. So the broker checks
 that the active segment's file exists. If it does not, the broker copies the open segments back to
 their paths, and treats the log as damaged. If another replica leads, the log is copied again.
-Otherwise the next start opens the log, which then begins with the oldest segment that was still
-open.
+Otherwise the next start opens the log, in which the segments that were not open are damaged ranges.
 
 An open file is *detached* if its path was removed or refers to another file. The *scrub*, a
 periodic read of all logs, finds the detached files of the other segments. It copies them back while
@@ -131,16 +130,21 @@ async def restore_unlinked_file(log: Log, segment: Segment) -> bool:
 class RemovedFilesRescue:
     """Writes the open segments of a log to the disk again after somebody removed their files.
 
-    `copy` and `sync` block. The log's own thread runs the other methods.
+    `copy`, `sync` and `repeat` block. The log's own thread runs the other methods.
     """
 
     def __init__(self, vfs: Vfs, log: Log) -> None:
+        self.log = log
+        self.missing_count = 0
+        """The number of removed segments that were not open, and so cannot be written again."""
+        self.error: OSError | None = None
+        """Why the copies are incomplete. Only this process can then read the remaining bytes."""
         self._vfs = vfs
-        self._log = log
-        self._open = [
-            (segment, segment.files.log)
+        self._open = _open_files(log)
+        self._unchecked = [
+            segment
             for segment in log.segments
-            if segment.files.log is not None
+            if segment not in self._open and segment.size and segment.files.is_created
         ]
         self._copies: dict[Segment, VfsFile] = {}
 
@@ -149,25 +153,30 @@ class RemovedFilesRescue:
 
         The log may grow meanwhile.
         """
-        vfs, log = self._vfs, self._log
+        vfs, log = self._vfs, self.log
+        self.error = None
         try:
+            while self._unchecked:
+                path = self._unchecked.pop().file_path(names.LOG_SUFFIX)
+                self.missing_count += not vfs.exists(path)
             vfs.mkdirs(log.folder)
             if not vfs.exists(identity := os.path.join(log.folder, names.PARTITION_METADATA)):
                 replace_file(vfs, identity, marks.partition_metadata_text(log.topic_id))
-            for segment, source in self._open:
+            for segment, source in self._open.items():
                 if (copy := self._copy_of(segment)) is not None:
                     while data := source.pread(CHUNK_BYTES, copy.size()):
                         write_all(copy, data)
         except OSError as error:
+            self.error = error.with_traceback(None)
             logger.error("the removed files of %s cannot be written again: %s", log.folder, error)
 
     def finish(self) -> None:
         """Copy the latest appends, and stop the log."""
         self.copy()
-        self._log.reader.report_decode_error(
+        self.log.reader.report_decode_error(
             DecodeError(
-                f"somebody removed files from {self._log.folder}; {len(self._copies)} of its "
-                f"{len(self._log.segments)} segments were still open and are written again"
+                f"somebody removed files from {self.log.folder}; {len(self._copies)} of its "
+                f"{len(self.log.segments)} segments were still open and are written again"
             )
         )
 
@@ -176,15 +185,30 @@ class RemovedFilesRescue:
         with contextlib.suppress(OSError):  # the log counts as not synced in any case
             for copy in self._copies.values():
                 copy.fsync()
-            self._log.recorder.rewrite_lost_manifest()
-            self._vfs.fsync_dir(self._log.folder)
-            self._vfs.fsync_dir(self._log.directory.path)
+            self.log.recorder.rewrite_lost_manifest()
+            self._vfs.fsync_dir(self.log.folder)
+            self._vfs.fsync_dir(self.log.directory.path)
+        if self.error is None:  # a removed file keeps its disk space while it is open
+            self._open, self._copies = {}, {}
+
+    def repeat(self) -> None:
+        """Write what a fault has left out, or what somebody has removed once more.
+
+        Call this before the process ends, which closes the removed files for good.
+        """
+        self._open = _open_files(self.log) | self._open
+        self.copy()
+        self.sync()
 
     def _copy_of(self, segment: Segment) -> VfsFile | None:
         """Return the file to which a removed segment is copied, or None if it needs no copy."""
         path = segment.file_path(names.LOG_SUFFIX)
-        if segment not in self._copies and not segment.removed and not self._vfs.exists(path):
+        if not segment.removed and not self._vfs.exists(path):
             # An older release treats a missing index as empty, but rebuilds a damaged index.
             replace_file(self._vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX), b"\xff")
             self._copies[segment] = self._vfs.open(path, OpenMode.CREATE_NEW)
         return self._copies.get(segment)
+
+
+def _open_files(log: Log) -> dict[Segment, VfsFile]:
+    return {segment: file for segment in log.segments if (file := segment.files.log) is not None}

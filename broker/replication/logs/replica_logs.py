@@ -25,6 +25,7 @@ from broker.replication.logs.log_state import (
     decide_action,
     state_after_metadata_change,
 )
+from broker.replication.logs.rescued_logs import rescued_logs_problem
 from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
 from controller.partitions.remedies import leaderless_steps
 from ottla.core.errors import ProtocolError
@@ -329,8 +330,17 @@ class ReplicaLogs:
             )
 
     def problems(self, state: ClusterState) -> Iterator[Problem]:
-        """Yield a problem for the operator if damaged replicas have no leader to copy from."""
-        keys = (key for key in self._states if self._states[key] is UnusableLogState.LEADERLESS)
+        """Yield problems for the operator if damaged replicas have no leader to copy from."""
+        keys, rescues = [], []
+        for key, log_state in self._states.items():
+            if log_state is UnusableLogState.LEADERLESS:
+                log = self._logs.get_log(*key)
+                if log is not None and (rescue := self._logs.housekeeping.rescue_of(log)):
+                    rescues.append(rescue)
+                else:
+                    keys.append(key)
+        if rescues:
+            yield rescued_logs_problem(self._node_id, rescues)
         topics = ((self._host.assigned_topic(key), key[1]) for key in keys)
         partitions = [(topic.name, topic.partitions[index]) for topic, index in topics if topic]
         if names := sorted(f"{topic}-{partition.index}" for topic, partition in partitions):
