@@ -4,7 +4,8 @@ TOPIC-PARTITION/                     a log
 TOPIC-PARTITION.HEX-delete/          a deleted log, until its files are unlinked
 TOPIC-PARTITION.ID-kept/             a log of a deleted topic that can be undeleted (not in Kafka)
 TOPIC-PARTITION.HEX-stray/           a log that has moved away, or was in the way of another
-TOPIC-PARTITION.HEX-damaged/         a damaged log that was copied from its leader again
+TOPIC-PARTITION.HEX-damaged/         a damaged log that was copied from its leader again, or was
+                                     given up: it then contains the empty file `loss-accepted`
 TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leader lacked
     00000000000000000042.log         record batches from offset 42 on
     00000000000000000042.index       offset index
@@ -58,6 +59,7 @@ SWAP_SUFFIX = ".swap"
 TEMPORARY_SUFFIX = ".tmp"
 UNCLEAN_MARKER = "unclean"
 MOVING_MARKER = "moving"
+LOSS_ACCEPTED_MARKER = "loss-accepted"
 MANIFEST_FILE = "manifest"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"

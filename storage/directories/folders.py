@@ -17,7 +17,7 @@ from functools import partial
 from itertools import dropwhile
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import salvage_steps
 from ottla.core.health.steps import Step
 from ottla.core.identifiers import Uuid, random_uuid
@@ -241,6 +241,21 @@ class PartitionFolders:
         )
         return target
 
+    def mark_loss_accepted(self, folder: str) -> None:
+        """Record in a folder that its partition continues without its records.
+
+        A failure is only logged, because the partition must get its leader in any case.
+        """
+        path = os.path.join(folder, names.LOSS_ACCEPTED_MARKER)
+        try:
+            create = partial(self._vfs.open, path, OpenMode.CREATE_NEW)
+            retry_freeing_ballast(self._vfs, os.path.dirname(folder), create)
+            self._vfs.fsync_dir(folder)
+        except FileExistsError:
+            pass
+        except OSError as error:
+            logger.error("the next start will not report the records of %s: %s", folder, error)
+
     def has_records(self, folder: str) -> bool:
         """Whether any segment file in the folder is not empty."""
         return any(
@@ -252,11 +267,12 @@ class PartitionFolders:
 
 # A log's folder is renamed to end in -diverged if the log had committed records that its leader
 # lacked. Such a folder stays until an operator removes it (SAFETY.md, rule 22), and the broker
-# reports it as a problem until then.
+# reports it as a problem until then. The same applies to a folder that ends in -damaged, if an
+# operator has accepted its loss: no leader has its records either.
 
 
 class DivergedFolders:
-    """Tracks the folders that end in -diverged.
+    """Tracks the folders that end in -diverged, and the damaged folders whose loss was accepted.
 
     Any thread may call `add`. The constructor blocks.
     """
@@ -271,8 +287,14 @@ class DivergedFolders:
             with contextlib.suppress(OSError):  # the next use of the directory reports it
                 entries = vfs.listdir(directory.path)
                 self._names[directory] = {
-                    n for n in entries if n.endswith(names.DIVERGED_FOLDER_SUFFIX)
+                    name for name in entries if self._is_tracked(os.path.join(directory.path, name))
                 }
+
+    def _is_tracked(self, path: str) -> bool:
+        if path.endswith(names.DAMAGED_FOLDER_SUFFIX):
+            with contextlib.suppress(OSError):
+                return self._vfs.exists(os.path.join(path, names.LOSS_ACCEPTED_MARKER))
+        return path.endswith(names.DIVERGED_FOLDER_SUFFIX)
 
     def add(self, directory: LogDirectory, path: str) -> None:
         self._names.setdefault(directory, set()).add(os.path.basename(path))
@@ -302,13 +324,12 @@ class DivergedFolders:
             for directory, folders in self.by_directory().items()
             for name in folders
         ]
-        # Only the first folder is named. Prefer a user's topic, whose records can be replayed.
+        # The steps are for the first folder. Prefer a user's topic, whose records can be replayed.
         paths.sort(key=lambda path: os.path.basename(path).startswith("__"))
         with contextlib.suppress(OSError):
             paths = [*dropwhile(lambda path: not self._vfs.is_dir(path), paths)]
         if paths:
-            others = len(paths) - 1
-            more = f", and so may {others} other folders that end in -diverged" if others else ""
+            more = f", and so may {named('other folder', paths[1:])}" if paths[1:] else ""
             yield Problem.with_steps(
                 ProblemKind.LOG_SET_ASIDE,
                 f"{paths[0]} may have committed records that its partition lacks{more}",
@@ -319,6 +340,9 @@ class DivergedFolders:
         """Return the advice for saving a diverged folder's records, or for deleting the folder."""
         topic, index = names.parse_set_aside_folder_name(os.path.basename(path)) or ("records", 0)
         steps = salvage_steps(path, topic)
+        if path.endswith(names.DAMAGED_FOLDER_SUFFIX):  # its partition has begun empty
+            delete = replace(steps[-1], text="only delete it", loses_records=True)
+            return [*steps, delete.only_if("if you have no use for its records")]
         replicas = (
             os.path.join(directory.path, f"{topic}-{index}") for directory in self.by_directory()
         )

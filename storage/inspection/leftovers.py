@@ -103,7 +103,7 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
             what = "a log whose topic is not in the cluster's metadata; never opened or removed"
             yield Severity.WARNING, name, what
         elif name.endswith(names.DAMAGED_FOLDER_SUFFIX):
-            what = "a damaged log that was copied from its leader again; never opened"
+            what = "a damaged log that was copied from its leader again, or given up; never opened"
             yield Severity.WARNING, name, what
         elif name.endswith(names.DIVERGED_FOLDER_SUFFIX):
             what = "a log with committed records that its leader lacked; never opened or removed"

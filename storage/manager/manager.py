@@ -418,8 +418,9 @@ class LogManager:
         checkpoints.
 
         With `accepts_loss`, the log that replaces it continues above the lost offsets
-        (absent_logs.py). Returns the new path, or None if there is no such folder. Blocks. Raises
-        OSError if the disk fails. Nothing is changed then.
+        (absent_logs.py), and a folder with records is reported until an operator removes it.
+        Returns the new path, or None if there is no such folder. Blocks. Raises OSError if the disk
+        fails. Nothing is changed then.
 
         The folder is renamed before the checkpoints are dropped. Otherwise a crash in between would
         leave a damaged log without checkpoints, which looks like a log that only lost its tail.
@@ -438,11 +439,22 @@ class LogManager:
             log.writes.run()  # waits for a step that is under way
             if accepts_loss:  # the checkpoints lag behind an open log
                 self.checkpoints.note_high_watermark(log.key, log.log_end_offset)
+        folder = self._folders.path(directory, topic, partition)
+        if is_reported := accepts_loss and self._may_have_records(folder):
+            self._folders.mark_loss_accepted(folder)
         path = self._rename(directory, topic, partition, ending)
+        if is_reported:
+            self.diverged.add(directory, path)
         self._logs.remove((topic_id, partition))
         self.absent.forget(topic_id, partition, accepts_loss=accepts_loss)
         self.housekeeping.checkpoint_writer.commit()
         return path
+
+    def _may_have_records(self, folder: str) -> bool:
+        try:
+            return self._folders.has_records(folder)
+        except OSError:
+            return True
 
     def _rename(self, directory: LogDirectory, topic: str, partition: int, ending: str) -> str:
         """Durably add `ending` to the name of a log's folder, and return the new path."""

@@ -243,3 +243,26 @@ def test_a_replica_that_has_returned_is_missed_like_any_other() -> None:
     fill(broker.open(is_new=True, is_replicated=True), 1)
     broker.restart("kill", removes_folder=True)
     assert broker.waits()
+
+
+@pytest.mark.parametrize("stop", ["clean", "kill", "power cut"])
+def test_a_folder_whose_loss_was_accepted_is_reported_until_it_is_deleted(stop: str) -> None:
+    broker = Broker()
+    broker.write().flush()
+    path = broker.logs.set_log_aside("t", 0, TOPIC_ID, accepts_loss=True)
+    assert path is not None
+    for _ in range(2):
+        (problem,) = broker.logs.problems()
+        assert path in problem.cause
+        broker.restart(stop)
+    broker.vfs.rmtree(path)
+    assert not [*broker.logs.problems()]
+
+
+def test_a_damaged_folder_is_not_reported_if_a_leader_has_its_records() -> None:
+    broker = Broker()
+    broker.write()
+    broker.logs.set_log_aside("t", 0, TOPIC_ID)
+    assert not [*broker.logs.problems()]
+    broker.restart("clean")
+    assert not [*broker.logs.problems()]
