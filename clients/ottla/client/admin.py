@@ -986,13 +986,15 @@ class Admin(ClientContext):
         self,
         topic: str,
         partition: int,
-        offset: int,
+        offset: int | None,
         *,
         force: bool = False,
         marker: str | None = None,
         validate_only: bool = False,
     ) -> list[DamagedRange]:
         """Accept the loss of the damaged range that contains `offset`.
+
+        If `offset` is None, this applies to all damaged ranges of the partition.
 
         Returns the parts of the range that a last repair did not save. With `force`, this works
         even if a replica is absent. `marker` is "commit" or "abort" (the default), for a

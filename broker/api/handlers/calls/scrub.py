@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
@@ -21,7 +22,15 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.remedies import inspection_step
 from ottla.protocol.calls import table
-from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, DirectoryStatus, ScrubStatus
+from ottla.protocol.calls.scrub import (
+    Action,
+    Arguments,
+    DamagedRange,
+    DirectoryStatus,
+    ScrubStatus,
+    damage_problems,
+    join_adjacent,
+)
 
 if TYPE_CHECKING:
     from broker.repair.service import RepairService
@@ -31,7 +40,7 @@ if TYPE_CHECKING:
 LISTED_DAMAGED_RANGES_MAX: Final = 1_000
 """The most damaged ranges that a status lists."""
 PROBLEMS_MAX: Final = 20
-"""The most damaged ranges to report as problems.
+"""The most problems to report about damaged ranges.
 
 A node's problems must fit into one Kafka string.
 """
@@ -104,9 +113,10 @@ def damaged_range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
         for status in ranges
         if status.state.value != "repairing" or status.age_ms > REPAIR_REPORTED_AFTER_MS
     ]
-    yield from (damaged_range(status).problem() for status in stuck[:PROBLEMS_MAX])
-    if len(stuck) > PROBLEMS_MAX:
-        cause = f"{len(stuck) - PROBLEMS_MAX} more ranges are damaged"
+    problems = damage_problems(map(damaged_range, stuck))
+    yield from islice(problems, PROBLEMS_MAX)
+    if next(problems, None) is not None:
+        cause = f"more ranges are damaged, {len(stuck)} in all"
         step = inspection_step("{} lists them", "scrub", "status")
         yield Problem.with_steps(ProblemKind.RECORDS_DAMAGED, cause, step)
 
@@ -149,30 +159,37 @@ async def _give_up_damaged_range(
 ) -> list[DamagedRange] | None:
     """Give up the damaged range that contains the offset, and return its lost parts.
 
-    Returns None if no damaged range contains the offset.
+    With `all_ranges`, give up all damaged ranges of the partition. Returns None if there is no such
+    range.
     """
-    if arguments.offset is None or arguments.marker not in (None, "commit", "abort"):
-        raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, "give-up needs an offset, and a marker is commit or abort"
+    if arguments.marker not in (None, "commit", "abort"):
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, "a marker is commit or abort")
+    offset = arguments.offset
+    if (offset is None) != arguments.all_ranges:
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, "give-up needs an offset, or all ranges")
+    ranges = [
+        damaged_range(status)
+        for status in repair.ranges()
+        if (status.topic, status.partition) == (arguments.topic, arguments.partition)
+        and (offset is None or status.base_offset <= offset < status.end_offset)
+    ]
+    if not ranges:
+        return None
+    # A dry run still tries a repair, which could adopt another replica's loss.
+    if validate_only and arguments.force:
+        return join_adjacent(ranges)
+    losses: list[DamagedRange] = []
+    for damaged in ranges:
+        lost = await repair.give_up(
+            damaged.topic,
+            damaged.partition,
+            damaged.base_offset if offset is None else offset,
+            force=arguments.force,
+            marker=arguments.marker,
+            is_trial=validate_only,
         )
-    for status in repair.ranges():
-        is_partition = (status.topic, status.partition) == (arguments.topic, arguments.partition)
-        if is_partition and status.base_offset <= arguments.offset < status.end_offset:
-            damaged = damaged_range(status)
-            if (
-                validate_only and arguments.force
-            ):  # a dry run still tries a repair, which could adopt another replica's loss
-                return [damaged]
-            lost = await repair.give_up(
-                status.topic,
-                status.partition,
-                arguments.offset,
-                force=arguments.force,
-                marker=arguments.marker,
-                is_trial=validate_only,
-            )
-            return [replace(damaged, base_offset=part.start, end_offset=part.stop) for part in lost]
-    return None
+        losses += (replace(damaged, base_offset=part.start, end_offset=part.stop) for part in lost)
+    return join_adjacent(losses)
 
 
 HANDLERS = tuple(

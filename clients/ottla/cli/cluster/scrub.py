@@ -32,7 +32,7 @@ from ottla.cli.terminal.help import Group
 from ottla.cli.terminal.output import fail, note, print_json, print_table, say, suggest, visible
 from ottla.cli.terminal.progress import ProgressLine, bytes_bar
 from ottla.core.text.units import bytes_text, time_text
-from ottla.protocol.calls.scrub import ScrubStatus
+from ottla.protocol.calls.scrub import ScrubStatus, damage_problems
 
 POLL_SECONDS: Final = 0.25
 PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, "absent": 30.0}
@@ -150,8 +150,12 @@ def give_up(
     topic: TopicArgument,
     partition: Annotated[int, typer.Argument(metavar="PARTITION", min=0, help="Its partition.")],
     offset: Annotated[
-        int, typer.Argument(metavar="OFFSET", min=0, help="Any offset of the damaged range.")
-    ],
+        int | None,
+        typer.Argument(metavar="[OFFSET]", min=0, help="Any offset of the damaged range."),
+    ] = None,
+    all_ranges: Annotated[
+        bool, typer.Option("--all", help="All damaged ranges of the partition, instead of OFFSET.")
+    ] = False,
     force: Annotated[
         bool, typer.Option("--force", help="Do not wait for a replica or archive that is absent.")
     ] = False,
@@ -167,14 +171,18 @@ def give_up(
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Accept the loss of a damaged range that has no intact copy. Consumers then skip it.
+    """Accept the loss of damaged ranges that have no intact copy. Consumers then skip them.
 
     The brokers try a last repair first, and keep the damaged bytes in the log's folder.
 
     Examples:
 
       ottla scrub give-up orders 0 4200
+
+      ottla scrub give-up orders 0 --all
     """
+    if (offset is None) != all_ranges:
+        raise typer.BadParameter("pass either an OFFSET or --all")
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         give_up_range = partial(
@@ -291,8 +299,8 @@ def _report_status(
         columns = ["#broker", "directory", "scrub", "last finished", "#damage in 30 days"]
         print_table(columns, [*_directory_rows(statuses)])
         for broker in statuses:
-            for part in broker.damage:
-                suggest(visible(f"broker {broker.broker_id}: {part.problem()}"))
+            for problem in damage_problems(broker.damage):
+                suggest(visible(f"broker {broker.broker_id}: {problem}"))
     errors = [*errors] + [
         f"broker {broker.broker_id} is not fully checked: {error}"
         for broker in statuses

@@ -59,7 +59,7 @@ def give_up(
     cluster: Cluster,
     topic: str,
     partition: int,
-    offset: int,
+    offset: int | None,
     *,
     force: bool,
     marker: str | None,
@@ -67,11 +67,17 @@ def give_up(
 ) -> list[DamagedRange]:
     """Accept the loss of a damaged range of offsets, and return the parts that are lost.
 
-    The replicas are asked one after the other, the leader first. The first broker that has the
-    damage discards the range on all replicas.
+    If `offset` is None, this applies to all damaged ranges of the partition. The replicas are asked
+    one after the other, the leader first. The first broker that has the damage discards the range
+    on all replicas.
     """
     arguments = Arguments(
-        topic=topic, partition=partition, offset=offset, force=force, marker=marker
+        topic=topic,
+        partition=partition,
+        offset=offset,
+        all_ranges=offset is None,
+        force=force,
+        marker=marker,
     )
     cluster.topics.pop(topic, None)  # drop the cached metadata: replicas may have moved
     partitions = cluster.topic(topic, wait_ms=1_000).partitions
@@ -92,10 +98,11 @@ def give_up(
                     # None means that this broker has no damage at the offset.
                     if result is not None:
                         return [*result]
+    where = "in" if offset is None else f"at offset {offset} of"
     raise ProtocolError(
         ErrorCode.RESOURCE_NOT_FOUND,
-        f"no running broker has damage at offset {offset} of {topic}-{partition}: 'ottla scrub "
-        "status' lists the damaged ranges",
+        f"no running broker has damage {where} {topic}-{partition}: 'ottla scrub status' lists the "
+        "damaged ranges",
     )
 
 

@@ -9,18 +9,20 @@ A *call* is an admin request that only Ottla has. It concerns only the broker th
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from ottla.core.health import steps
-from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.problems import NAMES_MAX, Problem, ProblemKind
 
 
 class Action(StrEnum):
     """The actions of the scrubber.
 
-    GIVE_UP returns each lost `DamagedRange`, or null if there is no damage at that offset. All
-    other actions return the `ScrubStatus` afterwards.
+    GIVE_UP returns each lost `DamagedRange`, or null if there is no damage at that offset.
+    With `all_ranges`, it applies to all damaged ranges of the partition. All other actions
+    return the `ScrubStatus` afterwards.
     """
 
     STATUS = "status"
@@ -40,6 +42,8 @@ class Arguments:
     topic: str | None = None
     partition: int | None = None
     offset: int | None = None
+    all_ranges: bool = False
+    """Replaces `offset`. A broker of release 0.7.0 or older then refuses the call."""
     force: bool = False
     marker: str | None = None
 
@@ -66,24 +70,60 @@ class DamagedRange:
 
     def problem(self) -> Problem:
         """Return the damage as a problem for `ottla doctor`, with the steps that resolve it."""
-        words = ("scrub", "give-up", self.topic, self.partition, self.base_offset)
-        # All replicas report the same text, so that `ottla doctor` can merge their reports.
-        if self.state == "no_copy":
-            cause = f"{self} are damaged, and no intact copy exists"
-            text = "consumers wait there until {} accepts the loss"
-            remedy = [steps.command_step(text, *words, loses_records=True)]
-        elif self.state == "waiting":
-            cause = f"{self} are damaged, and their repair waits ({self.reason})"
-            force = steps.command_step("{} accepts the loss", *words, "--force", loses_records=True)
-            remedy = [
-                steps.manual_step(steps.Action.INVESTIGATE, "mend that"),
-                force.only_if("if it is impossible"),
-            ]
+        return _problem([self])
+
+
+def join_adjacent(ranges: Iterable[DamagedRange]) -> list[DamagedRange]:
+    """Return the ranges of one partition in order. Ranges that touch each other become one."""
+    joined: list[DamagedRange] = []
+    for part in sorted(ranges, key=lambda part: part.base_offset):
+        if joined and joined[-1].end_offset == part.base_offset:
+            joined[-1] = replace(joined[-1], end_offset=part.end_offset)
         else:
-            cause = f"{self} are damaged"
-            text = "wait for the repair, which is under way"
-            remedy = [steps.manual_step(steps.Action.WAIT, text)]
-        return Problem.with_steps(ProblemKind.RECORDS_DAMAGED, cause, *remedy)
+            joined.append(part)
+    return joined
+
+
+def damage_problems(ranges: Iterable[DamagedRange]) -> Iterator[Problem]:
+    """Yield the problems of a broker's damaged ranges.
+
+    If all ranges of a partition have the same state, they are one problem with one command.
+    """
+    by_partition: dict[tuple[str, int], list[DamagedRange]] = {}
+    for part in ranges:
+        by_partition.setdefault((part.topic, part.partition), []).append(part)
+    for parts in by_partition.values():
+        if len({part.state for part in parts}) == 1:
+            yield _problem(parts)
+        else:
+            yield from (part.problem() for part in parts)
+
+
+def _problem(ranges: Sequence[DamagedRange]) -> Problem:
+    """Return the problem of one range, or of all ranges of a partition if they have one state."""
+    first, joined = ranges[0], join_adjacent(ranges)
+    spans = ", ".join(f"{part.base_offset} to {part.end_offset - 1}" for part in joined[:NAMES_MAX])
+    if len(joined) > NAMES_MAX:
+        spans += f" and {len(joined) - NAMES_MAX} more"
+    cause = f"offsets {spans} of {first.topic}-{first.partition} are damaged"
+    selection = first.base_offset if len(ranges) == 1 else "--all"
+    words = ("scrub", "give-up", first.topic, first.partition, selection)
+    # All replicas report the same text, so that `ottla doctor` can merge their reports.
+    if first.state == "no_copy":
+        cause += ", and no intact copy exists"
+        text = "consumers wait there until {} accepts the loss"
+        remedy = [steps.command_step(text, *words, loses_records=True)]
+    elif first.state == "waiting":
+        cause += f", and their repair waits ({first.reason})"
+        force = steps.command_step("{} accepts the loss", *words, "--force", loses_records=True)
+        remedy = [
+            steps.manual_step(steps.Action.INVESTIGATE, "mend that"),
+            force.only_if("if it is impossible"),
+        ]
+    else:
+        text = "wait for the repair, which is under way"
+        remedy = [steps.manual_step(steps.Action.WAIT, text)]
+    return Problem.with_steps(ProblemKind.RECORDS_DAMAGED, cause, *remedy)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

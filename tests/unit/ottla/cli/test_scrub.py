@@ -1,12 +1,13 @@
 """When `ottla scrub` ends, and with which exit code."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from ottla.cli.cluster import scrub
 from ottla.client import Admin
-from ottla.protocol.calls.scrub import DamagedRange, DirectoryStatus, ScrubStatus
+from ottla.protocol.calls.scrub import DamagedRange, DirectoryStatus, ScrubStatus, damage_problems
 
 ABSENT = ScrubStatus(broker_id=1, error="it is stopped or fenced")
 
@@ -58,3 +59,19 @@ def test_giving_up_asks_on_a_terminal(ottla, monkeypatch, typed, trials):
     monkeypatch.setattr(scrub, "must_ask", lambda yes: True)
     assert "offsets 5 to 7 of t-0" in ottla("scrub", "give-up", "t", "0", "6", stdin=typed).errors
     assert calls == trials
+
+
+def test_the_ranges_of_a_partition_share_a_command_only_if_it_would_accept_them_all():
+    first, second, third = (
+        replace(damaged("no_copy"), base_offset=base, end_offset=base + 3) for base in (5, 8, 20)
+    )
+    (problem,) = damage_problems([first, second, third])
+    assert problem.cause.startswith("offsets 5 to 10, 20 to 22 of t-0 are damaged")
+    assert problem.steps[0].command == ("ottla", "scrub", "give-up", "t", "0", "--all")
+    problems = damage_problems([first, replace(second, state="waiting")])
+    assert [problem.steps[-1].command[5:] for problem in problems] == [("5",), ("8", "--force")]
+
+
+@pytest.mark.parametrize("selection", [(), ("6", "--all")])
+def test_giving_up_needs_either_an_offset_or_all_ranges(ottla, selection):
+    assert ottla("scrub", "give-up", "t", "0", *selection).code == 2

@@ -75,6 +75,13 @@ def test_giving_up_needs_delete_on_the_topic(fake_broker):
     assert call(fake_broker, Action.GIVE_UP) == (ErrorCode.TOPIC_AUTHORIZATION_FAILED, 0)
 
 
+def test_one_call_gives_up_all_ranges_of_one_partition(fake_broker, monkeypatch):
+    others = [{"base_offset": 20, "end_offset": 30}, {"partition": 1}, {"topic": "other"}]
+    ranges = [RANGE, *(SimpleNamespace(**vars(RANGE) | changes) for changes in others)]
+    monkeypatch.setattr(CountingParts, "ranges", lambda _: ranges)
+    assert call(fake_broker, Action.GIVE_UP, offset=None, all_ranges=True) == (0, 2)
+
+
 def test_wrong_arguments_give_nothing_up(fake_broker):
     for wrong in ({"offset": 8}, {"offset": 4}, {"partition": 1}, {"topic": None}):
         assert call(fake_broker, Action.GIVE_UP, **wrong) == (0, 0)
