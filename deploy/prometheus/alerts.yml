@@ -136,7 +136,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions have no leader: their logs on {{ $labels.instance }} are damaged or were removed"
-          remedy: "Start the brokers of the other replicas, or put the folders back. Otherwise 'ottla leader elect --unclean' accepts the loss."
+          remedy: "Follow 'ottla doctor'. A restart may keep all records, which an unclean election would lose."
           procedure: "docs/operate/recovery.md#the-only-copy-of-a-partition-is-damaged"
 
       - alert: OttlaUnknownQuorum
@@ -275,7 +275,7 @@ groups:
         expr: ottla_node_problem{kind="bytes_set_aside"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cut damaged bytes off a log at its start"
+          summary: "{{ $labels.instance }} keeps damaged bytes that were cut off a log, or given up"
           remedy: "Check that the partition had another in-sync replica; then delete the files that 'ottla doctor' names."
           procedure: "docs/operate/damage.md#a-start-has-set-bytes-aside"
 

@@ -557,7 +557,8 @@ def _save_damaged_bytes(log: Log, file: VfsFile, damage: Damage) -> None:
     if damage.size and not isinstance(file, MissingFile):
         keeper = RemovedBytesSaver(log.vfs, log.folder, log.clock.timestamp_ms(), ())
         end = damage.position + damage.size
-        keeper.copy(file, damage.position, end, damage.base_offset, names.GIVEN_UP_SUFFIX)
+        path = keeper.copy(file, damage.position, end, damage.base_offset, names.GIVEN_UP_SUFFIX)
+        log.directory.cut_paths[path] = None
 
 
 async def _rebuild_lost_markers(

@@ -33,6 +33,7 @@ from storage.failing_work import Task
 from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.manager.open_logs import PartitionKey
+from storage.names import GIVEN_UP_SUFFIX
 from storage.process.interpreter import short_gil_switch_interval
 from storage.scrubbing.limits import (
     PIECE_BYTES_MIN,
@@ -124,8 +125,8 @@ class Scrubber:
                 await asyncio.sleep(TICK_MS / 1000)
 
     def _prune_missing_cut_files(self) -> list[str]:
-        """Forget the `.cut` files (truncated ends of damaged logs) that are gone; return the
-        others.
+        """Forget the `.cut` files (truncated ends of damaged logs) and the `.given-up` files that
+        are gone; return the others.
         """
         existing = []
         for directory in self.logs.directories:
@@ -171,13 +172,20 @@ class Scrubber:
             yield from scrub.directory.losses.problems(broker_id, self.clock.now_ms())
             if not scrub.directory.offline:
                 yield from scrub.problems(broker_id)
-        if self._cut_files:
-            path = self._cut_files[0]
+        if given_up := [path for path in self._cut_files if path.endswith(GIVEN_UP_SUFFIX)]:
+            text = f"delete {given_up[0]} when you have no use for it"
+            yield Problem.with_steps(
+                ProblemKind.BYTES_SET_ASIDE,
+                f"the damaged bytes that were given up are kept in {named('file', given_up)}",
+                manual_step(Action.DELETE_FILES, text, node_ids=[broker_id], path=given_up[0]),
+            )
+        if cut_files := [path for path in self._cut_files if not path.endswith(GIVEN_UP_SUFFIX)]:
+            path = cut_files[0]
             topic = os.path.basename(os.path.dirname(path)).rpartition("-")[0]
             yield Problem.with_steps(
                 ProblemKind.BYTES_SET_ASIDE,
                 "the end of a damaged log was cut off, and is kept in "
-                + named("file", self._cut_files)
+                + named("file", cut_files)
                 + "; its records are lost if they were written with acks=1, or if the partition "
                 "had no other in-sync replica",
                 *salvage_steps(path, topic, [broker_id]),

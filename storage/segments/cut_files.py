@@ -74,8 +74,11 @@ class RemovedBytesSaver:
         self.files = find_saved_tail_files(vfs, folder, file_names)
         self._timestamp_ms = max([timestamp_ms, *(file.timestamp_ms + 1 for file in self.files)])
 
-    def copy(self, source: VfsFile, start: int, end: int, offset: int, suffix: str) -> None:
-        """Copy bytes durably. `offset` is the record offset that was expected at `start`."""
+    def copy(self, source: VfsFile, start: int, end: int, offset: int, suffix: str) -> str:
+        """Copy bytes durably, and return the path of the copy.
+
+        `offset` is the record offset that was expected at `start`.
+        """
         path = self._path(offset, suffix)
         temporary = path + names.TEMPORARY_SUFFIX
         try:
@@ -86,16 +89,17 @@ class RemovedBytesSaver:
             with contextlib.suppress(OSError):
                 self._vfs.unlink(temporary)
             raise
-        self.move(temporary, offset, suffix)
+        path = self.move(temporary, offset, suffix)
         self._vfs.fsync_dir(self._folder)
+        return path
 
-    def move(self, source: str, offset: int, suffix: str) -> None:
-        """Keep a whole file by renaming it, which needs no space."""
+    def move(self, source: str, offset: int, suffix: str) -> str:
+        """Keep a whole file by renaming it, which needs no space. Returns its new path."""
         path, size = self._path(offset, suffix), self._vfs.open(source, OpenMode.READ).size()
         self._vfs.rename(source, path)
         logger.warning("%d bytes from offset %d on are kept in %s", size, offset, path)
         if suffix in (names.GIVEN_UP_SUFFIX, names.REPLACED_SUFFIX):
-            return
+            return path
         is_torn = suffix == names.TORN_SUFFIX
         self.files.append(SavedTailFile(path, size, self._timestamp_ms, is_torn))
         same_kind = [file for file in self.files if file.is_torn == is_torn]
@@ -106,6 +110,7 @@ class RemovedBytesSaver:
             )
             self._vfs.unlink(old.path)
             self.files.remove(old)
+        return path
 
     def _path(self, offset: int, suffix: str) -> str:
         """Return an unused path. If the name is taken, zeros are put before the offset."""

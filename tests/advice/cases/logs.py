@@ -33,6 +33,20 @@ def restart(site, broker_id):
     site.wait_serving(broker_id)
 
 
+def write_segments(site, topic, count):
+    """Create a topic on broker 1 whose only partition has at least `count` segments."""
+    site.create_topic(topic, [1], settings={"segment.bytes": str(1 << 20)})
+    for _ in range(count):
+        site.write(topic, 0, count=1, value_bytes=600_000)
+
+
+def remove_under_load(site, topic, broker_id):
+    """Remove the folder of a log that is in use, and have the broker acknowledge another record."""
+    site.sleep(3)  # a log is checked for a second after a write, and would then refuse the next one
+    shutil.rmtree(folder(site, broker_id, f"{topic}-0"))
+    site.write(topic, 0, count=1)
+
+
 @case("log_damaged", **ALONE)
 def the_only_folder_of_a_partition_is_removed(site):
     site.stop(1)
@@ -47,6 +61,54 @@ def the_only_folder_of_a_partition_is_moved_away(site):
     away = folder(site, 1).rename(site.directory / "away")
     restart(site, 1)
     site.on(Action.REPAIR_DISK, lambda _: away.rename(folder(site, 1)))
+
+
+@case("log_damaged", **ALONE, vary=["unclean"])
+def the_only_folder_of_a_partition_is_removed_while_its_broker_runs(site):
+    remove_under_load(site, TOPIC, 1)
+
+
+@case("log_damaged", "records_damaged", **ALONE)
+def a_running_broker_rescues_only_the_last_segments_of_a_removed_folder(site):
+    write_segments(site, "ledger", 30)
+    site.stop(1)  # a start leaves the older segments closed
+    restart(site, 1)
+    site.acknowledged["ledger", 0].clear()
+    remove_under_load(site, "ledger", 1)
+    site.may_risk_loss = True
+
+
+@case("log_damaged")
+def a_running_broker_rescues_a_log_whose_other_replica_is_gone(site):
+    site.create_topic("ledger", [2, 3], settings={"min.insync.replicas": "1"})
+    site.lose(3)
+    site.wait_isr("ledger", 0, [2])
+    remove_under_load(site, "ledger", 2)
+
+
+@case("log_set_aside", **ALONE)
+def an_operator_gives_up_a_log_that_its_broker_has_rescued(site):
+    remove_under_load(site, TOPIC, 1)
+    site.wait_for_finding("log_damaged")
+    site.ottla("leader", "elect", "--unclean")
+    site.accept_loss(TOPIC)
+    allow_deletions(site)
+
+
+@case("records_damaged", **ALONE)
+def one_command_gives_up_all_removed_segments_of_a_partition(site):
+    write_segments(site, "ledger", 9)
+    site.stop(1)
+    segments = sorted(folder(site, 1, "ledger-0").glob("*.log"))
+    lost = set()
+    for index in (0, 1, 2, 5, 6):
+        segments[index].unlink()
+        lost.update(range(int(segments[index].stem), int(segments[index + 1].stem)))
+    kept = {record for record in site.acknowledged["ledger", 0] if record[0] not in lost}
+    site.acknowledged["ledger", 0] = kept
+    restart(site, 1)
+    site.may_risk_loss = True
+    site.impossible("scrub give-up ledger 0 0")
 
 
 @case("undeleted_log_missing", **ALONE, settings={"ottla.topic.undelete.ms": 3_600_000})

@@ -99,6 +99,8 @@ def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up
         documented(cluster, "ottla scrub --topic orders --broker 1 --detach")
         documented(cluster, "ottla scrub stop")
         documented(cluster, "ottla scrub status")
+        (kept,) = replica_folder(cluster, 1, "orders").glob("*.given-up")
+        wait_until(lambda: str(kept) in ottla(cluster, "ottla doctor").output)
         documented(cluster, "ottla doctor")
         assert ottla(cluster, f"ottla log verify {log_directory(cluster, 1)}").code == 0
     entries = [json.loads(line) for line in audit.read_text().splitlines()]

@@ -42,7 +42,9 @@ class ProblemKind(Enum):
     SCRUB_OVERDUE = "scrub_overdue"
     """No scrub of a folder has finished for two intervals, or the last one left something out."""
     BYTES_SET_ASIDE = "bytes_set_aside"
-    """Log recovery has truncated bytes that were not an unfinished write, and has saved them."""
+    """Log recovery has truncated bytes that were not an unfinished write, and has saved them. Or an
+    operator has given up damaged bytes, which are saved too.
+    """
     RECORDS_LOST = "records_lost"
     """A replica has continued without some records, and no operator has accepted that loss."""
     COMPACTION_WAITS = "compaction_waits"

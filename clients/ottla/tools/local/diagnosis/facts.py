@@ -17,6 +17,7 @@ from ottla.core.health.definitions import PartitionState
 from ottla.core.health.host import HostReport
 from ottla.core.health.load import BrokerLoad
 from ottla.core.health.problems import ProblemKind, ReportedProblem
+from ottla.core.health.steps import Action
 from ottla.core.health.unseen import UncheckedPart
 from ottla.tools.local.findings import Finding
 from ottla.tools.local.reachability import DialFailure, is_loopback
@@ -180,7 +181,18 @@ class ClusterFacts:
 
     def problem_kinds_reported_by(self, node_id: int) -> set[str]:
         """Return the kinds of the problems that this node reports about itself."""
-        return {problem.kind for problem in self.problems if problem.node == f"node {node_id}"}
+        return {
+            problem.kind
+            for problem in self.problems
+            if problem.node == f"node {node_id}" and not is_about_given_up_bytes(problem)
+        }
+
+    def has_rescued_logs(self, node_id: int) -> bool:
+        """Return whether the node has logs without a leader that a restart would open again."""
+        return any(
+            problem.node == f"node {node_id}" and is_about_rescued_logs(problem)
+            for problem in self.problems
+        )
 
     def has_responded(self, node_id: int) -> bool:
         """Return whether the node has responded to the observer, which proves that it runs."""
@@ -190,6 +202,27 @@ class ClusterFacts:
             and (address.broker_id == node_id or address.address == fenced_address)
             for address in self.addresses
         )
+
+
+def is_about_rescued_logs(problem: ReportedProblem) -> bool:
+    """Return whether a broker reports logs whose removed files it has written again.
+
+    Their remedy ends with a restart. That of any other damaged log ends with an unclean election.
+    """
+    return (
+        problem.kind == ProblemKind.LOG_DAMAGED.value
+        and bool(problem.steps)
+        and problem.steps[-1].action == Action.RESTART_NODE
+    )
+
+
+def is_about_given_up_bytes(problem: ReportedProblem) -> bool:
+    """Return whether a broker only names the files that `ottla scrub give-up` has left.
+
+    They have no readable record, so their remedy is the only one of its kind that saves nothing.
+    """
+    actions = [step.action for step in problem.steps]
+    return problem.kind == ProblemKind.BYTES_SET_ASIDE.value and actions == [Action.DELETE_FILES]
 
 
 def machine_of(host: str) -> str:

@@ -1,8 +1,9 @@
 """The *hints* of `ottla doctor`: advice that is shown although it does not make the cluster
 unhealthy.
 
-There are hints about overloaded brokers, leftover replication throttles, stalled consumers and a
-missing backup. A hint uses the class `Finding`, like a real problem. This module does no I/O.
+There are hints about overloaded brokers, leftover replication throttles, stalled consumers, damaged
+bytes that were given up, and a missing backup. A hint uses the class `Finding`, like a real
+problem. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -18,7 +19,9 @@ from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
     ClusterFacts,
+    is_about_given_up_bytes,
 )
+from ottla.tools.local.diagnosis.nodes import finding_of_reported_problem
 from ottla.tools.local.findings import (
     Finding,
     FindingKind,
@@ -43,6 +46,8 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     yield from facts.stalled_members
     yield from load_hints(facts)
     yield from _leftover_throttle_findings(facts)
+    for problem in filter(is_about_given_up_bytes, facts.problems):
+        yield finding_of_reported_problem(problem, [problem.node])
 
 
 def _leftover_throttle_findings(facts: ClusterFacts) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import filterfalse
 from typing import Final
 
 from ottla.core.health.problems import ProblemKind, ReportedProblem
@@ -22,6 +23,8 @@ from ottla.tools.local.diagnosis.facts import (
     NOT_REGISTERED_PROBLEMS,
     ClusterFacts,
     NodeFacts,
+    is_about_given_up_bytes,
+    is_about_rescued_logs,
 )
 from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
@@ -76,18 +79,22 @@ def reported_problem_findings(facts: ClusterFacts) -> Iterator[Finding]:
     # Without an active controller, a dead broker is not fenced. Its followers then report it as
     # unreachable and blame the network. That advice would mislead, so drop those reports.
     has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
-    for problem in facts.problems:
+    for problem in filterfalse(is_about_given_up_bytes, facts.problems):
         if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
             without_node = replace(_with_corrected_remedy(facts, problem), node="")
             reporters.setdefault(without_node, {})[problem.node] = None
     for problem, names in reporters.items():
-        yield Finding(
-            f"{', '.join(names)}: {problem.cause}",
-            problem.remedy,
-            procedure=manual_section_for(problem.kind),
-            kind=problem.kind,
-            steps=problem.steps,
-        )
+        yield finding_of_reported_problem(problem, [*names])
+
+
+def finding_of_reported_problem(problem: ReportedProblem, node_names: list[str]) -> Finding:
+    return Finding(
+        f"{', '.join(node_names)}: {problem.cause}",
+        problem.remedy,
+        procedure=manual_section_for(problem.kind),
+        kind=problem.kind,
+        steps=problem.steps,
+    )
 
 
 def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem:
@@ -100,6 +107,12 @@ def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> Rep
     if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
         text = f"controller {active_id} is active for other nodes: repair the network to it"
         return problem.with_steps(manual_step(Action.REPAIR_NETWORK, text, node_ids=[active_id]))
+    if problem.kind == ProblemKind.LOG_DAMAGED.value and not is_about_rescued_logs(problem):
+        # The election in this remedy could discard the records that another broker has rescued.
+        for other in filter(is_about_rescued_logs, facts.problems):
+            if other.node != problem.node:
+                text = f"first follow the steps for {other.node}, which may have these records"
+                return problem.with_steps(manual_step(Action.WAIT, text))
     is_intact = not any(node.has_lost_metadata for node in facts.nodes)
     if (
         problem.kind in _MISSING_NODE_PROBLEMS

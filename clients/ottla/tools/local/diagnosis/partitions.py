@@ -136,7 +136,8 @@ def _unclean_election_steps(
 
     A partition is left out if a broker that may have its records still runs, or is a stopped local
     node, whose data is still on this machine. It is also left out if unclean elections are enabled
-    for it, because the controller then needs no command.
+    for it, because the controller then needs no command. An election would discard a log that a
+    broker has rescued, so the partitions of that broker wait for its restart.
     """
     if facts.active_controller_id is None:
         return []
@@ -151,8 +152,11 @@ def _unclean_election_steps(
         for broker_id in live
         if not facts.problem_kinds_reported_by(broker_id) & disk_failure_kinds
     }
+    rescuers = set(filter(facts.has_rescued_logs, live))
     indexes_by_topic: dict[str, list[int]] = {}
     for partition in partitions:
+        if not rescuers.isdisjoint(partition.replicas):
+            continue
         is_automatic = _allows_unclean_election(facts, partition)
         is_lost = {*(partition.isr or partition.replicas)} - usable <= lost_brokers
         if is_lost and not is_automatic and not usable.isdisjoint(partition.replicas):

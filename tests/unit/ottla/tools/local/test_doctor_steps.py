@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from ottla.core.health.problems import ReportedProblem
+from ottla.core.health.remedies import restart_step, unclean_election_steps
 from ottla.core.health.steps import Action
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.tools.local.checklist import UNCLEAN, with_checklist
@@ -223,3 +224,12 @@ def test_each_leftover_throttle_that_has_a_command_names_its_topic():
     throttled = {f"t{i:02}": {"leader.replication.throttled.replicas": "*"} for i in range(12)}
     found = commands("leftover_throttle", ClusterFacts(topic_settings=throttled, targets={}))
     assert [command.split()[-1] for command in found] == [*throttled][:10]
+
+
+def test_no_finding_offers_an_election_that_would_discard_a_rescued_log():
+    election = tuple(unclean_election_steps([("t", 0)], "only if that is impossible"))
+    lost = ReportedProblem("node 2", "log_damaged", "removed", "", election)
+    rescued = ReportedProblem("node 1", "log_damaged", "rescued", "", (restart_step(1),))
+    for kind in ("no_leader", "log_damaged"):
+        assert commands(kind, replace(LEADERLESS, problems=[lost]))
+        assert not commands(kind, replace(LEADERLESS, problems=[lost, rescued]))
