@@ -8,6 +8,7 @@ import pytest
 
 from ottla.core.health.steps import Action
 from tests.advice.case import case
+from tests.advice.cases.logs import remove_under_load
 from tests.support.machine.mounts import Tmpfs
 
 NEEDS_ROOT = [pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")]
@@ -123,3 +124,13 @@ def an_old_copy_fills_a_disk(site):
     site.wait_serving(1)
     write_until_refused(site, "events", RECORD_BYTES)
     site.on(Action.DELETE_FILES, lambda step: shutil.rmtree(step.path))
+
+
+@case("log_damaged", brokers=1, settings=RESERVE, marks=NEEDS_ROOT)
+def a_removed_folder_does_not_fit_on_its_disk_again(site):
+    """The removed segment is still open, so its removal frees no space."""
+    disk = small_disk(site, 1)
+    site.create_topic("ledger", [1])
+    site.write("ledger", 0, 50, RECORD_BYTES)
+    remove_under_load(site, "ledger", 1)
+    site.on(Action.ENLARGE_DISK, lambda _: disk.grow(80))
