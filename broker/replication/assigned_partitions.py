@@ -19,7 +19,7 @@ from broker.replication.durable_topics import COORDINATOR_CONFIG_KEYS, DurableTo
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.missing_logs import MissingUndeletedLogs
 from broker.replication.interfaces import IsrController, partition_view_of
-from broker.replication.leader.lost_offsets import skip_lost_offsets
+from broker.replication.leader.lost_offsets import require_gap
 from broker.replication.logs.log_removal import LogRemoval
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.opening_progress import LogOpeningProgress
@@ -262,13 +262,11 @@ class AssignedPartitions:
         partition.is_unmatched = node_id in info.unmatched_replicas or (
             bool(info.former_directories) and node_id in info.replicas_missing_directory
         )
+        self._require_gap(partition)
         partition.apply(partition_view_of(info))
         if partition.machine.is_suspended and not must_wait:
             partition.resume()
-        # After an accepted loss of records, the leader must not reuse their offsets.
-        if resume_offset := self.replica_logs.resume_offsets.get((info.topic_id, info.index)):
-            is_automatic = self._metadata.state.unclean_election_allowed(partition.topic)
-            skip_lost_offsets(partition, resume_offset, is_automatic=is_automatic)
+        partition.try_write_gap()
         # Transaction markers that the partition missed while its topic was deleted.
         missed_markers = self._metadata.state.missed_markers.get(info.topic_id)
         if missed_markers is not None and partition.is_leader:
@@ -277,6 +275,13 @@ class AssignedPartitions:
                 partition.missed_markers.write(partition)
         self._start_or_stop_following(partition, info)
         self.replica_logs.on_metadata(partition.topic, info)
+
+    def _require_gap(self, partition: Partition) -> None:
+        """After an accepted loss of records, keep the replica from reusing their offsets."""
+        key = (partition.topic_id, partition.index)
+        if resume_offset := self.replica_logs.resume_offsets.get(key):
+            is_automatic = self._metadata.state.unclean_election_allowed(partition.topic)
+            require_gap(partition, resume_offset, is_automatic=is_automatic)
 
     def resume(self, replica: Partition) -> None:
         """Apply a suspended replica's metadata again, so that the replica can serve requests.
@@ -317,6 +322,7 @@ class AssignedPartitions:
         )
         if partition.log is not None and partition.log.config != log_config:
             partition.log.configure(log_config)
+            self._require_gap(partition)  # mirroring may have begun or ended
             partition.consumer_view.wake_fetchers()  # tiering changes the start offset
             partition.tick()  # durable mode has another disk delay
             if partition.flush_due:

@@ -170,6 +170,7 @@ class Partition:
         "topic",
         "topic_id",
         "traffic",
+        "write_gap",
     )
 
     def __init__(
@@ -209,6 +210,8 @@ class Partition:
         self.host = host
         self.acknowledge: Callable[[Partition, bool], None] | None = None
         """`FollowerSession.note_written` of the session that replicates this partition."""
+        self.write_gap: Callable[[], None] | None = None
+        """`LostOffsetsGap.write`, if this replica's log replaces one whose loss was accepted."""
         self.serving = ServingState(machine, log, host.clock)
         self.consumer_view = ConsumerView(machine, log, self.serving, self.feed.recent, host)
         self.requests = WaitingRequests(machine, log)
@@ -405,6 +408,8 @@ class Partition:
             raise ProtocolError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
             )
+        if self.write_gap is not None:
+            self.write_gap()
         # An optional self-check, which recomputes cached values.
         if checked.is_on:
             machine.compare_cached_isr_state()
@@ -623,10 +628,17 @@ class Partition:
     def tick(self) -> None:
         """Check whether the ISR must change because a follower lags or a disk is slow."""
         machine = self.machine
+        self.try_write_gap()
         machine.on_disk_delay(machine.node_id, self.host.disk_delay(self))
         self.run(machine.on_tick(self.host.clock.now_ms()))
         if self.is_leader and machine.has_slow_disk:
             self.host.watch_disks(self)
+
+    def try_write_gap(self) -> None:
+        """Skip the offsets of lost records, if this is a leader that has yet to do so."""
+        if self.write_gap is not None and self.is_leader:
+            with contextlib.suppress(ProtocolError):  # the next tick or append tries again
+                self.write_gap()
 
     def on_isr_accepted(self, change: IsrChange, view: PartitionView) -> None:
         self.apply(view)  # a change that completes a reassignment starts a new leader epoch

@@ -78,6 +78,8 @@ class IsrDecisionInputs:
     """Whether the controller is told of `unreachable`, and so moves no leadership back to those
     brokers.
     """
+    resume_offset: int = 0
+    """The end of the offsets that an accepted loss leaves unused (leader/lost_offsets.py)."""
 
 
 def decide_isr_change(
@@ -215,8 +217,9 @@ def _may_join(
 ) -> bool:
     """Whether a follower may join the ISR.
 
-    It must have reached the high watermark and the start of the leader epoch. It must also have
-    caught up within replica.lag.time.max.ms, or the next ISR check would remove it again.
+    It must have reached the high watermark, the start of the leader epoch and the resume offset. It
+    must also have caught up within replica.lag.time.max.ms, or the next ISR check would remove it
+    again.
 
     The preferred leader is kept out while connections to it get no response (`facts.unreachable`).
     It can be caught up all the same, because a follower opens its own connection to the leader.
@@ -231,6 +234,7 @@ def _may_join(
         end is not None
         and end >= facts.high_watermark
         and end >= facts.epoch_start_offset
+        and end >= facts.resume_offset
         and replica in facts.replicas
         and (is_needed or not is_unwanted)
         and follower.is_keeping_up(now_ms, facts.replica_lag_ms_max)

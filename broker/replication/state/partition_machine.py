@@ -120,6 +120,7 @@ class PartitionMachine:
         "partition_epoch",
         "replica_lag_ms_max",
         "replicas",
+        "resume_offset",
         "role",
     )
 
@@ -154,6 +155,8 @@ class PartitionMachine:
         self.acknowledged_end = 0
         """The end of the records that this process has acknowledged with acks=1, in any leader
         epoch, and that are still in its log."""
+        self.resume_offset = 0
+        """After an accepted loss, the lowest offset that a new record may get (SAFETY rule 66)."""
         self.epoch_start_offset = 0
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
@@ -216,6 +219,8 @@ class PartitionMachine:
         """
         if self.role is not Role.LEADER:
             return True
+        if self.log_end_offset < self.resume_offset:
+            return False
         for follower in self.followers.values():
             if (
                 follower.mark
@@ -373,6 +378,10 @@ class PartitionMachine:
         self.min_insync_replicas = value
         self._refresh_cached_isr_state()
         return self.on_brokers(self._brokers, now_ms)
+
+    def on_resume_offset(self, offset: int) -> None:
+        """Record the offset that a follower must reach before it joins this leader's ISR."""
+        self.resume_offset = offset
 
     def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
         """Go offline for good, because the log failed or the replica was removed from this broker.
@@ -842,4 +851,5 @@ class PartitionMachine:
             self._unreachable,
             self._own_disk,
             is_unreachable_reported=self._is_unreachable_reported,
+            resume_offset=self.resume_offset,
         )
