@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ from broker.api.handlers import create_topics
 from broker.api.handlers.calls.confirmation import allow_reads_while_isolated
 from broker.api.handlers.librdkafka import TxnOffsetsWatchdog
 from broker.api.handlers.spec import EncodedResponse, HandlerSpec
+from broker.api.network.refusals import error_response
 from broker.api.security.session import Session
 from broker.control.requests import NewTopic
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
@@ -103,6 +105,8 @@ class LastingNode(BrokerNode):
         return {batch for batch in stored if batch.next > ledger.committed_end}
 
     async def handle(self, spec: HandlerSpec, version: int, session: Session, request: Any) -> Any:
+        if spec.fail is None:
+            spec = replace(spec, fail=partial(error_response, spec))
         response = await super().handle(spec, version, session, request)
         if spec.api_key is ApiKey.PRODUCE and request.acks == 1 and response is not None:
             for topic in response.responses:
@@ -208,6 +212,14 @@ class LastingNode(BrokerNode):
         )
 
     async def serve(self, kind: str, request: Any) -> Any:
+        try:
+            return await self._serve_by_kind(kind, request)
+        except OSError:
+            if self.host.name not in self.world.failed_disks:
+                raise
+            return None  # a connection closes if it cannot send a range of a log file
+
+    async def _serve_by_kind(self, kind: str, request: Any) -> Any:
         match kind:
             case "request" if self.serving:
                 return await self._serve_request(*request)
