@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from broker.replication.stream.frames import Buffer
 from ottla.core.errors import ErrorCode
-from ottla.record.batch import CONTROL_BIT
+from ottla.record.batch import CONTROL_BIT, HEADER_SIZE
 from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 
 if TYPE_CHECKING:
@@ -74,7 +74,8 @@ class ConsumerBatchCache:
     """A replica's newest small batches, cached for all its consumers.
 
     An abort marker clears the cache, so it never contains aborted records. It is also cleared on
-    truncation, compaction, a new log start offset and a new leader epoch.
+    truncation, compaction, a new log start offset and a new leader epoch. A batch without records
+    is not cached, because only the Fetch handler continues behind it.
 
     A batch expires after SKIP_CRC_AFTER_APPEND_MS, the time for which a new batch may be sent
     without verifying its checksum.
@@ -106,7 +107,7 @@ class ConsumerBatchCache:
             size = length + _OFFSET_AND_LENGTH_BYTES
             if attributes & CONTROL_BIT:
                 self.clear()
-            else:
+            elif size > HEADER_SIZE:
                 self.append(base_offset, base_offset + delta + 1, batches[:size], now_ms)
             batches = batches[size:]
 

@@ -73,6 +73,7 @@ def find_slice(
     `offset`.
     """
     base_offset, start, changes = segment.last_slice_end
+    header = None
     if base_offset != offset or changes != segment.changes or segment.damage:
         start, header = locate_batch(segment, offset)
         base_offset = header.base_offset
@@ -95,6 +96,7 @@ def find_slice(
             return None
         end, slice_end_offset = start + header.size, header.next_offset
     log_slice = LogSlice(segment.file, start, end - start, base_offset, slice_end_offset)
+    log_slice.begins_with_records = header is not None and header.record_count > 0
     log_slice.ends_segment = slice_end_offset == segment.next_offset
     return log_slice
 

@@ -29,6 +29,7 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
+from ottla.record.batch import HEADER_SIZE
 from storage import names
 from storage.ballast import retry_freeing_ballast
 from storage.segments import search
@@ -208,9 +209,11 @@ class SegmentList:
             last = first + 1
             if not at_least_one or offsets[last] > end_offset:
                 return None
-        return LogSlice(
+        log_slice = LogSlice(
             self.active.file, start, positions[last] - start, offsets[first], offsets[last]
         )
+        log_slice.begins_with_records = positions[first + 1] - start > HEADER_SIZE
+        return log_slice
 
     def forget_batch_boundaries(self) -> None:
         """Forget the batch boundaries of the active segment, since a repair may have moved them."""

@@ -73,6 +73,7 @@ class LogSlice:
         "_size",
         "appended_ms",
         "base_offset",
+        "begins_with_records",
         "blocks",
         "end_offset",
         "ends_segment",
@@ -92,6 +93,8 @@ class LogSlice:
         """An offset at or below the offset of the first record (inclusive)."""
         self.end_offset = end_offset
         """An offset above the offset of the last record (exclusive)."""
+        self.begins_with_records = False
+        """Whether the first batch is known to have records. If False, only its header shows it."""
         self.ends_segment = False
         """Whether the slice ends with its segment. If so, the last batch ends exactly at
         `end_offset`.

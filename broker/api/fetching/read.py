@@ -27,12 +27,14 @@ class PartitionRead:
         "backlog_bytes",
         "diverging",
         "error",
+        "is_gap",
         "offsets",
         "out_of_range_replica",
         "partition",
         "preferred_replica",
         "records",
         "requested",
+        "start_offset",
     )
 
     def __init__(self, requested: FetchedPartition) -> None:
@@ -41,6 +43,10 @@ class PartitionRead:
         self.offsets = (-1, -1, -1)
         """High watermark, last stable offset and log start offset, at the moment of the read."""
         self.records: LogSlice | MessageSet | None = None
+        self.start_offset = requested.fetch_offset
+        """The fetch offset, or the end of the empty batches that the read has skipped."""
+        self.is_gap = False
+        """Whether `records` is only the last skipped empty batch, which does not end the wait."""
         self.backlog_bytes: int | None = None
         """If the log has more records for the client than this read returns, the bytes that count
         towards `min_bytes`. Otherwise None. Waiting for new records would not enlarge such a read.
@@ -76,7 +82,9 @@ class PartitionRead:
     @property
     def counted_bytes(self) -> int:
         """The bytes that the partition adds towards `min_bytes`."""
-        return self.size if self.backlog_bytes is None else self.backlog_bytes
+        if self.backlog_bytes is not None:
+            return self.backlog_bytes
+        return 0 if self.is_gap else self.size
 
 
 def diverging_epoch(

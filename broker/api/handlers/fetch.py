@@ -27,6 +27,9 @@ response may be smaller, because it holds only whole batches. A fetch also does 
 its partitions has unread records in an older segment, or if every partition has more records than
 fit.
 
+Batches without records at the fetch offset are skipped, and do not end the wait
+(fetching/empty_batches.py).
+
 Tiered records that exist only in the *archive*, the remote storage, are downloaded in the
 background. Until they arrive, their partition is treated as having no new records, so it never
 delays the other partitions. If the archive is slow or fails, the partition has the error
@@ -41,11 +44,24 @@ inside a `Work`.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
+from broker.api.fetching.empty_batches import (
+    GAP_SCAN_BYTES,
+    GAP_SCANS_MAX,
+    KAFKA_GO_EXTRA_WAIT_MS,
+    KAFKA_GO_FETCH_VERSIONS,
+    Gap,
+    GapOrigin,
+    GapScanned,
+    begins_with_empty_batch,
+    cut_before_two_empty_batches,
+    last_leading_empty_batch,
+)
 from broker.api.fetching.fetched_partitions import FetchedPartition
 from broker.api.fetching.message_sets import MESSAGE_SET_FETCH_VERSION_MAX, MessageSet, message_set
 from broker.api.fetching.poll import DelayedFetch
@@ -69,15 +85,22 @@ from ottla.protocol.messages.fetch_response import (
 )
 from storage.lookups import DataNotAvailableYet, run_lookup_or_pause, run_lookup_without_waiting
 from storage.process.memory import budget
-from storage.process.slicing import WorkTooLong, current_work, paced, pause, start, wait
+from storage.process.slicing import (
+    STEPS_BEFORE_FIRST_PAUSE,
+    WorkTooLong,
+    current_work,
+    paced,
+    pause,
+    start,
+    wait,
+)
 from storage.segments.checking import PIECE_BYTES, check_slice, needs_crc_check
-from storage.segments.slices import MemorySlice
+from storage.segments.slices import LogSlice, MemorySlice
 
 if TYPE_CHECKING:
     from broker.api.fetching.wire import Options
     from broker.api.handlers.services import BrokerServices
     from broker.replication.partition import Partition
-    from storage.log.log import LogSlice
 
 _PARTITIONS_PER_READ: Final = 32
 """The number of partitions that are read together, between two chances to pause."""
@@ -197,6 +220,7 @@ class Fetch:
 
     __slots__ = (
         "_finish",
+        "_gaps",
         "_key",
         "_listener_name",
         "_reader",
@@ -216,20 +240,28 @@ class Fetch:
         finish: Callable[[FetchResponse], FetchResponse],
     ) -> None:
         self._finish = finish
+        self._gaps: dict[FetchedPartition, Gap] = {}
         self._reader = FetchReader(services, context, request)
         self._key = self._reader.key
         self._services = services
         self._version = context.api_version
         self._listener_name = context.session.listener_name
         self.fetched = fetched
-        self.max_wait_ms = self._reader.wait_ms(services.clock.now_ms())
+        extra_ms = KAFKA_GO_EXTRA_WAIT_MS if self._version in KAFKA_GO_FETCH_VERSIONS else 0
+        self.max_wait_ms = self._reader.wait_ms(services.clock.now_ms(), extra_ms)
         self.min_bytes = self._reader.min_bytes
 
     def read(
         self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
     ) -> PartitionRead:
         """Read up to `bytes_max` bytes of one partition. Other tasks may run before the read."""
-        return run_lookup_or_pause(partial(self._read, requested, bytes_max, at_least_one))
+        while True:  # at most GAP_SCANS_MAX repetitions
+            try:
+                return run_lookup_or_pause(partial(self._read, requested, bytes_max, at_least_one))
+            except GapScanned:
+                if current_work() is None:
+                    raise WorkTooLong from None
+            pause(STEPS_BEFORE_FIRST_PAUSE)
 
     def _read(
         self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
@@ -237,7 +269,7 @@ class Fetch:
         """Read one partition.
 
         An error is stored in the result. With `at_least_one`, the first batch is returned even if
-        it exceeds the limits.
+        it exceeds the limits. Raises GapScanned.
         """
         read = PartitionRead(requested)
         may_follow = self._reader.may_follow
@@ -259,14 +291,14 @@ class Fetch:
             if read.preferred_replica is not None or read.diverging is not None:
                 read.partition = partition
                 return read
-            read.records = self._read_records(partition, requested, bytes_max, at_least_one)
+            read.records = self._read_records(partition, read, bytes_max, at_least_one)
             if self.min_bytes > 1:
                 read.backlog_bytes = self._backlog_bytes(partition, read, bytes_max, at_least_one)
-            if self._reader.committed_only and read.records is not None:
+            if self._reader.committed_only and read.records is not None and not read.is_gap:
                 read.aborted = [
                     AbortedTransaction(aborted.producer_id, aborted.first_offset)
                     for aborted in partition.consumer_view.aborted_transactions(
-                        requested.fetch_offset, read.records.end_offset
+                        read.start_offset, read.records.end_offset
                     )
                 ]
             read.partition = partition
@@ -282,9 +314,9 @@ class Fetch:
         self, partition: Partition, read: PartitionRead, bytes_max: int, at_least_one: bool
     ) -> int | None:
         """Return the value of `PartitionRead.backlog_bytes` for this read."""
-        if read.records is None and at_least_one:
+        if (read.records is None or read.is_gap) and at_least_one:
             return None
-        offset = read.requested.fetch_offset
+        offset = read.start_offset
         readable_end_offset = (
             partition.consumer_view.last_stable_offset
             if self._reader.committed_only
@@ -297,11 +329,15 @@ class Fetch:
         return max(read.size, min(read.requested.bytes_max, bytes_max))
 
     def _read_records(
-        self, partition: Partition, requested: FetchedPartition, bytes_max: int, at_least_one: bool
+        self, partition: Partition, read: PartitionRead, bytes_max: int, at_least_one: bool
     ) -> LogSlice | MessageSet | None:
-        """Return the records from the fetch offset on, in the format of the request's version."""
+        """Return the records from the fetch offset on, in the format of the request's version.
 
-        def read(offset: int) -> LogSlice | None:
+        Sets `read.start_offset` and `read.is_gap`. Raises GapScanned.
+        """
+        requested = read.requested
+
+        def read_slice(offset: int) -> LogSlice | None:
             return partition.read(
                 offset,
                 min(requested.bytes_max, max(bytes_max, 0)),
@@ -310,13 +346,49 @@ class Fetch:
                 may_follow=self._reader.may_follow,
             )
 
-        log_slice = read(requested.fetch_offset)
-        if log_slice is None or self._version > MESSAGE_SET_FETCH_VERSION_MAX:
-            return log_slice
-        try:
-            return message_set(log_slice, requested.fetch_offset, self._version, read)
-        except OSError as error:
-            partition.fail_reading(log_slice, error)
+        gap = self._gaps.get(requested)
+        if gap is not None and gap.origin != _gap_origin(partition, requested):
+            gap = None
+        if gap is not None:
+            read.start_offset = gap.last_batch.end_offset
+        if (log_slice := read_slice(read.start_offset)) is not None:
+            try:
+                has_records = not begins_with_empty_batch(log_slice) or self._scan_gap(
+                    partition, read, gap
+                )
+                if has_records and self._version <= MESSAGE_SET_FETCH_VERSION_MAX:
+                    return message_set(log_slice, read.start_offset, self._version, read_slice)
+            except OSError as error:
+                partition.fail_reading(log_slice, error)
+            if has_records:
+                return log_slice
+        if gap is None or self._version <= MESSAGE_SET_FETCH_VERSION_MAX:
+            return None
+        read.is_gap = True
+        return gap.last_batch
+
+    def _scan_gap(self, partition: Partition, read: PartitionRead, gap: Gap | None) -> bool:
+        """Verify the empty batches at `read.start_offset`, add them to `gap`, and raise GapScanned.
+
+        Returns False if the fetch has no scan left, and True if the batch proves to have records.
+        Raises DamagedBatch and OSError.
+        """
+        scan_count = 0 if gap is None else gap.scan_count
+        if scan_count >= GAP_SCANS_MAX:
+            return False
+        # The client's limits do not apply, since they may admit only one batch.
+        log_slice = partition.read(
+            read.start_offset,
+            GAP_SCAN_BYTES,
+            committed_only=self._reader.committed_only,
+            at_least_one=True,
+            may_follow=self._reader.may_follow,
+        )
+        if log_slice is None or (last_batch := last_leading_empty_batch(log_slice)) is None:
+            return True
+        origin = _gap_origin(partition, read.requested)
+        self._gaps[read.requested] = Gap(origin, last_batch, scan_count + 1)
+        raise GapScanned
 
     def read_changed(self) -> list[PartitionRead]:
         """Read the changed partitions of the session. Omit those that become idle."""
@@ -343,7 +415,7 @@ class Fetch:
                 group_reads = run_lookup_without_waiting(
                     partial(self._read_partitions, group, bytes_left)
                 )
-            except WorkTooLong:
+            except (WorkTooLong, GapScanned):
                 # Some read of the group has to wait. Read only the first partition, which may
                 # pause.
                 group_reads = [
@@ -351,7 +423,7 @@ class Fetch:
                 ]
             read_count += len(group_reads)
             for read in group_reads:
-                if read.records is not None:
+                if read.records is not None and not read.is_gap:
                     bytes_left = _bytes_left_after(read.records, bytes_left)
                 is_idle = self._is_idle(read)
                 if read.partition is not None:
@@ -389,7 +461,8 @@ class Fetch:
             reads.append(
                 read := self._read(requested, bytes_left, bytes_left == self._reader.bytes_max)
             )
-            if read.records is not None:
+            # A gap must not take away the next partition's right to one batch of any size.
+            if read.records is not None and not read.is_gap:
                 bytes_left = _bytes_left_after(read.records, bytes_left)
         return reads
 
@@ -411,6 +484,18 @@ class Fetch:
     def check(self, reads: list[PartitionRead]) -> bool:
         """Check old records for damage. Return False if a partition's records became an error."""
         self._confirm_log_ends(reads)
+        if self._version not in KAFKA_GO_FETCH_VERSIONS:
+            return self._verify_old_records(reads)
+        if current_work() is None and sum(read.size for read in reads) > PIECE_BYTES:
+            raise WorkTooLong
+        are_intact = self._verify_old_records(reads)  # this also fills the page cache
+        for read in paced(reads):
+            if isinstance(read.records, LogSlice):
+                with contextlib.suppress(OSError):  # the sender meets the same error
+                    read.records = cut_before_two_empty_batches(read.records)
+        return are_intact
+
+    def _verify_old_records(self, reads: list[PartitionRead]) -> bool:
         unchecked = [
             read for read in paced(reads) if read.records and needs_crc_check(read.records)
         ]
@@ -541,7 +626,7 @@ class Fetch:
             if read.records is not None:
                 traffic = partition.traffic
                 traffic.bytes_out += read.records.size
-                traffic.records_out += read.records.end_offset - read.requested.fetch_offset
+                traffic.records_out += read.records.end_offset - read.start_offset
             data.high_watermark, data.last_stable_offset, data.log_start_offset = read.offsets
             if read.preferred_replica is not None:
                 data.preferred_read_replica = read.preferred_replica
@@ -578,6 +663,10 @@ class Fetch:
             endpoints[hint.leader_id] = NodeEndpoint(
                 hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.rack
             )
+
+
+def _gap_origin(partition: Partition, requested: FetchedPartition) -> GapOrigin:
+    return GapOrigin(partition, partition.leader_epoch, requested.fetch_offset)
 
 
 def _verify_slice_checksums(partition: Partition, log_slice: LogSlice) -> LogSlice:

@@ -76,9 +76,15 @@ class FetchReader:
         """Return a value that changes whenever earlier reads for this client become stale."""
         return reader_key(self.services, self._session, self._version, self.options)
 
-    def wait_ms(self, now_ms: int) -> int:
-        """Return how long the fetch may wait: `max_wait_ms`, but not beyond the login's expiry."""
-        return self._session.cap_wait_at_login_expiry(self.options.max_wait_ms, now_ms)
+    def wait_ms(self, now_ms: int, extra_ms: int = 0) -> int:
+        """Return how long the fetch may wait: `max_wait_ms`, but not beyond the login's expiry.
+
+        `extra_ms` is added if the fetch waits at all.
+        """
+        wait_ms = self.options.max_wait_ms
+        return self._session.cap_wait_at_login_expiry(
+            wait_ms + extra_ms if wait_ms > 0 else wait_ms, now_ms
+        )
 
     def limits(self) -> tuple[object, ...]:
         """Return the cached values, which a debugging mode compares with a new `FetchReader`."""

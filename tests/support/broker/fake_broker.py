@@ -34,6 +34,7 @@ class FakeSlice:
     data: bytes
     end_offset: int
     position: int = 0
+    begins_with_records: bool = True
 
     @property
     def size(self) -> int:
