@@ -69,7 +69,7 @@ def page(columns: Sequence[Column], cells: Mapping[Key, Cell], made: str, before
         "",
         f"Made by `make compatibility`, last {made};",
         "do not edit it by hand. For each cell, a program in the client's own language runs a",
-        "scenario on a cluster of three brokers and checks what it reads. [The",
+        "scenario on a cluster of three brokers (`gaps`: of one) and checks what it reads. [The",
         "scenarios](../tests/conformance/clients/README.md) are described there.",
         "",
         "✓ passed · – the client does not offer it · ✗ fails because of the client, for",

@@ -13,6 +13,7 @@ from ottla.testing import Cluster
 from tests.conformance.compatibility import shares
 from tests.conformance.compatibility.cell import Verdict, run_cell
 from tests.conformance.compatibility.evidence import missing_evidence
+from tests.conformance.compatibility.gap_clusters import GapTopic, gap_topics, read_gap_topics
 from tests.conformance.compatibility.outcomes import Cell, Key, Known, Outcome, cell_of
 from tests.conformance.compatibility.program import ROOT, BuiltClient
 from tests.conformance.compatibility.scenarios import ALONE, SCHEMAS, SECURE, SHARES
@@ -31,12 +32,13 @@ def open_cluster() -> Cluster:
 class TableRun:
     """The cells of some clients; each future gives its Cell, or what broke the harness.
 
-    A context manager. It starts the clusters that the cells need: the open one, the secure one, or
-    both. Left early, cells that were not begun are given up.
+    A context manager. It starts the clusters that the cells need: the open one, the secure one, and
+    those with gaps. Left early, cells that were not begun are given up.
     """
 
     _open: Cluster
     _secure: SecureCluster
+    _gap_topics: list[GapTopic]
 
     def __init__(
         self,
@@ -57,7 +59,9 @@ class TableRun:
     def __enter__(self) -> TableRun:
         scenarios = {scenario for _, scenario in self.cells}
         with ExitStack() as clusters:
-            if not scenarios.issubset(SECURE):
+            if "gaps" in scenarios:
+                self._gap_topics = clusters.enter_context(gap_topics())
+            if not scenarios.issubset({*SECURE, "gaps"}):
                 self._open = clusters.enter_context(open_cluster())
             if not scenarios.isdisjoint(SECURE):
                 self._secure = clusters.enter_context(SecureCluster())
@@ -98,6 +102,8 @@ class TableRun:
             return Cell(client, scenario, Outcome.NOT_OFFERED, reason=reason)
         # A number: clients' names may be longer than a topic's may be with what they add.
         prefix = f"c{next(self._numbers)}-{scenario}"
+        if scenario == "gaps":
+            return cell_of(key, read_gap_topics(built, self._gap_topics, prefix), self._known)
         is_secure = scenario in SECURE
         cluster = self._secure.cluster if is_secure else self._open
         variables = self._secure.admit(prefix) if is_secure else {}

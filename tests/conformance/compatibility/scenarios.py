@@ -35,6 +35,7 @@ SCENARIOS = (
     "commit-and-resume",
     "admin",
     "topic-recreated",
+    "gaps",
     "group-protocol-classic",
     "group-protocol-consumer",
     *SHARES,

@@ -31,6 +31,7 @@ func main() {
 		"seek-pause-offsets-for-times": seekPauseOffsetsForTimes,
 		"commit-and-resume":            commitAndResume,
 		"admin":                        admin,
+		"gaps":                         ReadAcrossGaps(readGapTopic),
 		"leader-killed":                leaderKilled,
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocol(false),

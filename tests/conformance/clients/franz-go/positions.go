@@ -81,3 +81,7 @@ func seekPauseOffsetsForTimes(ctx context.Context, env *Env) (string, Numbers, e
 	}
 	return "offsets for times exact; a paused partition is silent", Numbers{"messages": all.Count()}, scratch.Check(true)
 }
+
+func readGapTopic(ctx context.Context, env *Env, ledger *Ledger, topic string) error {
+	return readBack(ctx, env, ledger, topic, nil)
+}

@@ -30,6 +30,7 @@ func main() {
 		"seek-pause-offsets-for-times": seekPauseOffsetsForTimes,
 		"commit-and-resume":            commitAndResume,
 		"admin":                        admin,
+		"gaps":                         ReadAcrossGaps(readGapTopic),
 		"leader-killed":                leaderKilled,
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocolClassic,
@@ -193,6 +194,23 @@ func readBack(ctx context.Context, env *Env, ledger *Ledger, topic string, parti
 			if err := each(message); err != nil {
 				return err
 			}
+		}
+		return note(message)
+	})
+	defer r.close()
+	if err := r.wait(ctx, 30*time.Second, allRead(ledger)); err != nil {
+		return err
+	}
+	time.Sleep(time.Second)
+	return nil
+}
+
+// readGapTopic ignores commit markers, which this client's reader returns as records.
+func readGapTopic(ctx context.Context, env *Env, ledger *Ledger, topic string) error {
+	note := into(ledger)
+	r := readPartitions(ctx, env, topic, 1, func(message kafka.Message) error {
+		if string(message.Key) == "\x00\x00\x00\x01" {
+			return nil
 		}
 		return note(message)
 	})

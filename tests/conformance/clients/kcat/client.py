@@ -22,6 +22,7 @@ from tests.conformance.clients.shared.python.contract import (
 from tests.conformance.clients.shared.python.driver import Record
 from tests.conformance.clients.shared.python.login import login_with_password
 from tests.conformance.clients.shared.python.plain_scenarios import MIB, WORDS
+from tests.conformance.clients.shared.python.reading import read_across_gaps
 
 STABLE_SECONDS_MAX = 40.0
 READ_SECONDS_MAX = 30.0
@@ -345,6 +346,7 @@ SCENARIOS: dict[str, Callable[[Kcat], Passed]] = {
     "idempotent": idempotent,
     "rebalance": rebalance,
     "commit-and-resume": commit_and_resume,
+    "gaps": lambda kcat: read_across_gaps(lambda topic, _: kcat.read(topic)),
     "leader-killed": leader_killed,
     "topic-recreated": topic_recreated,
     "group-protocol-classic": group_protocol_classic,

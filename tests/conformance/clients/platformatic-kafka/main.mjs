@@ -1,7 +1,8 @@
 // The conformance program of @platformatic/kafka: see ../README.md.
 
 import { access } from './login.mjs'
-import { run } from './program.mjs'
+import { readBack } from './client.mjs'
+import { readAcrossGaps, run } from './program.mjs'
 import { compression, headers, idempotent, keyed, largeMessages, roundRobin } from './records.mjs'
 import { commitAndResume, groupProtocol, rebalance, seekPauseOffsetsForTimes } from './groups.mjs'
 import { admin, leaderKilled, topicRecreated, transactions } from './cluster.mjs'
@@ -22,6 +23,7 @@ await run({
   'seek-pause-offsets-for-times': seekPauseOffsetsForTimes,
   'commit-and-resume': commitAndResume,
   admin,
+  gaps: readAcrossGaps(readBack),
   'leader-killed': leaderKilled,
   'topic-recreated': topicRecreated,
   'group-protocol-classic': groupProtocol('classic'),

@@ -32,6 +32,7 @@ func main() {
 		"seek-pause-offsets-for-times": seekPauseOffsetsForTimes,
 		"commit-and-resume":            commitAndResume,
 		"admin":                        admin,
+		"gaps":                         ReadAcrossGaps(readGapTopic),
 		"leader-killed":                leaderKilled,
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocolClassic,
@@ -252,4 +253,8 @@ func readBack(ctx context.Context, env *Env, config *sarama.Config, ledger *Ledg
 	}
 	time.Sleep(time.Second)
 	return nil
+}
+
+func readGapTopic(ctx context.Context, env *Env, ledger *Ledger, topic string) error {
+	return readBack(ctx, env, newConfig(), ledger, topic, nil)
 }

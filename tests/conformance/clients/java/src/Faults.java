@@ -23,6 +23,26 @@ final class Faults {
         this.clients = clients;
     }
 
+    /** Also checks that the position reaches the log end, which ends a restore of Kafka Streams. */
+    Contract.Passed gaps() {
+        String offsets = System.getenv("GAP_OFFSETS");
+        int count = offsets.split(",").length;
+        Map<String, String> settings = Map.of("isolation.level", "read_committed");
+        try (var consumer = clients.reader(System.getenv("GAP_TOPIC"), settings)) {
+            String found = Clients.read(consumer, count, 30).stream()
+                    .map(record -> String.valueOf(record.offset()))
+                    .collect(Collectors.joining(","));
+            Mismatch.expect(found.equals(offsets), "read offsets " + found + ", not " + offsets);
+            var end = consumer.endOffsets(consumer.assignment()).entrySet().iterator().next();
+            long deadline = System.nanoTime() + 30 * SECOND;
+            while (consumer.position(end.getKey()) < end.getValue()) {
+                Mismatch.expect(System.nanoTime() < deadline, "the position stays below the log end");
+                Mismatch.expect(consumer.poll(Duration.ofMillis(200)).isEmpty(), "read too much");
+            }
+        }
+        return new Contract.Passed("all read", Map.of("messages", (long) count));
+    }
+
     Contract.Passed leaderKilled() throws Exception {
         String topic = clients.create("survives", 1, Map.of("min.insync.replicas", "2"));
         List<Long> times = Collections.synchronizedList(new ArrayList<>());

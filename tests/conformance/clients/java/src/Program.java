@@ -36,6 +36,7 @@ public final class Program {
             case "sasl-oauthbearer" -> new Access(clients).saslOauthbearer();
             case "refused-topic" -> new Access(clients).refusedTopic();
             case "refused-group" -> new Access(clients).refusedGroup();
+            case "gaps" -> new Faults(clients).gaps();
             case "leader-killed" -> new Faults(clients).leaderKilled();
             case "streams-exactly-once" -> new Streams(clients).exactlyOnce();
             case "topic-recreated" -> new Faults(clients).topicRecreated();

@@ -31,6 +31,7 @@ fn main() {
         "seek-pause-offsets-for-times" => groups::seek_pause_offsets_for_times(&env),
         "commit-and-resume" => groups::commit_and_resume(&env),
         "admin" => cluster::admin_requests(&env),
+        "gaps" => records::gaps(&env),
         "leader-killed" => cluster::leader_killed(&env),
         "topic-recreated" => cluster::topic_recreated(&env),
         "group-protocol-classic" => groups::protocol(&env, "classic"),

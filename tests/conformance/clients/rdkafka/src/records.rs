@@ -167,3 +167,12 @@ pub fn idempotent(env: &Env) -> Outcome {
     read_back(env, &topic, &ledger)?;
     Ok(("all read once".into(), vec![("messages", ledger.count() as u64)]))
 }
+
+pub fn gaps(env: &Env) -> Outcome {
+    let ledger = Ledger::default();
+    for (number, offset) in std::env::var("GAP_OFFSETS").map_err(text)?.split(',').enumerate() {
+        ledger.acknowledge(number, 0, offset.parse().map_err(text)?);
+    }
+    read_back(env, &std::env::var("GAP_TOPIC").map_err(text)?, &ledger)?;
+    Ok(("all read".into(), vec![("messages", ledger.count() as u64)]))
+}

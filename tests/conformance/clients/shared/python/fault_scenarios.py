@@ -14,7 +14,7 @@ from tests.conformance.clients.shared.python.driver import (
     ProducerOptions,
     Record,
 )
-from tests.conformance.clients.shared.python.reading import Sent, check_read, read
+from tests.conformance.clients.shared.python.reading import Sent, check_read, read, read_across_gaps
 
 SECONDS = 6.0
 KILLED_AFTER_SECONDS = 2.0
@@ -100,3 +100,13 @@ def topic_recreated(driver: Driver, prefix: str) -> Passed:
     expect(len(found) == 40 or failed > 0, f"{len(found)} records are read, not 40")
     numbers = {"messages": 140, "failed_sends": failed, "seen_after_ms": round(after * 1_000)}
     return Passed(f"read {after:.1f} s after, {failed} sends failed before", numbers)
+
+
+def gaps(driver: Driver, prefix: str) -> Passed:
+    def read_topic(topic: str, count: int) -> list[Record]:
+        consumer = driver.consumer(topic, ConsumerOptions(read_committed=True))
+        records = read(consumer, count)
+        consumer.close()
+        return records
+
+    return read_across_gaps(read_topic)

@@ -28,6 +28,7 @@ SCENARIOS: dict[str, Scenario] = {
     "rebalance": group_scenarios.rebalance,
     "seek-pause-offsets-for-times": group_scenarios.seek_pause_offsets_for_times,
     "commit-and-resume": group_scenarios.commit_and_resume,
+    "gaps": fault_scenarios.gaps,
     "leader-killed": fault_scenarios.leader_killed,
     "topic-recreated": fault_scenarios.topic_recreated,
 }

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 
-from tests.conformance.clients.shared.python.contract import Mismatch, expect
+from tests.conformance.clients.shared.python.contract import Mismatch, Passed, expect
 from tests.conformance.clients.shared.python.driver import (
     Consumer,
     Headers,
@@ -112,6 +113,14 @@ def _check_partition(partition: int, expected: Sequence[Content], found: Sequenc
 
 def _short(contents: Sequence[Content], at: int) -> str:
     return repr(contents[at])[:80] if at < len(contents) else "nothing"
+
+
+def read_across_gaps(read_topic: Callable[[str, int], list[Record]]) -> Passed:
+    """Run the scenario `gaps`. `read_topic` receives the topic and its number of records."""
+    offsets = [int(word) for word in os.environ["GAP_OFFSETS"].split(",")]
+    found = [record.offset for record in read_topic(os.environ["GAP_TOPIC"], len(offsets))]
+    expect(found == offsets, f"read offsets {found}, not {offsets}")
+    return Passed("all read", {"messages": len(found)})
 
 
 def check_spread(expected: dict[int, list[Content]], partitions: int) -> None:
