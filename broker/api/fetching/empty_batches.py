@@ -36,7 +36,7 @@ longer gap is treated as if no record followed the scanned part.
 """
 KAFKA_GO_FETCH_VERSIONS: Final = range(4, 11)
 """The versions with record batches, up to the newest that kafka-go's reader sends."""
-KAFKA_GO_EXTRA_WAIT_MS: Final = 3
+KAFKA_GO_EXTRA_WAIT_MS: Final = 5
 """Added to the wait, because the client and the event loop round their times to milliseconds."""
 
 _NO_RECORDS: Final = bytes(4)
