@@ -114,6 +114,8 @@ def recover_log(
         path = _path(folder, base_offset, names.TRANSACTION_INDEX_SUFFIX)
         refuse_newer_format(vfs, path, survey.transaction_index_checksums.get(base_offset))
     judgement = judge(survey)
+    if survey.other_partition is not None:
+        raise LogDamaged(f"{folder}: {judgement.findings[0].reason}. Nothing was changed")
     if judgement.needs_copy_from_leader:
         what = "lacks its last records" if survey.files else "has no segments"
         raise SyncedTailMissing(folder, what, judgement.synced_offset)

@@ -105,6 +105,8 @@ class LogFolderScan:
     """Whether the manifest has a pending swap that recovery must complete."""
     transaction_index_checksums: Mapping[int, TransactionIndexChecksum]
     """The checksums of the transaction indexes, by base offset."""
+    other_partition: int | None = None
+    """The index of another partition of the topic, if the folder holds that partition's log."""
 
 
 def scan_log_folder(
@@ -122,12 +124,17 @@ def scan_log_folder(
     stored state for those writes. Blocks. Raises NewerFormat and OSError.
     """
     found = vfs.listdir(folder) if found is None else found
-    from_file = None
-    if names.MANIFEST_FILE in found:
-        from_file = _manifest_if_ids_match(
-            (file or ManifestFile(vfs, folder)).read(), circumstances
-        )
+    stored = (file or ManifestFile(vfs, folder)).read() if names.MANIFEST_FILE in found else None
+    from_file = _manifest_if_ids_match(stored, circumstances)
+    paths = {
+        base_offset: os.path.join(folder, name)
+        for name in found
+        if (base_offset := names.base_offset_of(name)) is not None
+    }
     copy = _decode_manifest_copy(circumstances)
+    other_partition = _other_partition(vfs, stored, copy, circumstances, paths)
+    if other_partition is not None:
+        copy = None  # it describes a folder that is elsewhere
     if copy is not None and copy.generation > (from_file.generation if from_file else 0):
         record, source, sums = copy, ManifestSource.COPY, _transaction_index_sums(copy)
     elif from_file is not None:
@@ -144,11 +151,6 @@ def scan_log_folder(
             ManifestSource.MARKERS,
             markers.read_index_checksums(found),
         )
-    paths = {
-        base_offset: os.path.join(folder, name)
-        for name in found
-        if (base_offset := names.base_offset_of(name)) is not None
-    }
     completes_swap = _apply_pending_swap_to_paths(vfs, folder, record, paths)
     contents = {entry.base_offset: entry.content for entry in record.segments}
     files = {
@@ -157,7 +159,39 @@ def scan_log_folder(
     if circumstances.clean_stop_timestamp_ms is not None:
         for base in files.keys() - contents.keys():
             files[base] = _inspect_unlisted_file(vfs, paths[base])
-    return LogFolderScan(circumstances, record, source, copy, found, files, completes_swap, sums)
+    return LogFolderScan(
+        circumstances, record, source, copy, found, files, completes_swap, sums, other_partition
+    )
+
+
+def _other_partition(
+    vfs: Vfs,
+    stored: Manifest | None,
+    copy: Manifest | None,
+    circumstances: RecoveryContext,
+    paths: Mapping[int, str],
+) -> int | None:
+    """Return the index of the topic's other partition whose log is in the folder, or None.
+
+    `partition.metadata` names only the topic, so only the `stored` manifest can show this. A
+    foreign manifest alone proves nothing about the segments. It must describe them, and the `copy`
+    of the log's own manifest must not.
+    """
+    if stored is None or stored.topic_id != circumstances.topic_id:
+        return None
+    if stored.partition == circumstances.partition or not _describes(vfs, stored, paths):
+        return None
+    return None if copy is not None and _describes(vfs, copy, paths) else stored.partition
+
+
+def _describes(vfs: Vfs, manifest: Manifest, paths: Mapping[int, str]) -> bool:
+    """Whether a listed segment begins with its recorded batch, and none with another batch."""
+    matches = {
+        _inspect_segment_file(vfs, paths[entry.base_offset], entry.content).first
+        for entry in manifest.segments
+        if entry.content and entry.content.size and entry.base_offset in paths
+    }
+    return BatchMatch.SAME in matches and BatchMatch.OTHER not in matches
 
 
 def _transaction_index_sums(manifest: Manifest) -> dict[int, TransactionIndexChecksum]:

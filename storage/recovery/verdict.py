@@ -8,6 +8,7 @@
     not listed            after the end, from before a clean stop leftover
     the tail              a bad batch                             torn, damaged, unproven or missing
     lost, with its copy   any records                             unproven
+    another partition's   the segments that it lists              unproven; the log stays closed
     any                   begins above the recorded start         missing or unproven
 
 `judge` decides about whole files. `judge_bad_batches` decides while the tail is scanned.
@@ -90,13 +91,18 @@ class RecoveryDecision:
     synced_offset: int
     """Everything below this offset was synced, so no crash explains a fault there."""
     needs_copy_from_leader: bool
-    """Whether synced records are missing at the end. Nothing is changed then, and the log is copied
-    again.
+    """Whether synced records are missing at the end, or the folder is another partition's. Nothing
+    is changed then, and the log is copied again.
     """
 
 
 def judge(survey: LogFolderScan) -> RecoveryDecision:
     """Return the verdicts on all files of a log, and the manifest with which the log continues."""
+    if survey.other_partition is not None:
+        reason = f"the folder holds the log of partition {survey.other_partition}"
+        finding = Finding(Verdict.UNPROVEN, min(survey.files), None, reason)
+        manifest = survey.record.changed(trust=LogTrust.UNPROVEN)
+        return RecoveryDecision(manifest, [finding], synced_offset=0, needs_copy_from_leader=True)
     stale = _stale_files_after_end(survey)
     if not stale:
         return _judge_files(survey)

@@ -358,3 +358,54 @@ def test_a_folder_with_a_manifest_has_at_most_16_kinds_of_file():
     }
     kinds = {kind for kind in kinds if not is_marker(kind)} - {names.SWAP_SUFFIX}
     assert len(kinds) <= 16, kinds
+
+
+def put_partition_1_in_place(disk, *, only=None):
+    """Replace the files of partition 0 with those of partition 1. Return all files afterwards."""
+    other = Disk(PLAIN)
+    write(other.manager.open_log("t", 1, TOPIC_ID, PLAIN), 23, b"your")
+    other.manager.close()
+    for name in only or other.vfs.listdir("/data/t-1"):
+        replace_file(disk.vfs, f"{FOLDER}/{name}", read_file(other.vfs, f"/data/t-1/{name}"))
+    return files_of(disk)
+
+
+def files_of(disk):
+    return {name: read_file(disk.vfs, f"{FOLDER}/{name}") for name in disk.vfs.listdir(FOLDER)}
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+@pytest.mark.parametrize("loses_checkpoints", [False, True])
+def test_the_folder_of_another_partition_stays_closed_and_unchanged(
+    loses_checkpoints, is_replicated
+):
+    disk, _ = stopped()
+    files = put_partition_1_in_place(disk)
+    if loses_checkpoints:
+        lose_checkpoints(disk)
+    assert verdicts(disk) == [(Verdict.UNPROVEN, 0, None)]
+    for _ in range(2):
+        with pytest.raises(LogDamaged, match="holds the log of partition 1"):
+            start(disk, is_replicated=is_replicated)
+    assert files_of(disk) == files
+
+
+def test_a_log_opens_when_its_own_folder_replaces_that_of_another_partition():
+    disk, batches = stopped()
+    own = files_of(disk)
+    foreign = put_partition_1_in_place(disk)
+    with pytest.raises(LogDamaged):
+        start(disk, is_replicated=False)
+    disk.manager.close()
+    for name in foreign:
+        disk.vfs.unlink(f"{FOLDER}/{name}")
+    for name, data in own.items():
+        replace_file(disk.vfs, f"{FOLDER}/{name}", data)
+    assert served(start(disk, is_replicated=False)) == batches
+
+
+def test_the_only_replica_serves_its_own_segments_beside_the_manifest_of_another_partition():
+    disk, batches = stopped()
+    put_partition_1_in_place(disk, only=["manifest"])
+    lose_checkpoints(disk)
+    assert served(start(disk, is_replicated=False)) == batches
