@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -191,14 +192,16 @@ def check_group(history: GroupHistory) -> list[Violation]:
     Members commit nothing below where they resumed, so that each commit is at least what was
     committed before: who asks after it was acknowledged must be told that much. Only an offset
     whose commit failed may be told instead: such a commit can come late, and take effect then.
+    It cannot take effect before it was sent.
     """
     committed: dict[Place, Highest] = defaultdict(Highest)
-    failed: dict[Place, set[int]] = defaultdict(set)
+    failed: dict[tuple[Place, int], float] = defaultdict(lambda: math.inf)  # when it was first sent
     for commit in sorted(history.commits, key=lambda c: c.at):
         if commit.is_acknowledged:
             committed[commit.place].note(commit.at, commit.offset)
         else:
-            failed[commit.place].add(commit.offset)
+            key = (commit.place, commit.offset)
+            failed[key] = min(failed[key], commit.sent_at)
     found = [
         Violation(
             Kind.COMMIT_LOST,
@@ -207,13 +210,13 @@ def check_group(history: GroupHistory) -> list[Violation]:
             resume.at,
         )
         for resume in history.resumes
-        if resume.offset not in failed[resume.place]
+        if failed[resume.place, resume.offset] >= resume.received_at
         and (highest := committed[resume.place].before(resume.at)) > resume.offset
     ]
     told: dict[Place, Highest] = defaultdict(Highest)
     for seen in sorted(history.observations, key=lambda o: o.at):
         offset = -1 if seen.offset is None else seen.offset
-        if offset in failed[seen.place]:
+        if failed[seen.place, offset] < seen.at:
             continue
         if (highest := committed[seen.place].before(seen.asked_at)) > offset:
             found.append(

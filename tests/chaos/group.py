@@ -158,6 +158,7 @@ class Group:
         ]
         positions.clear()  # only what is new is committed the next time
         codes: dict[Place, object] = {}
+        sent_at = time.monotonic()
         try:
             done = consumer.commit(offsets=wanted, asynchronous=False) or []
         except confluent_kafka.KafkaException as error:
@@ -167,7 +168,7 @@ class Group:
         now = time.monotonic()
         with self.history.lock:
             self.history.commits += [
-                Commit(now, place, each.offset, is_acknowledged=codes.get(place, "lost") is None)
+                Commit(now, place, each.offset, codes.get(place, "lost") is None, sent_at)
                 for each in wanted
                 for place in [(each.topic, each.partition)]
             ]
@@ -184,5 +185,5 @@ class Group:
         assigned_at = resuming.pop(place, None)
         if assigned_at is not None:
             with self.history.lock:
-                self.history.resumes.append(Resume(assigned_at, place, offset))
+                self.history.resumes.append(Resume(assigned_at, place, offset, time.monotonic()))
         return place, offset

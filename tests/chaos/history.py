@@ -10,6 +10,7 @@ About 100 bytes a message with three readers: an hour at 600 messages a second t
 
 from __future__ import annotations
 
+import math
 import threading
 from array import array
 from bisect import bisect
@@ -132,6 +133,7 @@ class Commit:
     place: Place
     offset: int
     is_acknowledged: bool = True
+    sent_at: float = -math.inf
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +143,7 @@ class Resume:
     at: float
     place: Place
     offset: int
+    received_at: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)

@@ -222,6 +222,22 @@ GROUPS: list[tuple[str, Callable[[GroupHistory], object], set[Kind]]] = [
         lambda g: after_a_failed_commit(g, 7),
         {Kind.COMMIT_LOST},
     ),
+    (
+        "one that failed excuses no response from before it was sent",
+        lambda g: (
+            g.observations.append(told(3.0, 8)),
+            g.commits.append(Commit(5.0, PLACE, 8, is_acknowledged=False, sent_at=4.0)),
+        ),
+        {Kind.COMMIT_LOST},
+    ),
+    (
+        "one that failed excuses no record from before it was sent",
+        lambda g: (
+            g.resumes.append(Resume(2.0, PLACE, 8, received_at=3.0)),
+            g.commits.append(Commit(5.0, PLACE, 8, is_acknowledged=False, sent_at=4.0)),
+        ),
+        {Kind.COMMIT_LOST},
+    ),
     ("assigned before the commit", lambda g: g.resumes.append(Resume(0.5, PLACE, 0)), set()),
 ]
 
