@@ -1,5 +1,5 @@
 """The faults that a broker cannot detect. A limit excuses only the promises that it names, and
-never a loss on another replica."""
+never a loss on another replica. The replica's other records are still compared."""
 
 from __future__ import annotations
 
@@ -34,15 +34,23 @@ def _is_in_tail(case: Case, failure: str) -> bool:
 
 
 def _tail_of_only_replica(case: Case, failure: str) -> bool:
-    is_touched = _has(case, r".*:(\d+\.log|all|sealed)")
+    """Only a foreign segment explains a wrong record, and only lost bytes explain a shorter log."""
+    is_shorter = failure.startswith("shortened")
+    verbs = "remove|empty|truncate|shorten|age|exchange" if is_shorter else "swap"
+    is_touched = _has(case, rf"({verbs}):(\d+\.log|sealed)") or (
+        is_shorter and _has(case, "age:all")
+    )
     return case.situation.setup is Setup.SINGLE and is_touched and _is_in_tail(case, failure)
 
 
-def _replaced_without_manifest(case: Case, _: str) -> bool:
+def _replaced_without_manifest(case: Case, failure: str) -> bool:
+    """A foreign or older index explains only that aborted records count as committed."""
     if case.situation.setup is not Setup.LEVEL_28:
         return False
     has_both = _has(case, r"(swap|age|exchange):\d+\.txnsum") and _has(case, r".*\.txnindex")
-    return has_both or _has(case, r"(swap|age):(\d+\.log|all|sealed|indexes)")
+    if (has_both or _has(case, r"(swap|age):indexes")) and failure.startswith("aborted"):
+        return True
+    return _has(case, r"(swap|age):(\d+\.log|all|sealed)")
 
 
 def _foreign_before_last_segment(case: Case, failure: str) -> bool:
@@ -58,34 +66,33 @@ def _foreign_before_last_segment(case: Case, failure: str) -> bool:
 
 
 def _deletion_forgotten(case: Case, failure: str) -> bool:
-    """The checkpoints count only with the `stop.mark` and `meta.properties` that name them."""
     setup = case.situation.setup
     if failure.startswith("deleted") and setup not in (Setup.SINGLE, Setup.OUTAGE):
         return False
     lacks_manifest = setup is Setup.LEVEL_28 or _has(case, r".*:(manifest|all)")
-    return lacks_manifest and _has(case, r".*:/checkpoints|swap:.*stop\.mark|remove:.*properties")
+    return lacks_manifest and _has(case, r".*:/checkpoints")
 
 
-def _other_log_of_only_replica(case: Case, _: str) -> bool:
+def _older_log_of_only_replica(case: Case, _: str) -> bool:
     is_only = case.situation.setup is Setup.SINGLE
-    return is_only and _has(case, r"(age|swap):all") and _has(case, r".*:/checkpoints")
+    return is_only and _has(case, r"age:all") and _has(case, r".*:/checkpoints")
 
 
 LIMITS = (
     Limit(
         "the only replica has crashed, and nothing had recorded its newest segments yet",
-        ("shortened", "reused", "wrong"),
+        ("shortened", "wrong", "searched"),
         _tail_of_only_replica,
     ),
     Limit(
         "below level 29, no manifest tells a foreign or older file from the right one",
-        ("wrong", "aborted", "deleted", "table"),
+        ("wrong", "searched", "aborted", "deleted", "table"),
         _replaced_without_manifest,
     ),
     Limit(
         "a segment that was sealed in the second before a crash is in no manifest, and replicas "
         "compare only their last batch",
-        ("wrong",),
+        ("wrong", "searched"),
         _foreign_before_last_segment,
     ),
     Limit(
@@ -94,9 +101,9 @@ LIMITS = (
         _deletion_forgotten,
     ),
     Limit(
-        "the only replica's whole folder is an older or foreign one, and the checkpoints are lost",
-        ("shortened", "reused", "wrong"),
-        _other_log_of_only_replica,
+        "the only replica has an older copy of its whole folder, and has lost the checkpoints",
+        ("shortened",),
+        _older_log_of_only_replica,
     ),
 )
 

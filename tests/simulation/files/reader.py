@@ -30,7 +30,7 @@ _LATEST, _EARLIEST = -1, -2
 
 
 class Wrong(Exception):
-    """A promise is broken. The first word of the text names the promise."""
+    """Each argument describes a broken promise. Its first word names the promise."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,23 +78,34 @@ class Reader:
 
     async def check_all(self, end: int, *, is_leader: bool, is_thorough: bool) -> None:
         """`end` is the offset that a reader of committed records must reach. A thorough check also
-        tests the indexes: it fetches one batch at a time, and searches by time."""
-        expected = self._expected
-        if is_leader and (start := await self._offset_at(_EARLIEST)) > expected.deleted_below:
-            raise Wrong(f"skipped: the leader's earliest offset is {start}")
-        if is_leader and (latest := await self._offset_at(_LATEST)) < expected.end:
-            raise Wrong(f"shortened: the leader's latest offset is {latest}")
-        await self._check_deleted()
-        checks = [lambda: self.check_committed(end, 1 if is_thorough else 1 << 16)]
+        tests the indexes: it fetches one batch at a time, and searches by time.
+
+        Each check runs even if another has failed, since a limit may excuse that failure.
+        """
+        checks = [self._check_start, self._check_end] * is_leader
+        checks += [self._check_deleted]
+        checks += [lambda: self.check_committed(end, 1 if is_thorough else 1 << 16)]
         checks += [self._check_written, self._check_times] * is_thorough
-        refusals = []
+        broken, refusals = [], []
         for check in checks:
             try:
                 await check()
+            except Wrong as wrong:
+                broken += wrong.args
             except ProtocolError as error:
                 refusals.append(error)
+        if broken:
+            raise Wrong(*broken)
         if refusals:
             raise refusals[0]
+
+    async def _check_start(self) -> None:
+        if (start := await self._offset_at(_EARLIEST)) > self._expected.deleted_below:
+            raise Wrong(f"skipped: the leader's earliest offset is {start}")
+
+    async def _check_end(self) -> None:
+        if (latest := await self._offset_at(_LATEST)) < self._expected.end:
+            raise Wrong(f"shortened: the leader's latest offset is {latest}")
 
     async def _check_deleted(self) -> None:
         if below := self._expected.deleted_below:
@@ -160,8 +171,8 @@ class Reader:
     async def _check_times(self) -> None:
         """A search by time must not pass over a record. Markers have later times than all records,
         so a search may end at one."""
-        expected = self._expected
-        for offset in sorted(expected.required)[1::2]:
+        expected, latest = self._expected, await self._offset_at(_LATEST)
+        for offset in sorted(one for one in expected.required if one < latest)[1::2]:
             found = await self._offset_at(expected.written[offset].timestamp)
             if not expected.deleted_below <= found <= offset:
                 raise Wrong(f"searched: the search for the time of offset {offset} returns {found}")

@@ -12,6 +12,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.log.log import Log
 from tests.simulation.disk import Disk
 from tests.simulation.files.faults import is_shared
+from tests.simulation.files.limits import limit_of
 from tests.simulation.files.node import FileNode
 from tests.simulation.files.reader import Expected, Reader, Wrong
 from tests.simulation.files.settings import TOPIC, VICTIM, Case, Setup
@@ -108,7 +109,9 @@ class Trial:
             try:
                 await step(index)
             except Wrong as wrong:
-                self._fail(index, str(wrong))
+                case = self._cases[index]
+                unexcused = (text for text in wrong.args if not limit_of(case, text))
+                self._fail(index, next(unexcused, wrong.args[0]))
 
         await asyncio.gather(*map(judge, indexes))
 
@@ -142,10 +145,17 @@ class Trial:
         except ProtocolError as error:
             return error
         except Wrong as wrong:
-            if is_in_sync or not str(wrong).startswith("deleted"):
+            if is_in_sync:
                 raise
-            self._early.setdefault(index, f"early: before the replica is in sync, {wrong}")
-            return ProtocolError(ErrorCode.REPLICA_NOT_AVAILABLE, str(wrong))
+            early = [
+                f"early: before the replica is in sync, {text}"
+                for text in wrong.args
+                if text.startswith("deleted")
+            ]
+            if others := [text for text in wrong.args if not text.startswith("deleted")]:
+                raise Wrong(*others, *early) from None
+            self._early.setdefault(index, early[0])
+            return ProtocolError(ErrorCode.REPLICA_NOT_AVAILABLE, early[0])
         return None
 
     async def _return(self, index: int) -> None:

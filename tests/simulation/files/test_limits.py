@@ -1,0 +1,52 @@
+"""A limit excuses only its own effect, and hides no other."""
+
+from __future__ import annotations
+
+from unittest import mock
+
+import pytest
+
+from storage.recovery import survey
+from tests.simulation.files.limits import limit_of
+from tests.simulation.files.settings import Case, settings_for
+from tests.simulation.files.world import FileWorld
+from tests.simulation.ledger import Violation
+
+FOREIGN_FOLDERS = (
+    "plain/single/clean/swap:all+remove:/checkpoints",
+    "transactional/single/clean/swap:all+age:/checkpoints",
+    "compacted/single/crash/swap:all",
+)
+
+
+def failure_of(name: str) -> str:
+    case = Case.parse(name)
+    try:
+        FileWorld(0, settings_for(case)).run()
+    except Violation as violation:
+        return str(violation).removeprefix(f"{case}: ")
+    return ""
+
+
+@pytest.mark.parametrize("name", FOREIGN_FOLDERS)
+def test_the_only_replica_serves_no_record_of_another_partitions_folder(name: str) -> None:
+    assert failure_of(name) == ""
+
+
+@pytest.mark.parametrize("name", FOREIGN_FOLDERS)
+def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) -> None:
+    """In the first case, the excused return of deleted records is found first."""
+    with mock.patch.object(survey, "_other_partition", return_value=None):
+        failure = failure_of(name)
+    assert failure.startswith("wrong")
+    assert limit_of(Case.parse(name), failure) is None
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="After a crash, the only replica silently reuses the offsets of its newest segment if "
+    "that file was removed or shortened.",
+)
+def test_the_only_replica_notices_a_removed_active_segment_after_a_crash() -> None:
+    assert failure_of("transactional/single/crash/remove:14.log") == ""
