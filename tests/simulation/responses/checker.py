@@ -43,7 +43,7 @@ class ResponseChecker:
             f"acknowledges offset {base_offset} with acks=1 in leader epoch {max(epochs)}, "
             f"but {successor.host.name} had begun to lead"
         )
-        self._judge("acks=1", moment, wrong, moment.excuse_as_leader())
+        self._judge("acks=1", moment, wrong, moment.excuse_as_leader(is_write=True))
 
     def check_committed_offset(self, moment: Moment, offset: int, newer: int | None) -> None:
         """`newer` is an acknowledged commit that had replaced the reported offset."""

@@ -33,6 +33,7 @@ class Moment:
         self._earlier_verdicts = len(node.confirmation.verdicts)
         state = node.cache.state
         self._level = finalized_level(state)
+        self._unfenced_peers = _unfenced_peers(node)
         known = state.partition(*key)
         self._known_epoch = -1 if known is None else known.leader_epoch
         name = world.oracle.state.topics[key[0]].name
@@ -53,14 +54,21 @@ class Moment:
         host = next((host for host in later if host != self.node.host.name), None)
         return next((one for one in self._world.brokers.values() if one.host.name == host), None)
 
-    def excuse_as_leader(self) -> str | None:
-        """Why the broker may act as the partition's leader although it has been replaced."""
+    def excuse_as_leader(self, *, is_write: bool = False) -> str | None:
+        """Why the broker may act as the partition's leader although it has been replaced.
+
+        A successor that refuses connections excuses a write only if at least half of the other
+        unfenced brokers have responded.
+        """
         if self._level < Level.CONFIRMATIONS:
             return "the level is below 30"
         if not self._verdicts():
             return None
         if self._leads_deleted_topic_alone:
             return "no other replica could lead"
+        needed = max(1, min(self._unfenced_peers, _unfenced_peers(self.node)) / 2)
+        if is_write and all(len(one.reports) < needed for one in self._verdicts()):
+            return None
         successor = self.successor(self._known_epoch)
         if successor is not None and self._has_refused(successor):
             return "the successor refuses connections"
@@ -88,6 +96,12 @@ class Moment:
         if self._world.network.is_rejected(self.node.host.name, node.host.name):
             return True
         return self._running.get(node) is not node.process or _refuses(node)
+
+
+def _unfenced_peers(node: BrokerNode) -> int:
+    """The number of other brokers that are not fenced, according to this broker's metadata."""
+    brokers = node.cache.state.brokers.values()
+    return sum(not one.fenced for one in brokers if one.broker_id != node.broker_id)
 
 
 def _refuses(node: BrokerNode) -> bool:
