@@ -2,7 +2,7 @@
 
     idempotent     acks=all, up to three batches in flight, tried again until each is acknowledged
     plain          acks=all without a producer id: a batch tried again may be there twice
-    loose          acks=1: promised nothing
+    loose          acks=1: a batch may be lost with its leader, and the ledger counts it
     consumer       reads one partition from its start, fenced by the leader epoch (KIP-320)
 
 All know the leaders from the responses of brokers, which may be old, and never take an older leader
@@ -214,10 +214,12 @@ class Producer:
         result = response.responses[0].partition_responses[0]
         if result.error_code:
             return False
+        crc = int.from_bytes(batch[17:21], "big")
         if self.acks == -1:
-            crc = int.from_bytes(batch[17:21], "big")
             count = int.from_bytes(batch[57:61], "big")
             self.ledger.acknowledge(self.topic_id, self.index, result.base_offset, crc, count)
+        else:
+            self.ledger.acknowledge_by_leader(self.topic_id, self.index, result.base_offset, crc)
         return True
 
 
@@ -260,13 +262,13 @@ class Consumer:
                 if self.position < start <= truth.deleted_to:
                     self.position = start  # as a consumer does with auto.offset.reset=earliest
                     return True
-                self.ledger.fail(
+                self.ledger.contradicted(
                     f"{truth.name}: a consumer that has read to {self.position} is out of range on "
                     f"{host}, in leader epoch {known.leader_epoch}"
                 )
             return False
         if data.high_watermark > truth.committed_end:
-            self.ledger.fail(
+            self.ledger.contradicted(
                 f"{truth.name}: {host} tells a consumer of the high watermark "
                 f"{data.high_watermark}; committed is {truth.committed_end}"
             )

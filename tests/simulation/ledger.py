@@ -45,8 +45,15 @@ class Ledger:
     def __init__(self, fail: Callable[[str], None]) -> None:
         self.fail = fail
         self.partitions: dict[Key, PartitionLedger] = {}
+        self.has_one_history = True
+        """False once a partition may have two histories, as after an accepted loss."""
         self.deleted: set[Uuid] = set()
         self.acknowledged = 0
+        self.acknowledged_by_leader = 0
+        self.lost_by_leader = 0
+        """Of the records that were acknowledged with acks=1. `check_all` counts them."""
+        self._leaders_receipts: dict[tuple[Key, int, int], list[Batch]] = {}
+        """By partition, base offset and CRC: each writing of a batch that acks=1 may refer to."""
         self.committed_records = 0
         self.truncations = 0
         self.truncated_records = 0
@@ -60,6 +67,11 @@ class Ledger:
         self.on_acknowledge: Callable[[Key, int, int], None] | None = None
         """Receives the base offset and the CRC of each batch that is acknowledged with acks=all."""
         self._contents: dict[Batch, bytes] = {}  # only for `on_commit`
+
+    def contradicted(self, text: str) -> None:
+        """Fail because of an invariant that assumes one history of each partition."""
+        if self.has_one_history:
+            self.fail(text)
 
     def of(self, topic_id: Uuid, index: int) -> PartitionLedger | None:
         """None once the topic is deleted, or before it is created."""
@@ -92,7 +104,7 @@ class Ledger:
         lost, replica.lost = replica.lost, False
         self._check_contiguous(ledger, replica, log.log_start_offset)
         for batch in replica.batches:
-            self._check_written(ledger, replica, batch)
+            self._check_written(ledger, f"broker {broker_id}", batch)
         self._rematch(ledger, replica)
         self.log(
             f"b{broker_id}",
@@ -104,7 +116,7 @@ class Ledger:
             " (power was lost)" if lost else "",
         )
         if broker_id in ledger.electable and replica.matched < ledger.committed_end:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: broker {broker_id} may be elected, but its log as it was opened "
                 f"agrees with the committed one only to {replica.matched} of {ledger.committed_end}"
             )
@@ -116,7 +128,7 @@ class Ledger:
         replica = ledger.replica(broker_id)
         for batch in batches_in(data) if leader else self._replicated(ledger, replica, data):
             if batch.base != replica.end and replica.batches:
-                self.fail(
+                self.contradicted(
                     f"{ledger.name}: broker {broker_id} has a gap or a repeat: a batch at "
                     f"{batch.base} follows the log end {replica.end}"
                 )
@@ -124,7 +136,7 @@ class Ledger:
                 self._check_unwritten(ledger, replica, batch)
                 self._keep(batch, data)
             else:
-                self._check_written(ledger, replica, batch)
+                self._check_written(ledger, f"broker {broker_id}", batch)
             replica.batches.append(batch)
             replica.bases.append(batch.base)
         if replica.matched < ledger.committed_end:
@@ -173,7 +185,7 @@ class Ledger:
             ledger.committed_end,
         )
         if agreed > max(replica.matched, ledger.deleted_to):
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: broker {broker_id} truncated committed records: its log agreed "
                 f"with the committed one to {agreed}, and ends at {replica.end} now"
             )
@@ -217,7 +229,7 @@ class Ledger:
     def _check_contiguous(self, ledger: PartitionLedger, replica: Replica, start: int) -> None:
         for before, after in zip(replica.batches, replica.batches[1:], strict=False):
             if before.next != after.base:
-                self.fail(
+                self.contradicted(
                     f"{ledger.name}: broker {replica.broker_id} opened a log with a gap: "
                     f"{before} is followed by {after}"
                 )
@@ -230,13 +242,10 @@ class Ledger:
                 f"{known} was written there"
             )
 
-    def _check_written(self, ledger: PartitionLedger, replica: Replica, batch: Batch) -> None:
+    def _check_written(self, ledger: PartitionLedger, who: str, batch: Batch) -> None:
         known = ledger.written.get((batch.leader_epoch, batch.base))
         if known != batch:
-            self.fail(
-                f"{ledger.name}: broker {replica.broker_id} holds {batch}; the leader of that "
-                f"epoch wrote {known}"
-            )
+            self.fail(f"{ledger.name}: {who} holds {batch}; the leader of that epoch wrote {known}")
 
     def _begin(self, ledger: PartitionLedger, replica: Replica, log: Log) -> None:
         """A log was opened or emptied: before its start it agrees, if that was to be deleted."""
@@ -275,7 +284,7 @@ class Ledger:
         replica = ledger.replica(broker_id)
         start = 0 if partition.log is None else partition.log.log_start_offset
         if start < replica.gone_to:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: {process.host} leads in epoch {epoch} with records from {start} "
                 f"on, but they were reported as deleted up to {replica.gone_to}"
             )
@@ -284,7 +293,7 @@ class Ledger:
         self.log(process.host, "%s leads in epoch %d from %d", ledger.name, epoch, replica.end)
         # One that hears late of an epoch that has passed already need not hold what came after it.
         if epoch == ledger.leader_epoch and replica.matched < ledger.committed_end:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: {process.host} leads in epoch {epoch} without committed records: "
                 f"its log agrees with the committed one to {replica.matched} of "
                 f"{ledger.committed_end}"
@@ -299,7 +308,7 @@ class Ledger:
         high_watermark = partition.high_watermark
         replica = ledger.replica(broker_id)
         if replica.matched < min(ledger.committed_end, high_watermark):
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: broker {broker_id} commits up to {high_watermark}, but its log "
                 f"agrees with the committed one only to {replica.matched}"
             )
@@ -316,12 +325,14 @@ class Ledger:
             if batch.sequence >= 0:
                 sent = (batch.producer_id, batch.producer_epoch, batch.sequence)
                 if sent in ledger.sequences:
-                    self.fail(f"{ledger.name}: a producer's batch is committed twice: {batch}")
+                    self.contradicted(
+                        f"{ledger.name}: a producer's batch is committed twice: {batch}"
+                    )
                 ledger.sequences.add(sent)
         self.committed_records += high_watermark - ledger.committed_end
         ledger.committed_end = high_watermark
         if ledger.committed and ledger.committed[-1].next != high_watermark:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: broker {broker_id} has its high watermark at {high_watermark}, "
                 f"inside of {ledger.committed[-1]}"
             )
@@ -334,7 +345,7 @@ class Ledger:
         self._check_stored(ledger, high_watermark)
 
     def _missing(self, ledger: PartitionLedger, leader_id: int, other: Replica) -> None:
-        self.fail(
+        self.contradicted(
             f"{ledger.name}: leader {leader_id} commits up to {ledger.committed_end}, but broker "
             f"{other.broker_id}, which may be elected, has only {other.matched}"
         )
@@ -345,12 +356,12 @@ class Ledger:
             if log is None or other.broker_id not in ledger.electable:
                 continue
             if ledger.durable and log.recovery_point < high_watermark:
-                self.fail(
+                self.contradicted(
                     f"{ledger.name}: committed up to {high_watermark}, but broker "
                     f"{other.broker_id} has synced only {log.recovery_point} (durable mode)"
                 )
             if log.written_end_offset < high_watermark:
-                self.fail(
+                self.contradicted(
                     f"{ledger.name}: committed up to {high_watermark}, but broker "
                     f"{other.broker_id} has written only {log.written_end_offset}"
                 )
@@ -370,10 +381,10 @@ class Ledger:
         replica = ledger.replicas.get(broker_id)
         if replica is None or replica.lost:
             if ledger.committed_end and replica is None:
-                self.fail(f"{ledger.name}: broker {broker_id} {what} without a log")
+                self.contradicted(f"{ledger.name}: broker {broker_id} {what} without a log")
             return
         if replica.matched < ledger.committed_end:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: broker {broker_id} {what}, but its log agrees with the committed "
                 f"one only to {replica.matched} of {ledger.committed_end}"
             )
@@ -391,10 +402,29 @@ class Ledger:
             self.on_acknowledge((topic_id, index), base, crc)
         found = ledger.at(base)
         if found is None or found.crc != crc:
-            self.fail(
+            self.contradicted(
                 f"{ledger.name}: a batch (crc {crc:08x}) was acknowledged at {base}; committed "
                 f"(up to {ledger.committed_end}) is there {found}"
             )
+
+    def acknowledge_by_leader(self, topic_id: Uuid, index: int, base: int, crc: int) -> None:
+        """A producer was told, with acks=1, that its batch is at `base`."""
+        ledger = self.of(topic_id, index)
+        if ledger is None:
+            return
+        written = [
+            batch
+            for epoch in ledger.leaders
+            if (batch := ledger.written.get((epoch, base))) and batch.crc == crc
+        ]
+        if not written:
+            self.fail(
+                f"{ledger.name}: a batch (crc {crc:08x}) was acknowledged with acks=1 at {base}, "
+                "where no leader has written it"
+            )
+            return
+        self.acknowledged_by_leader += written[0].next - base
+        self._leaders_receipts[(topic_id, index), base, crc] = written
 
     def consumed(self, topic_id: Uuid, index: int, position: int, data: bytes) -> int:
         """A consumer at `position` got `data`; where it goes on."""
@@ -403,13 +433,15 @@ class Ledger:
             return position
         for batch in batches_in(data):
             found = ledger.at(batch.base)
-            if found is None or found.crc != batch.crc:
-                self.fail(
+            if not self.has_one_history:
+                self._check_written(ledger, "a consumer", batch)
+            elif found is None or found.crc != batch.crc:
+                self.contradicted(
                     f"{ledger.name}: a consumer read {batch}; committed (up to "
                     f"{ledger.committed_end}) is there {found}"
                 )
             if not batch.base <= position < batch.next:
-                self.fail(f"{ledger.name}: a consumer at {position} got {batch}")
+                self.contradicted(f"{ledger.name}: a consumer at {position} got {batch}")
             position = batch.next
         return position
 
@@ -417,6 +449,7 @@ class Ledger:
 
     def check_all(self) -> None:
         """Compare what the logs hold on disk with what the ledger knows, and with each other."""
+        self._count_lost_by_leader()
         for ledger in self.partitions.values():
             for replica in ledger.replicas.values():
                 log = replica.log
@@ -425,10 +458,10 @@ class Ledger:
                 try:
                     found = [*self._stored(ledger, replica, log)]
                 except NotRepaired as error:
-                    self.fail(f"broker {replica.broker_id} cannot read its log: {error}")
+                    self.contradicted(f"broker {replica.broker_id} cannot read its log: {error}")
                     continue
                 if found != [one for one in replica.batches if one.next > log.log_start_offset]:
-                    self.fail(
+                    self.contradicted(
                         f"{ledger.name}: the log of broker {replica.broker_id} holds on disk what "
                         "was never appended, or lacks what was"
                     )
@@ -436,7 +469,22 @@ class Ledger:
                 replica.matched = replica.start if replica.start <= ledger.deleted_to else 0
                 self._rematch(ledger, replica)
                 if replica.matched != agreed:
-                    self.fail(
+                    self.contradicted(
                         f"{ledger.name}: broker {replica.broker_id} agrees with the committed log "
                         f"to {replica.matched}, and did to {agreed}"
                     )
+
+    def _count_lost_by_leader(self) -> None:
+        """A record with acks=1 may be lost only if its leader is replaced."""
+        self.lost_by_leader = 0
+        for (key, base, crc), written in self._leaders_receipts.items():
+            ledger = self.partitions.get(key)
+            if ledger is None or ((found := ledger.at(base)) and found.crc == crc):
+                continue
+            self.lost_by_leader += written[0].next - base
+            leader_epoch = min(batch.leader_epoch for batch in written)
+            if leader_epoch in (ledger.leader_epoch, found and found.leader_epoch):
+                self.contradicted(
+                    f"{ledger.name}: {written[0]} was acknowledged with acks=1, and is lost within "
+                    "its leader epoch"
+                )

@@ -110,7 +110,7 @@ class Observer:
         if machine.role is Role.LEADER:
             self._leads(partition, known, where)
         elif machine.role is Role.FOLLOWER and machine.high_watermark > truth.committed_end:
-            ledger.fail(
+            ledger.contradicted(
                 f"{where}: a follower's high watermark is {machine.high_watermark}, committed is "
                 f"{truth.committed_end}"
             )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.client import ControllerClient
 from ottla.core.errors import ErrorCode
 from tests.simulation.disk import Disk
+from tests.simulation.mistakes.acknowledged import read_stored
 
 if TYPE_CHECKING:
     from tests.simulation.mistakes.world import MistakeWorld
@@ -55,25 +56,31 @@ async def restore_snapshots(world: MistakeWorld) -> None:
     A snapshot of a broker's last process looks like its disk after a power cut. If no current
     replica is left, the cluster continues from such snapshots, and the newer records must stay on
     their disks. The volumes then look like older copies, and need `ottla leader elect --unclean`.
+    The records that the snapshots contain must still be served.
     """
     chosen = world.some_brokers()
     snapshots = {one: world.brokers[one].disk.snapshot(world.random()) for one in chosen}
     if not _spares_a_current_replica(world, chosen):
-        _accept_loss(world)
+        older = {key: set(found) for key, found in world.acknowledged.to_serve.items()}
+        world.accept_loss(lambda key, receipt: receipt not in older.get(key, ()))
     async with world.other_faults():
         await world.pass_time(1.0, 6.0)
         volumes = await world.mount(snapshots)
         await world.pass_time(1.0, 4.0)
         await _mount(world, volumes)
-    if world.is_loss_accepted and not await world.wait(world.is_in_sync, DIAGNOSIS_S):
+    if world.may_lose and not await world.wait(world.is_in_sync, DIAGNOSIS_S):
         world.counts["elections forced after old directories"] += 1
         await world.operator.process.spawn(_elect_unclean(world))
 
 
 async def accept_loss_too_early(world: MistakeWorld) -> None:
-    """All directories are empty, and the operator forces elections. Then the volumes turn up."""
-    _accept_loss(world)
+    """All directories are empty, and the operator forces elections. Then the volumes turn up.
+
+    The records that were acknowledged after the elections must still be served.
+    """
+    world.accept_loss(lambda key, receipt: receipt in lost[key])
     volumes = await world.mount(_empty_disks(world, [*world.brokers]))
+    lost = {key: read_stored(volumes.values(), key) for key in world.ledger.partitions}
     await world.operator.process.spawn(_elect_unclean(world))
     await world.require(world.is_in_sync, "an unclean election does not help")
     await world.pass_time(0.5, 2.0)
@@ -85,11 +92,6 @@ async def accept_loss_too_early(world: MistakeWorld) -> None:
 def _spares_a_current_replica(world: MistakeWorld, broker_ids: list[int]) -> bool:
     """Whether each partition is sure to have a replica in sync on another broker."""
     return world.is_calm and all(set(one.replicas) - set(broker_ids) for one in world.partitions)
-
-
-def _accept_loss(world: MistakeWorld) -> None:
-    world.is_loss_accepted = True
-    world.has_one_history = False
 
 
 def _empty_disks(world: MistakeWorld, broker_ids: list[int]) -> dict[int, Disk]:

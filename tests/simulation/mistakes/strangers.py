@@ -33,7 +33,7 @@ async def _use_id_twice(world: MistakeWorld, disk: Disk) -> None:
     broker_id = disk.broker_id
     broker_epoch = world.oracle.state.brokers[broker_id].broker_epoch
     if not world.is_calm:
-        world.has_one_history = False
+        world.ledger.has_one_history = False
         world.may_refuse_start = True
     async with world.other_faults(), _running(world, _new_broker(world, disk, _new_host(world))):
         await world.pass_time(2.0, 6.0)

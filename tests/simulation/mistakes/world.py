@@ -66,9 +66,6 @@ class MistakeWorld(World):
     """The cluster, what the operator can do to it, and the checks after each mistake."""
 
     def __init__(self, seed: int, settings: Settings, log: EventLog | None = None) -> None:
-        self.has_one_history = True
-        """False once two histories of a partition or a broker may exist. The invariants of the
-        ledger and the oracle assume one, and do not apply for the rest of the run."""
         super().__init__(seed, settings, log)
         self.acknowledged = Acknowledged()
         self.ledger.on_acknowledge = self.acknowledged.add
@@ -77,9 +74,10 @@ class MistakeWorld(World):
         self.is_calm = True
         """No other fault accompanies the current mistake."""
         self.may_refuse_start = False
-        self.is_loss_accepted = False
+        self.may_lose: Callable[[Key, Receipt], bool] | None = None
+        """If a loss is accepted: whether it includes an acknowledged batch."""
         self.is_quorum_replaced = False
-        """A recovery has ended all registrations. These three flags last for one mistake."""
+        """A recovery has ended all registrations. These three fields last for one mistake."""
         self.operator: Client
         self._kept_down: set[int] = set()
 
@@ -95,10 +93,6 @@ class MistakeWorld(World):
         # The pause after a copy depends on real CPU time, with which seeds would not replay.
         with mock.patch.object(copy_writer, "PAUSE_TO_ENCODING_RATIO", 0):
             return super().run()
-
-    def _fail(self, text: str) -> None:
-        if self.has_one_history:
-            super()._fail(text)
 
     def may_end(self, node: BrokerNode) -> bool:
         """A broker that serves ends only if it is told to. If faults make it look dead, another
@@ -123,7 +117,8 @@ class MistakeWorld(World):
                 await self._check_records()
             except Violation as violation:
                 raise Violation(f"{kind}: {violation}") from None
-            self.may_refuse_start = self.is_loss_accepted = self.is_quorum_replaced = False
+            self.may_refuse_start = self.is_quorum_replaced = False
+            self.may_lose = None
         self.producing = False
         await self.require(lambda: all(p.done for p in self.producers), "producers still wait")
         await self._check_records()
@@ -136,8 +131,8 @@ class MistakeWorld(World):
                     raise Violation(f"broker {disk.broker_id} set a log aside as {name}")
         for key, ledger in [*self.ledger.partitions.items()]:
             missing = await self.operator.process.spawn(self._not_served(key))
-            if missing and not self.is_loss_accepted:
-                raise Violation(f"{ledger.name}: {shown(missing)} are not served")
+            if due := {one for one in missing if not (self.may_lose and self.may_lose(key, one))}:
+                raise Violation(f"{ledger.name}: {shown(due)} are not served")
             self.acknowledged.give_up(key, missing)
             self.counts["batches given up, and kept on a disk"] += len(missing)
             if destroyed := self.acknowledged.to_keep[key] - read_stored(self.disks, key):
@@ -193,6 +188,11 @@ class MistakeWorld(World):
         faults.mend_everything()
 
     # ---- what the operator does
+
+    def accept_loss(self, may_lose: Callable[[Key, Receipt], bool]) -> None:
+        """For the rest of the run, the ledger compares no log with the committed one."""
+        self.may_lose = may_lose
+        self.ledger.has_one_history = False
 
     def some_brokers(self) -> list[int]:
         """Any number of brokers in any order; often all."""
