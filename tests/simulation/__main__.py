@@ -24,6 +24,7 @@ from tests.simulation.campaign import (
 from tests.simulation.histories.settings import COPIES, HISTORIES_FROM, MISHAPS
 from tests.simulation.lasting.settings import LASTING_FAULTS, LASTING_FROM
 from tests.simulation.moves.settings import DISK_FAULTS, MOVE_FAULTS, MOVES_FROM
+from tests.simulation.power.settings import POWER_FAULTS, POWER_FROM
 from tests.simulation.settings import (
     AGEING_FROM,
     ARCHIVED_FROM,
@@ -40,6 +41,7 @@ FURTHER_RANGES = (
     HISTORIES_FROM,
     MOVES_FROM,
     LASTING_FROM,
+    POWER_FROM,
 )
 
 
@@ -90,7 +92,9 @@ def _many(seeds: Sequence[int], jobs: int) -> int:
     print()
     print(table(report, time.monotonic() - start))
     missing = missing_faults(report)
-    if seeds and seeds[0] >= LASTING_FROM:
+    if seeds and seeds[0] >= POWER_FROM:
+        missing = [kind for kind in POWER_FAULTS if not report.faults[kind]]
+    elif seeds and seeds[0] >= LASTING_FROM:
         missing = [kind for kind in LASTING_FAULTS if not report.faults[kind]]
     elif seeds and seeds[0] >= MOVES_FROM:
         missing = [kind for kind in (*MOVE_FAULTS, *DISK_FAULTS) if not report.faults[kind]]

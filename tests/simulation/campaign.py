@@ -37,6 +37,9 @@ from tests.simulation.moves.planted import MOVE_PLANTED
 from tests.simulation.moves.settings import MOVES_FROM, MoveSettings, draw_moves
 from tests.simulation.moves.world import MoveWorld
 from tests.simulation.planted import PLANTED, Planted
+from tests.simulation.power.planted import POWER_PLANTED
+from tests.simulation.power.settings import POWER_FROM, PowerSettings, draw_power
+from tests.simulation.power.world import PowerWorld
 from tests.simulation.report import EventLog, Report
 from tests.simulation.responses.planted import RESPONSE_PLANTED
 from tests.simulation.settings import KINDS, Settings, settings_of
@@ -57,6 +60,7 @@ ALL_PLANTED = (
     *MOVE_PLANTED,
     *LINE_PLANTED,
     *LASTING_PLANTED,
+    *POWER_PLANTED,
 )
 SEEN_ELSEWHERE = (
     "slow messages",
@@ -104,6 +108,8 @@ def run_seed(
 
 
 def _draw(seed: int) -> Settings:
+    if seed >= POWER_FROM:
+        return draw_power(seed)
     if seed >= LASTING_FROM:
         return draw_lasting(seed)
     if seed >= MOVES_FROM:
@@ -112,6 +118,8 @@ def _draw(seed: int) -> Settings:
 
 
 def _world_for(settings: Settings) -> type[World]:
+    if isinstance(settings, PowerSettings):
+        return PowerWorld
     if isinstance(settings, LastingSettings):
         return LastingWorld
     if isinstance(settings, LineSettings):

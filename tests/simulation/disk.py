@@ -67,6 +67,19 @@ class Disk(MemoryVfs):
         paths = {f"{folder}/{name}": node for name, node in found}
         return {path: bytes(one.content) for path, one in paths.items() if not self.is_dir(path)}
 
+    def write_back(self, share: float, seed: int) -> None:
+        """Sync about this share of all files and folders, as the kernel does in its own order.
+
+        With the same `seed`, different disks choose the same paths.
+        """
+        nodes = [("", self._root)]
+        for path, node in nodes:
+            if random.Random(f"{seed}{path}").random() < share:
+                node.sync()
+            nodes += [
+                (f"{path}/{name}", child) for name, child in getattr(node, "names", {}).items()
+            ]
+
     def flip(self, path: str, position: int, bit: int) -> None:
         """Flip a bit in the page cache, and on the disk if it is synced."""
         inode = self._find(path)

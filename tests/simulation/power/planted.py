@@ -1,0 +1,84 @@
+"""Planted faults that each remove one part of rule 64."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
+from broker.replication.durable_topics import DurableTopics
+from controller.metadata import state
+from controller.metadata.state import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
+from tests.simulation.planted import Planted
+from tests.simulation.planted_patches import Patch
+from tests.simulation.power.settings import POWER_FROM, TOPICS, draw_power
+
+_adjust = DurableTopics.adjust
+_replay = state.ClusterState.replay
+
+
+def _planted(
+    name: str, rule: str, patch: Callable[[], Patch], known_seed: int = 0, **settings: Any
+) -> Planted:
+    return Planted(
+        f"power: {name}",
+        f"64: {rule}",
+        lambda: [patch()],
+        seeds=24,
+        settings=lambda seed: replace(draw_power(POWER_FROM + seed), **settings),
+        known_seed=known_seed,
+    )
+
+
+def _leave_unsynced(topic: str) -> Patch:
+    def adjust(topics, name, config):
+        return config if name == topic else _adjust(topics, name, config)
+
+    return (DurableTopics, "adjust", adjust)
+
+
+def _replay_without_stale_ids(cluster, record):
+    if isinstance(record, state.ProducerIdsAllocated):
+        record = replace(record, stale_producer_id_end=0)
+    return _replay(cluster, record)
+
+
+POWER_PLANTED = (
+    _planted(
+        "the coordinator's log is not synced",
+        "while a topic has flush.messages=1, __transaction_state is synced",
+        lambda: _leave_unsynced(TRANSACTIONS_TOPIC),
+        flushed=TOPICS,
+    ),
+    _planted(
+        "transactional offsets are not synced",
+        "while a topic has flush.messages=1, transactional offsets are synced",
+        lambda: _leave_unsynced(OFFSETS_TOPIC),
+        flushed=TOPICS,
+    ),
+    _planted(
+        "a stale producer id is kept",
+        "a producer gets a new id if a log may have lost its end",
+        lambda: (state, "_may_have_lost_records", lambda *_: False),
+        known_seed=1,
+        flushed=(),
+    ),
+    _planted(
+        "a restart forgets the stale ids",
+        "an id stays stale through failovers and restarts",
+        lambda: (state.ClusterState, "replay", _replay_without_stale_ids),
+        known_seed=2,
+        flushed=(),
+    ),
+    _planted(
+        "every election makes ids stale",
+        "ordinary restarts and failovers keep the producer id",
+        lambda: (state, "_may_have_lost_records", lambda old, new: old.leader_id != new.leader_id),
+    ),
+    _planted(
+        "a broker hands out stale ids",
+        "a new producer id is not stale",
+        lambda: (ProducerIdBlock, "_is_outdated", lambda block: block._needs_new_range()),
+    ),
+)
