@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 class Fetch(Protocol):
     """The operations of a fetch request that its wait needs."""
 
+    is_cut_short: bool
+    """Whether the broker has ended the wait before its time-out."""
+
     @property
     def max_wait_ms(self) -> int: ...
     @property
@@ -94,7 +97,7 @@ class DelayedFetch:
         # The reads of a `begin` that raised WorkTooLong, which the second `begin` reuses.
         self._saved_reads: list[PartitionRead] | None = None
         session.waiters[self] = None
-        client.expire_fetch = self._expire
+        client.expire_fetch = self._cut_short
 
     def begin(self) -> FetchResponse | asyncio.Future[FetchResponse]:
         """Return the response if it is ready, and otherwise a future for it."""
@@ -118,6 +121,10 @@ class DelayedFetch:
         """Note that a partition has changed. All changes of one turn are checked together."""
         self._dirty[partition] = None
         self._schedule_check()
+
+    def _cut_short(self) -> None:
+        self._fetch.is_cut_short = True
+        self._expire()
 
     def _expire(self) -> None:
         """End the wait: the next check responds with whatever records there are."""

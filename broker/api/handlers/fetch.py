@@ -227,6 +227,7 @@ class Fetch:
         "_services",
         "_version",
         "fetched",
+        "is_cut_short",
         "max_wait_ms",
         "min_bytes",
     )
@@ -247,6 +248,7 @@ class Fetch:
         self._version = context.api_version
         self._listener_name = context.session.listener_name
         self.fetched = fetched
+        self.is_cut_short = False
         extra_ms = KAFKA_GO_EXTRA_WAIT_MS if self._version in KAFKA_GO_FETCH_VERSIONS else 0
         self.max_wait_ms = self._reader.wait_ms(services.clock.now_ms(), extra_ms)
         self.min_bytes = self._reader.min_bytes
@@ -490,7 +492,9 @@ class Fetch:
             raise WorkTooLong
         are_intact = self._verify_old_records(reads)  # this also fills the page cache
         for read in paced(reads):
-            if isinstance(read.records, LogSlice):
+            if read.is_gap and self.is_cut_short:
+                read.records = None  # kafka-go would rewind
+            elif isinstance(read.records, LogSlice):
                 with contextlib.suppress(OSError):  # the sender meets the same error
                     read.records = cut_before_two_empty_batches(read.records)
         return are_intact

@@ -114,6 +114,18 @@ async def test_kafka_go_receives_a_lone_empty_batch_only_after_its_own_deadline(
 
 
 @on_still_time
+async def test_kafka_go_receives_no_empty_batch_if_the_broker_ends_the_wait_early():
+    broker = Broker({"topic": 1})
+    append(broker.replicas[KEY], "e")
+    consumer = Consumer(broker, [KEY], has_session=False, version=10)
+    consumer.send()
+    await settle()
+    consumer.exchange.expire_fetch_wait()
+    await settle()
+    assert batches(consumer.receive()[KEY]) == []
+
+
+@on_still_time
 async def test_a_follower_does_not_end_the_wait_with_an_empty_batch_from_memory():
     broker = Broker({"topic": 1}, leader_id=2, replicas=(1, 2))
     replica, consumer = broker.replicas[KEY], Consumer(broker, [KEY], has_session=True)
