@@ -74,7 +74,8 @@ class LostLogDetector:
     def forget(self, topic_id: Uuid, partition: int, *, accepts_loss: bool = False) -> None:
         """Forget a log in all directories. With `accepts_loss`, its successor gets a resume offset.
 
-        Only an accepted loss is committed at once. Blocks.
+        Only an accepted loss is committed at once. Blocks. Raises OSError if the disk refuses that
+        commit, and the log then still counts as lost (SAFETY.md, rule 66).
         """
         keys = self._keys(topic_id, partition)
         for directory, key in keys:
@@ -85,7 +86,7 @@ class LostLogDetector:
         if accepts_loss:
             # Commit the resume offset before the `used-logs` entries are removed: they may be the
             # only other trace of the lost records.
-            self._checkpoints.try_commit()
+            self._checkpoints.commit()
         for directory, _ in keys:
             directory.remove_from_used_logs((topic_id, partition), is_durable=True)
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+from functools import partial
+
 import pytest
 
 from ottla.core.clock import ManualClock
@@ -9,7 +12,7 @@ from storage import names
 from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
 from storage.directories.used_logs import WrittenLogRegistry
-from storage.errors import LogDamaged
+from storage.errors import DiskFull, LogDamaged
 from storage.log.log import Log
 from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
 from storage.manifest.trust import LogTrust
@@ -190,6 +193,25 @@ def test_after_a_kill_the_next_log_resumes_above_all_that_may_be_lost(next_stop:
     assert resume_offset > OFFSETS_SINCE_CHECKPOINT_MAX
     broker.restart("power")
     assert (broker.waits(), broker.resume_offset) == (False, resume_offset)
+
+
+@pytest.mark.parametrize("is_restarted", [True, False])
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_no_log_replaces_a_lost_one_before_its_resume_offset_is_saved(
+    is_automatic: bool, is_restarted: bool
+) -> None:
+    broker = killed_after_first_records()
+    accept = partial(broker.open, accepts_loss=True) if is_automatic else broker.accept_loss
+    broker.store.failure = OSError(errno.ENOSPC, "the disk is full")
+    for _ in range(2):
+        with pytest.raises((OSError, DiskFull)):
+            accept()
+    broker.store.failure = None
+    if is_restarted:
+        broker.restart("kill")
+    assert broker.waits()
+    accept()
+    assert broker.resume_offset > OFFSETS_SINCE_CHECKPOINT_MAX
 
 
 @pytest.mark.parametrize("damage", [b"", b"\xff" * 50])
