@@ -40,6 +40,8 @@ def report_of(world: World) -> Report:
     counts["delivered events"] = network.delivered + loop.timers_fired + loop.jobs_done
     counts["callbacks, each checked"] = loop.callbacks
     counts["records acknowledged (acks=all)"] = ledger.acknowledged
+    counts["records acknowledged (acks=1)"] = ledger.acknowledged_by_leader
+    counts["records lost (acks=1)"] = ledger.lost_by_leader
     counts["records committed"] = ledger.committed_records
     counts["records consumed"] = sum(consumer.records for consumer in world.consumers)
     counts["producers' retries"] = sum(producer.retries for producer in world.producers)

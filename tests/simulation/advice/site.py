@@ -55,8 +55,6 @@ class AdviceWorld(World):
     """No node starts again by itself."""
 
     settings: AdviceSettings
-    has_one_history = True
-    """False once a loss is accepted. The invariants of the ledger assume that none is."""
 
     def new_broker(self, broker_id: int, *arguments: Any) -> BrokerNode:
         node, setup = AdviceBroker(broker_id, *arguments), self.settings.setup
@@ -90,10 +88,6 @@ class AdviceWorld(World):
         process = super().process(host)
         process.wall_jump_ms = -int(process.offset_s * 1000)
         return process
-
-    def _fail(self, text: str) -> None:
-        if self.has_one_history:
-            super()._fail(text)
 
     def _bug_logged(self, text: str, *arguments: object, exc_info: object = None) -> None:
         self.loop.fail(Violation(f"{text % arguments}: {exc_info!r}"))
@@ -135,7 +129,7 @@ class SimulatedSite(Site):
                 self.world._bury()
 
     def accept_loss(self, topic: str, *indexes: int) -> None:
-        self.world.has_one_history = False
+        self.world.ledger.has_one_history = False
         super().accept_loss(topic, *indexes)
 
     @property

@@ -158,7 +158,7 @@ class Story:
     def check_advice(self) -> Operator:
         """Raises AssertionError if the advice is wrong, or Violation if an invariant is broken."""
         site = SimulatedSite(self.setup, self.seed)
-        site.world.has_one_history = self.has_invariants
+        site.world.ledger.has_one_history = self.has_invariants
         with site.started():
             faults = Faults(site, random.Random(self.seed))
             for name in self.faults:
