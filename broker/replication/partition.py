@@ -482,6 +482,7 @@ class Partition:
             marker.producer_epoch,
             marker.coordinator_epoch,
             is_bumped=marker.is_bumped,
+            is_commit=marker.is_commit,
         )
         batch = end_transaction_batch(
             marker.producer_id,

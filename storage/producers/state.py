@@ -214,7 +214,13 @@ class ProducerState:
         raise _out_of_order_error(header, f"sequence {producer.last_sequence} was the last")
 
     def check_marker(
-        self, producer_id: int, producer_epoch: int, coordinator_epoch: int, *, is_bumped: bool
+        self,
+        producer_id: int,
+        producer_epoch: int,
+        coordinator_epoch: int,
+        *,
+        is_bumped: bool,
+        is_commit: bool = False,
     ) -> None:
         """Check that a marker may end the producer's transaction (KIP-98, KIP-890).
 
@@ -223,6 +229,9 @@ class ProducerState:
         marker's epoch then must be above that of the transaction, so that a late marker does not
         end the next transaction. Only at the highest epoch, 32,767, does a marker of the same epoch
         end it.
+
+        A commit marker that is two or more epochs ahead gets the same error. The open transaction
+        is then an earlier one whose marker this log has lost, and it may have been aborted.
 
         Raises TRANSACTION_COORDINATOR_FENCED if a newer coordinator has already written a marker.
         """
@@ -233,6 +242,12 @@ class ProducerState:
         lowest_epoch = min(producer.producer_epoch + (is_bumped and is_open), _EPOCH_MAX)
         if producer_epoch < lowest_epoch:
             raise _stale_epoch_error(producer_id, producer_epoch, producer)
+        if is_commit and is_open and producer_epoch > producer.producer_epoch + 1:
+            raise ProtocolError(
+                ErrorCode.INVALID_PRODUCER_EPOCH,
+                f"the open transaction of producer {producer_id} has epoch "
+                f"{producer.producer_epoch}; a marker of epoch {producer_epoch} cannot commit it",
+            )
         if coordinator_epoch < producer.coordinator_epoch:
             raise ProtocolError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,

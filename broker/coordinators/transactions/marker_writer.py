@@ -79,10 +79,15 @@ class MarkerWriter:
                 codes[partition] = error.code
         loop = asyncio.get_running_loop()
         deadline = loop.time() + COMMIT_WAIT_MS / 1000
-        for partition, future in paced(waiting.items()):
-            if not future.done() and (seconds := deadline - loop.time()) > 0:
-                await asyncio.wait([future], timeout=seconds)
-            codes[partition] = _error_code_of(future)
+        try:
+            for partition, future in paced(waiting.items()):
+                if not future.done() and (seconds := deadline - loop.time()) > 0:
+                    await asyncio.wait([future], timeout=seconds)
+                codes[partition] = _error_code_of(future)
+        except asyncio.CancelledError:
+            for future in waiting.values():
+                _error_code_of(future)  # or asyncio would log an error that nobody has retrieved
+            raise
         return codes
 
     def _append(self, marker: TransactionMarker, topic: str, index: int) -> asyncio.Future[None]:

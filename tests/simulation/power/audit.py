@@ -114,8 +114,7 @@ class Audit:
         elif settings.protocol == 1:
             effect, is_allowed = "replayed marker, protocol 1", True
         else:
-            effect = "replayed marker, protocol 2"
-            is_allowed = settings.excuses_known_faults and any(t.commit_era < era for t in commits)
+            effect, is_allowed = "replayed marker, protocol 2", False
         self._excuse(
             effect,
             is_allowed and transaction.era < era and not self._is_synced(topic),

@@ -38,8 +38,6 @@ class PowerSettings(Settings):
     """For each cut, the fault that follows it at once."""
     survival_share: float = 0.5
     """The probability that an application survives a cut."""
-    excuses_known_faults: bool = True
-    """Whether a replayed commit marker of protocol 2 may commit an earlier transaction."""
 
     @property
     def replicas(self) -> int:

@@ -218,6 +218,15 @@ def test_which_markers_are_refused(
     assert caught.value.code is code
 
 
+def test_a_marker_of_a_later_transaction_can_abort_an_earlier_one_but_not_commit_it() -> None:
+    state = ProducerState()
+    state.update(header(0, producer_epoch=4, transactional=True), 1)
+    state.check_marker(7, 5, 9, is_bumped=True, is_commit=True)
+    state.check_marker(7, 6, 9, is_bumped=True, is_commit=False)
+    with pytest.raises(ProtocolError, match="INVALID_PRODUCER_EPOCH"):
+        state.check_marker(7, 6, 9, is_bumped=True, is_commit=True)
+
+
 def test_a_repeated_marker_is_taken_once_nothing_is_open() -> None:
     state = ProducerState()
     state.end_transaction(7, 4, 9, 10, 1)
