@@ -32,8 +32,8 @@ _NO_BROKERS: Final[frozenset[int]] = frozenset()
 class DepartedBrokerTracker:
     """Tracks the brokers that were just fenced, or whose process has just died.
 
-    The metadata alone does not let clients fail over quickly. Responses therefore treat two kinds
-    of brokers differently, each for a limited time:
+    The metadata alone does not let librdkafka fail over quickly. Responses therefore treat two
+    kinds of brokers differently, each for a limited time:
 
         lingering   The broker was fenced a moment ago. Responses still list it, though it leads no
                     partition. When a broker disappears from a response, librdkafka (2.16) also
@@ -45,6 +45,7 @@ class DepartedBrokerTracker:
                     every 100 ms. If a response named the dead leader, they would retry only at
                     their next refresh of all topics (librdkafka: once per second).
 
+    Both would harm some other clients, so handlers/metadata.py decides which client sees them.
     `now_ms` is monotonic.
     """
 

@@ -54,7 +54,7 @@ def handle(
 ) -> DescribeTopicPartitionsResponse:
     partitions_left = max(min(request.response_partition_limit, RESPONSE_PARTITIONS_MAX), 1)
     # `dead` are the brokers that refuse connections, and that the controller has not fenced yet.
-    live, dead = reachable_brokers(services, context.session.listener_name)
+    live, dead = reachable_brokers(services, context.session)
     response = DescribeTopicPartitionsResponse()
     state = services.metadata.state
     may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)

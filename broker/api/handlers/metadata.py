@@ -13,8 +13,9 @@
     13  an error for the whole request
 
 The response contains the endpoints of the listener that received the request. It is based on
-committed metadata, except for brokers that left a moment ago (discovery/departures.py). Without
-ACLs, the encoded response is cached for all clients, unless a topic has to be created first.
+committed metadata. Only the clients that need it see brokers that left a moment ago differently
+(discovery/departures.py). Without ACLs, the encoded response is cached and shared, unless a topic
+has to be created first.
 
 The active controller normally *confirms* that no other broker has taken over this broker's
 partitions. Without that confirmation, this broker asks the other brokers, and their responses are
@@ -24,6 +25,8 @@ the `Verdict`. If its metadata may be out of date, it sends the client to anothe
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Awaitable, Coroutine, Iterable, Set
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
@@ -38,6 +41,7 @@ from broker.api.discovery.referral import (
     disconnect_stuck_client,
     refer_client_to_other_brokers,
 )
+from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -72,6 +76,7 @@ from storage.process.slicing import paced, pause, sorted_with_pauses
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
+    from broker.api.security.session import Session
     from broker.confirmation.verdict import Verdict, VerdictSummary
     from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
     from ottla.protocol.messages.describe_topic_partitions_response import (
@@ -139,7 +144,7 @@ def handle(
         missing = _topics_to_create(services, request, context.api_version, requested.topics)
         if missing:
             return _create_topics_and_respond(services, context, requested, missing)
-    # Check that the leaders accept connections, so that the response names no dead leader.
+    # Check that the leaders accept connections, so that the response can name a new leader.
     if services.peers is not None:
         check = services.peers.check(
             _possible_leader_ids(services.metadata.state, requested.topics)
@@ -191,7 +196,8 @@ def _cached_response(
         context.api_version,
         context.session.listener_name,
         requested,
-        _lingering_and_dead_brokers(services),
+        _lingering_brokers(services, context.session, requested),
+        _dead_brokers(services, context.session),
     )
     encoded = services.metadata_response_cache.shared(services.metadata.offset, key, make)
     return EncodedResponse(encoded) if isinstance(encoded, bytes) else _await_encoded(encoded)
@@ -268,10 +274,24 @@ async def _create_topics_and_respond(
         names_to_create = creatable[
             :CONCURRENT_CREATIONS_MAX
         ]  # the others are created when the client retries
-        codes |= await services.topic_creation.create(
-            services.controller, names_to_create, context.client()
-        )
+        ordinary = [name for name in names_to_create if name not in INTERNAL_TOPICS]
+        internal = sorted(INTERNAL_TOPICS.intersection(names_to_create))
+        if ordinary:
+            codes |= await services.topic_creation.create(
+                services.controller, ordinary, context.client()
+            )
+        await asyncio.gather(*(_create_internal_topic(services, name) for name in internal))
+        # As in Kafka, an internal topic that could not be created is unknown.
+        codes |= dict.fromkeys(internal, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     return _response(services, context, requested, codes)
+
+
+async def _create_internal_topic(services: BrokerServices, name: str) -> None:
+    """Create a coordinator's topic with that coordinator's settings, as FindCoordinator does."""
+    for coordinator in (services.groups, services.transactions, services.share_coordinator):
+        if coordinator.topic.name == name:
+            with contextlib.suppress(ProtocolError):  # the topic logs and reports the cause
+                await coordinator.topic.ensure()
 
 
 def _topics_authorized_to_create(
@@ -315,18 +335,35 @@ def _topics_to_create(
     return [
         name
         for name in paced(requested)
-        if isinstance(name, str)
-        and name not in existing_names
-        and name not in INTERNAL_TOPICS
-        and topic_name_fault(name) is None
+        if isinstance(name, str) and name not in existing_names and topic_name_fault(name) is None
     ]
 
 
-def _lingering_and_dead_brokers(services: BrokerServices) -> tuple[frozenset[int], frozenset[int]]:
-    """Return the fenced brokers that are still reported, and the dead ones not fenced yet."""
-    now_ms = services.clock.now_ms()
-    departures = services.departures
-    return departures.lingering(now_ms), departures.dead(services.metadata.state, now_ms)
+def _lingering_brokers(
+    services: BrokerServices, session: Session, requested: _ResponseCacheKey
+) -> frozenset[int]:
+    """Return the fenced brokers that this response still lists.
+
+    Only librdkafka's producers and consumers need them, and these ask for topics. Admin clients,
+    also librdkafka's, connect to every listed broker, and fail at one that has stopped.
+    """
+    lingering = services.departures.lingering(services.clock.now_ms())
+    if not lingering or (requested.topics != () and is_librdkafka(session)):
+        return lingering
+    # All brokers can be fenced for a moment. This one evidently runs, so clients can ask it again.
+    is_any_alive = advertised_controller_id(services.metadata.state, session.listener_name) >= 0
+    return frozenset() if is_any_alive else lingering & {services.node_id}
+
+
+def _dead_brokers(services: BrokerServices, session: Session) -> frozenset[int]:
+    """Return the dead brokers that are not fenced yet, if this client must not see them lead.
+
+    Only librdkafka and Ottla's client gain from that. Others see the dead leader, as in Kafka:
+    kafka-go retries a refused connection, but fails a write to a partition without a leader.
+    """
+    if not (is_librdkafka(session) or session.client_software.startswith("ottla-python")):
+        return frozenset()
+    return services.departures.dead(services.metadata.state, services.clock.now_ms())
 
 
 def _response(
@@ -338,7 +375,8 @@ def _response(
     """Create the response. `codes` has the errors of topics that do not exist."""
     state = services.metadata.state
     listener = context.session.listener_name
-    lingering, dead = _lingering_and_dead_brokers(services)
+    lingering = _lingering_brokers(services, context.session, requested)
+    dead = _dead_brokers(services, context.session)
     brokers = []
     live = set()
     for broker_id in sorted(state.brokers):
@@ -464,15 +502,15 @@ def _topic_entry(
 
 
 def reachable_brokers(
-    services: BrokerServices, listener_name: str
+    services: BrokerServices, session: Session
 ) -> tuple[set[int], frozenset[int]]:
-    """Return the brokers that a listener's clients can reach, and dead ones not fenced yet."""
+    """Return the brokers that the client can reach, and those that it sees as dead."""
     state = services.metadata.state
-    _, dead = _lingering_and_dead_brokers(services)
+    dead = _dead_brokers(services, session)
     live = {
         broker_id
         for broker_id in state.brokers
-        if live_endpoint(state, broker_id, listener_name) is not None
+        if live_endpoint(state, broker_id, session.listener_name) is not None
     }
     return live - dead, dead
 

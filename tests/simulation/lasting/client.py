@@ -70,6 +70,7 @@ class RoutingClient:
     def _connect(self, host: str) -> Session:
         number = next(self._numbers)
         session = self._sessions[host] = Session(f"{self.name}/{number}", "PLAINTEXT")
+        session.client_software = "ottla-python/simulated"
         session.number = number
         session.end = lambda *_: self._on_closed(host, session)
         session.has_client_disconnected = lambda: self._sessions.get(host) is not session

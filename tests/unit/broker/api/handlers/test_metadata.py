@@ -14,6 +14,9 @@ from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRe
 from ottla.protocol.messages.metadata_response import MetadataResponse
 from tests.support.broker.fake_broker import FakeBroker
 
+LIBRDKAFKA = "librdkafka/2.16.0"
+OTHER_CLIENTS = ("", "sarama/1.62.0", "apache-kafka-java/4.4.0", "kgo/1.22.3")
+
 
 def request(*topics: str | bytes, **fields: Any) -> MetadataRequest:
     return MetadataRequest(
@@ -28,11 +31,15 @@ def request(*topics: str | bytes, **fields: Any) -> MetadataRequest:
 
 
 def call(
-    fake_broker: FakeBroker, asked: MetadataRequest, version: int = 12, listener: str = "CLIENTS"
+    fake_broker: FakeBroker,
+    asked: MetadataRequest,
+    version: int = 12,
+    listener: str = "CLIENTS",
+    software: str = "",
 ) -> MetadataResponse:
-    reply = metadata.handle(
-        fake_broker.services, fake_broker.context(ApiKey.METADATA, version, listener), asked
-    )
+    context = fake_broker.context(ApiKey.METADATA, version, listener)
+    context.session.client_software = software
+    reply = metadata.handle(fake_broker.services, context, asked)
     if asyncio.iscoroutine(reply):
         reply = asyncio.run(reply)
     out = bytearray()
@@ -123,10 +130,8 @@ def test_only_version_0_omits_the_replicas_of_a_fenced_broker(fake_broker, versi
 
 def test_a_java_client_receives_no_topic_without_a_name(fake_broker):
     (partition,) = fake_broker.add_topic("t")
-    context = fake_broker.context(ApiKey.METADATA, 12)
-    context.session.client_software = "apache-kafka-java/4.4.0"
-    fake_broker.context = lambda *_: context
-    response = call(fake_broker, request(b"?" * 16, partition.topic_id))
+    asked = request(b"?" * 16, partition.topic_id)
+    response = call(fake_broker, asked, software="apache-kafka-java/4.4.0")
     assert [topic.name for topic in response.topics] == ["t"]
 
 
@@ -196,7 +201,7 @@ def test_unknown_topics_are_created_where_both_sides_allow_it(
 def test_each_topic_that_could_not_be_created_says_why(fake_broker: FakeBroker) -> None:
     creates(fake_broker)
     fake_broker.add_topic("old")
-    names = ("old", "new", "bad", "slow", "race", "a/b", "__consumer_offsets")
+    names = ("old", "new", "bad", "slow", "race", "a/b")
     topics = call(fake_broker, request(*names)).topics
     assert {t.name: ErrorCode(t.error_code).name for t in topics} == {
         "old": "NONE",
@@ -205,7 +210,6 @@ def test_each_topic_that_could_not_be_created_says_why(fake_broker: FakeBroker) 
         "slow": "LEADER_NOT_AVAILABLE",
         "race": "LEADER_NOT_AVAILABLE",
         "a/b": "INVALID_TOPIC_EXCEPTION",
-        "__consumer_offsets": "UNKNOWN_TOPIC_OR_PARTITION",
     }
 
 
@@ -250,29 +254,68 @@ def fence(fake_broker: FakeBroker, broker_id: int) -> None:
     )
 
 
+def listed(fake_broker: FakeBroker, asked: MetadataRequest, software: str) -> list[int]:
+    return [broker.node_id for broker in call(fake_broker, asked, software=software).brokers]
+
+
+@pytest.mark.parametrize("software", [*OTHER_CLIENTS, "ottla-python/0.7.0"])
+@pytest.mark.parametrize("asked", [request("t"), MetadataRequest(topics=None)])
+def test_only_librdkafka_still_sees_a_broker_that_has_just_left(
+    fake_broker: FakeBroker, asked: MetadataRequest, software: str
+) -> None:
+    fake_broker.add_topic("t")
+    fence(fake_broker, 3)
+    for _ in range(2):  # the second responses come from the cache
+        assert listed(fake_broker, asked, LIBRDKAFKA) == [1, 2, 3]
+        assert listed(fake_broker, asked, software) == [1, 2]
+
+
+def test_librdkafkas_admin_client_does_not_see_a_broker_that_has_left(
+    fake_broker: FakeBroker,
+) -> None:
+    fence(fake_broker, 3)
+    assert listed(fake_broker, request(), LIBRDKAFKA) == [1, 2]
+
+
 def test_a_broker_that_has_just_left_is_listed_but_offline(fake_broker: FakeBroker) -> None:
     fake_broker.add_topic("t")
     fence(fake_broker, 3)
-    response = call(fake_broker, request("t"))
+    response = call(fake_broker, request("t"), software=LIBRDKAFKA)
     assert [b.node_id for b in response.brokers] == [1, 2, 3]
     assert response.brokers[2].port == 9003
     assert response.topics[0].partitions[0].offline_replicas == [3]
     fake_broker.clock.advance(FENCED_BROKER_LISTED_MS)
-    assert [b.node_id for b in call(fake_broker, request("t")).brokers] == [1, 2]
+    assert listed(fake_broker, request("t"), LIBRDKAFKA) == [1, 2]
 
 
 def test_admin_clients_get_a_broker_while_all_are_fenced(fake_broker: FakeBroker) -> None:
     for broker_id in (1, 2, 3):
         fence(fake_broker, broker_id)
-    assert call(fake_broker, request()).controller_id == 1
+    response = call(fake_broker, request())
+    assert [broker.node_id for broker in response.brokers] == [response.controller_id] == [1]
 
 
-def test_what_a_dead_broker_leads_has_no_leader(fake_broker: FakeBroker) -> None:
+@pytest.mark.parametrize("software", OTHER_CLIENTS)
+def test_other_clients_see_a_dead_leader_until_it_is_fenced(
+    fake_broker: FakeBroker, software: str
+) -> None:
+    fake_broker.add_topic("t", leader_id=2)
+    fake_broker.state.brokers[2].broker_epoch = 7
+    fake_broker.services.departures.note_dead(2, 7, fake_broker.clock.now_ms())
+    call(fake_broker, request("t"), software=LIBRDKAFKA)  # fills the cache
+    (partition,) = call(fake_broker, request("t"), software=software).topics[0].partitions
+    assert (partition.leader_id, partition.error_code) == (2, ErrorCode.NONE)
+
+
+@pytest.mark.parametrize("software", [LIBRDKAFKA, "ottla-python/0.7.0", "ottla-python-calls/0.7.0"])
+def test_librdkafka_and_ottlas_client_see_no_leader_instead_of_a_dead_one(
+    fake_broker: FakeBroker, software: str
+) -> None:
     fake_broker.add_topic("t", leader_id=2)
     fake_broker.state.brokers[2].broker_epoch = 7
     assert call(fake_broker, request("t")).topics[0].partitions[0].leader_id == 2
     fake_broker.services.departures.note_dead(2, 7, fake_broker.clock.now_ms())
-    response = call(fake_broker, request("t"))
+    response = call(fake_broker, request("t"), software=software)
     (partition,) = response.topics[0].partitions
     assert (partition.leader_id, partition.error_code) == (-1, ErrorCode.LEADER_NOT_AVAILABLE)
     assert partition.leader_epoch == 5
@@ -305,7 +348,7 @@ def test_leaders_are_checked_before_they_are_named(
         return dial() if 2 in seen else None
 
     fake_broker.services.peers = cast(Any, SimpleNamespace(check=check))
-    response = call(fake_broker, asked)
+    response = call(fake_broker, asked, software=LIBRDKAFKA)
     assert seen == checked
     leaders = {t.name: t.partitions[0].leader_id for t in response.topics}
     assert leaders.get("t", -1) == -1
