@@ -197,13 +197,19 @@ def find_hanging(
     with common.admin(bootstrap) as admin:
         active = _describe_producers(admin, topic, partition)
         hanging = admin.find_hanging_transactions(active, round(older_than * 1000))
+        has_younger = not hanging and bool(admin.find_hanging_transactions(active, 0))
     _print_producers(hanging, json_output=json_output)
-    if not json_output:
+    if json_output:
+        return
+    if hanging:
+        suggest(f"{len(hanging)} hang; 'ottla txn abort' ends one.")
+    elif has_younger:
         suggest(
-            f"{len(hanging)} hang; 'ottla txn abort' ends one."
-            if hanging
-            else "No transaction hangs."
+            f"No transaction has hung for {older_than:g} s, but a younger one may hang. "
+            "'ottla txn abort --all-hanging' checks that, and changes nothing without --execute."
         )
+    else:
+        suggest("No transaction hangs.")
 
 
 @app.command()

@@ -82,6 +82,12 @@ def test_producers(ottla: CommandLine, producer: TransactionalProducer) -> None:
     assert shown[4] == "-"
 
 
+def test_a_young_hanging_transaction_is_not_denied(ottla: CommandLine) -> None:
+    hang(ottla)
+    done = ottla("txn", "find-hanging", "--older-than", str(10**10))
+    assert "a younger one may hang" in " ".join(done.text.split())
+
+
 def test_what_hangs_is_found_and_aborted(
     ottla: CommandLine, producer: TransactionalProducer
 ) -> None:
