@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import DirectoryMount
@@ -23,6 +24,7 @@ from ottla.core.health.steps import Action, manual_step
 from storage.directories.directory import LogDirectory
 from storage.directories.folders import PartitionFolders
 from storage.vfs import Vfs
+from storage.vfs.mount_points import has_become_subfolder, mount_point_path
 
 
 class MissingMounts:
@@ -34,17 +36,18 @@ class MissingMounts:
         self._broker_id = broker_id
         self._cache = cache
         self._empty_directories: dict[str, LogDirectory] = {}
+        self._mount_points: dict[str, str] = {}
         self._missing: list[DirectoryMount] = []
 
     def find_empty_directories(self, vfs: Vfs, directories: Sequence[LogDirectory]) -> None:
         """Remember which directories contain no logs. This call blocks on disk I/O."""
         for directory in directories:
+            # Encode the path as the registration does, so that `check` finds it.
+            path = directory.path.encode(errors="replace").decode()
+            self._mount_points[path] = directory.mount_point
             with contextlib.suppress(OSError):
                 if not directory.offline and not PartitionFolders(vfs).list_partitions(directory):
-                    # Encode the path as the registration does, so that `check` finds it.
-                    self._empty_directories[directory.path.encode(errors="replace").decode()] = (
-                        directory
-                    )
+                    self._empty_directories[path] = directory
 
     def check(self, broker_epoch: int) -> None:
         """Take the directories without a disk offline, once the metadata has this registration."""
@@ -58,7 +61,8 @@ class MissingMounts:
             for mount in self._missing:
                 if (directory := self._empty_directories.get(mount.path)) is not None:
                     directory.is_unmounted = True
-                    directory.fail(OSError(f"no disk is mounted at {mount.mount_point}"))
+                    mount_point = mount_point_path(mount.mount_point)
+                    directory.fail(OSError(f"no disk is mounted at {mount_point}"))
             self.checked.set()
 
         unsubscribe = self._cache.subscribe(on_delta)
@@ -72,7 +76,12 @@ class MissingMounts:
     def _missing_mount_problem(self, mount: DirectoryMount) -> Problem:
         """Describe a missing disk, with the steps to mount it or to do without it."""
         broker_id, path = self._broker_id, mount.path
-        steps = mount_disk_steps(broker_id, mount.mount_point)
+        place = mount_point_path(mount.mount_point)
+        steps = mount_disk_steps(broker_id, place)
+        if has_become_subfolder(self._mount_points.get(path, ""), mount.mount_point):
+            text = f"mount its disk or a replacement on the host, at the folder behind {place}"
+            steps[1] = replace(steps[1], text=text)
+            place += " (the volume is a subfolder of another file system)"
         effect, change = "is offline", f"replace {path} with another folder in log.dirs"
         if path not in self._empty_directories:
             effect = "fills the file system below"
@@ -81,7 +90,7 @@ class MissingMounts:
             change = f"move {path} elsewhere, and name its new place in log.dirs"
         return Problem.with_steps(
             ProblemKind.DIRECTORY_MISSING,
-            f"no disk is mounted at {mount.mount_point}, so log directory {path} {effect}",
+            f"no disk is mounted at {place}, so log directory {path} {effect}",
             *steps,
             stop_node_step(broker_id).only_if("if the broker is to do without that disk"),
             manual_step(Action.CHANGE_SETTINGS, change, node_ids=[broker_id], path=path),

@@ -13,6 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.state import BrokerRegistration
+from controller.partitions.missing_directories import lacks_host_disk
 from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -39,9 +41,24 @@ class ProposalContext:
     """
     full_broker_ids: Callable[[], list[int]] = list
     """Returns the brokers whose heartbeats report that they cannot store records."""
+    registration_of: Callable[[int], BrokerRegistration | None] = lambda _: None
+    """Returns the current registration of the broker with this id."""
 
 
-def clear_unsupported_registration_fields(
+def fill_in_registration(command: pb.RegisterBroker, proposer: ProposalContext) -> None:
+    """Correct the mount points of a registration, and clear the fields that are too new.
+
+    A volume whose disk the host has not mounted is proposed with the mount point "/". Controllers
+    of every release then decide that the mount is missing (missing_directories.py).
+    """
+    before = proposer.registration_of(command.broker_id)
+    for directory in command.directories:
+        if lacks_host_disk(before, directory):
+            directory.mount_point = "/"
+    _clear_unsupported_registration_fields(command, proposer)
+
+
+def _clear_unsupported_registration_fields(
     command: pb.RegisterBroker, proposer: ProposalContext
 ) -> None:
     """Clear the fields of a registration that are too new for the cluster's `metadata.version`.

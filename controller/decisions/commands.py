@@ -45,10 +45,10 @@ from controller.decisions.additions import (
     add_mirror_change_timestamp,
     add_placement_inputs,
     add_token_times,
-    clear_unsupported_registration_fields,
     fill_in_create_mirrored_topics,
     fill_in_create_topics,
     fill_in_delete_topics,
+    fill_in_registration,
     fill_in_restore_topics,
 )
 from controller.decisions.bounds import (
@@ -102,7 +102,7 @@ COMMANDS: Final[Mapping[str, CommandSpec[Any]]] = {
         BROKER,
         broker_commands.register_broker,
         check_registration_size,
-        clear_unsupported_registration_fields,
+        fill_in_registration,
         depends_on_log_position=True,
     ),
     "fence_broker": CommandSpec(CONTROLLER, broker_commands.fence_broker),

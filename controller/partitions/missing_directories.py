@@ -36,6 +36,7 @@ from controller.metadata.state import (
     ReplicaDirectory,
 )
 from ottla.core.identifiers import Uuid
+from storage.vfs.mount_points import has_become_subfolder
 
 LOSSLESS_STOP_STATES: Final = frozenset({pb.STOP_STATE_CLEAN, pb.STOP_STATE_PROCESS_CRASH})
 
@@ -75,6 +76,21 @@ def mounts_of(
         return DirectoryMount(report.path, report.mount_point)
 
     return tuple(mount_of(report) for report in directories if report.mount_point)
+
+
+def lacks_host_disk(before: BrokerRegistration | None, report: pb.DirectoryReport) -> bool:
+    """Return whether a directory is in a container's volume whose disk the host has not mounted.
+
+    That is the case if the directory is new, and its mount showed a whole file system and now shows
+    a subfolder. A directory with a mark is not new: somebody has moved or restored it. The new
+    directory counts at each later start too.
+    """
+    old = _mounts_by_path(before).get(report.path)
+    if before is None or old is None:
+        return False
+    is_known = report.directory_id in before.directory_ids
+    is_new = old.is_missing if is_known else not report.HasField("broker_epoch")
+    return is_new and has_become_subfolder(report.mount_point, old.mount_point)
 
 
 def offline_mounts_of(

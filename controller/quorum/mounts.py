@@ -5,7 +5,8 @@ controller whose disk was replaced, but only that one may replace the old voter 
 
 To tell the two apart, each voter reports its folder and the folder's mount point in the handshake.
 If the folder `/data/metadata` was on the mount point `/data` before and is on `/` now, the disk is
-not mounted. A replaced disk would be mounted at `/data` again.
+not mounted. A replaced disk would be mounted at `/data` again. In a container, the mount point
+stays, but shows a subfolder instead of a whole file system (storage/vfs/mount_points.py).
 
 The file `voter.mounts` keeps these reports across a restart of all controllers, when a missing
 mount is most likely. It is a JSON object by node id. If it is lost or damaged, the next handshakes
@@ -23,6 +24,7 @@ from controller.partitions.missing_directories import is_parent_mount_point
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.identifiers import Uuid
 from storage.vfs import Vfs, read_file, replace_file
+from storage.vfs.mount_points import has_become_subfolder, mount_point_path
 
 FILE_NAME: Final = "voter.mounts"
 REMEMBERED_FOLDERS_MAX: Final = 4 * VOTERS_MAX
@@ -79,8 +81,9 @@ class VoterMounts:
         reported = (voter_directory_id.hex(), hello.internal.host, hello.folder)
         if (remembered.directory_id, remembered.host, remembered.path) != reported:
             return ""
-        is_missing = is_parent_mount_point(hello.mount_point, remembered.mount_point)
-        return remembered.mount_point if is_missing else ""
+        now, earlier = hello.mount_point, remembered.mount_point
+        is_missing = is_parent_mount_point(now, earlier) or has_become_subfolder(now, earlier)
+        return mount_point_path(earlier) if is_missing else ""
 
     def save(self) -> None:
         """Write the file if a folder has changed. Blocks. Raises the OSError of the disk."""

@@ -140,7 +140,7 @@ class Vfs(Protocol):
         ...
 
     def mount_point(self, path: str) -> str:
-        """Return where the file system that contains `path` is mounted."""
+        """Return where the file system that contains `path` is mounted (mount_points.py)."""
         ...
 
     def mount_identity(self, path: str) -> str:

@@ -14,6 +14,7 @@ from pathlib import Path
 from ottla.core.system import operating_system
 from storage.vfs.btrfs import delayed_allocation_bytes
 from storage.vfs.interface import Buffer, FileSystemCapacity, InodeCounts, OpenMode
+from storage.vfs.mount_points import mount_point_text
 from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
 from storage.vfs.preallocation import paths_with_preallocation, preallocated_bytes
 
@@ -206,7 +207,7 @@ class OsVfs:
         path = os.path.realpath(path)
         while not os.path.ismount(path):
             path = os.path.dirname(path)
-        return path
+        return mount_point_text(path, operating_system.mount_root(path))
 
     def mount_identity(self, path: str) -> str:
         return operating_system.mount_identity(path) or _random_identity()

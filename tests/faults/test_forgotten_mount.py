@@ -8,7 +8,7 @@ from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.operating import ottla, read, reported, write
-from tests.support.machine.mounts import Tmpfs
+from tests.support.machine.mounts import Tmpfs, bound
 
 
 @contextlib.contextmanager
@@ -70,3 +70,26 @@ def test_a_broker_copies_no_records_to_the_file_system_below_its_mount(tmp_path:
         with contextlib.suppress(OttlaError):
             cluster.wait_in_sync(topic, seconds_max=10)
         assert not list(disk.path.glob(f"log/{topic}-0/*.log"))
+
+
+def test_a_volume_whose_disk_the_host_has_not_mounted_receives_no_records(tmp_path: Path) -> None:
+    host, disk = Tmpfs(tmp_path / "host", 256), Tmpfs(tmp_path / "disk", 256)
+    volume, host_folder = tmp_path / "volume", host.path / "data"
+    settings: dict[str, str | int | bool] = {"log.dirs": f"{volume}/log"}
+    with host.mounted(), disk.mounted(), contextlib.ExitStack() as mounts:
+        host_folder.mkdir()
+        mounts.enter_context(bound(disk.path, volume))
+        with Cluster(brokers=1, settings=settings, directory=tmp_path / "cluster") as cluster:
+            topic = cluster.fresh_topic(partitions=1)
+            write(cluster, topic, range(10))
+            for _ in range(2):  # the second time, the host's folder is not empty
+                cluster.stop(1)
+                with bound(host_folder, volume):
+                    cluster.start(1, wait=False)
+                    reported(cluster, 1, "directory_missing")
+                    problems = problems_at(cluster.http_address(1), "") or ()
+                    assert any(f"at the folder behind {volume}," in p.remedy for p in problems)
+                    cluster.stop(1)
+                assert not list(host_folder.glob(f"log/{topic}-0"))
+                cluster.start(1)
+                assert read(cluster, topic) == list(enumerate(range(10)))

@@ -62,6 +62,17 @@ def frozen(path: Path) -> Iterator[None]:
         _run("fsfreeze", "--unfreeze", str(path))
 
 
+@contextlib.contextmanager
+def bound(source: Path, target: Path) -> Iterator[None]:
+    """Show the folder `source` at `target`, as a container's volume does."""
+    target.mkdir(parents=True, exist_ok=True)
+    _mount("--bind", str(source), str(target))
+    try:
+        yield
+    finally:
+        _run("umount", "--lazy", str(target))
+
+
 class RemovableDisk:
     """A disk in memory that keeps its files while it is not mounted at `path`."""
 

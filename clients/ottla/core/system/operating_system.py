@@ -570,8 +570,24 @@ def mount_of(path: str) -> tuple[str, str] | None:
     return _mount_of(path, f"{_os.major(device)}:{_os.minor(device)}")
 
 
+def mount_root(path: str) -> str | None:
+    """Return which folder of its file system the mount with `path` shows, or None if unknown.
+
+    It is "/" unless the mount is a bind mount of a subfolder, or a subvolume.
+    """
+    device = os.stat(path).st_dev
+    fields = _mountinfo_fields(path, f"{_os.major(device)}:{_os.minor(device)}")
+    return None if fields is None else fields[3]
+
+
 def _mount_of(path: str, device: str) -> tuple[str, str] | None:
-    """Return (mount id, file system type) of the deepest mount that contains `path`.
+    """Return (mount id, file system type) of the deepest mount that contains `path`."""
+    fields = _mountinfo_fields(path, device)
+    return None if fields is None else (fields[0], fields[fields.index("-") + 1])
+
+
+def _mountinfo_fields(path: str, device: str) -> list[str] | None:
+    """Return the fields that describe the deepest mount that contains `path`.
 
     The source is mountinfo, with lines such as:
     "36 35 98:0 /root /mount/point options [optional fields] - type source options".
@@ -582,7 +598,7 @@ def _mount_of(path: str, device: str) -> tuple[str, str] | None:
     except OSError:
         return None
     real = os.path.realpath(path)
-    deepest: tuple[int, str, str] | None = None
+    deepest: tuple[int, list[str]] | None = None
     for line in lines:
         fields = line.split(" ")
         mount_point = fields[4].encode("latin-1", "replace").decode("unicode_escape", "replace")
@@ -592,8 +608,8 @@ def _mount_of(path: str, device: str) -> tuple[str, str] | None:
         if fields[2] != device and kind != "btrfs":  # btrfs gives each subvolume its own number
             continue
         if deepest is None or len(mount_point) >= deepest[0]:
-            deepest = (len(mount_point), fields[0], kind)
-    return None if deepest is None else (deepest[1], deepest[2])
+            deepest = (len(mount_point), fields)
+    return None if deepest is None else deepest[1]
 
 
 # Processes

@@ -55,3 +55,19 @@ def test_nothing_is_missing_if(vfs, caller, voter_directory_id):
 def test_a_damaged_file_is_ignored(vfs, content):
     replace_file(vfs, f"/q/{FILE_NAME}", content)
     assert VoterMounts(vfs, "/q").missing(hello(), DISK) == ""
+
+
+@pytest.mark.parametrize(
+    ("earlier", "now", "missing"),
+    [
+        ("/mnt/a/", "/mnt/a/.", "/mnt/a"),
+        ("/mnt/a/", "/mnt/a/", ""),
+        ("/mnt/a/.", "/mnt/a/.", ""),
+        ("/mnt/a", "/mnt/a/.", ""),
+    ],
+)
+def test_a_volume_is_missing_only_if_a_subfolder_replaces_a_whole_disk(vfs, earlier, now, missing):
+    mounts = VoterMounts(vfs, "/q")
+    mounts.note(hello(DISK, mount_point=earlier))
+    assert mounts.missing(hello(mount_point=now), DISK) == missing
+    assert mounts.missing(hello(DISK, mount_point=now), DISK) == ""
