@@ -222,7 +222,7 @@ class OperatorGoalPlanner:
                 )
             elif partition.leader_id is None and current.state.unclean_election_allowed(topic):
                 # The topic allows unclean elections, so a new, empty replica would become the
-                # leader.
+                # leader. `ottla leader elect --unclean` adds that replica.
                 goal_plan.delays.add(NoLeaderObstacle.of(current, partition), partition)
             elif current.knows_directories and _has_records_only_on(
                 partition, draining & {*partition.joining_replicas}

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from controller.metadata.state import ClusterState, PartitionMetadata
+from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.health.remedies import broker_list_text, start_brokers_step, unclean_election_steps
 from ottla.core.health.steps import Action, Step, command_step, manual_step
@@ -57,8 +58,12 @@ def leaderless_steps(
 
     The remedy first lists the steps that restore a leader without losing records: starting the
     brokers that are down, or else the `repair` steps. An unclean election is last. It needs a live
-    replica that is not on one of the `failed` brokers, whose disk has failed.
+    replica that is not on one of the `failed` brokers, whose disk has failed. If a drain or removal
+    empties one of the partition's brokers, the election's command adds such a replica.
     """
+    emptied = {goal.broker_id for goal in state.active_goals() if goal.drains}
+    receivers = set(filter(state.is_active, state.brokers)) - drained_brokers(state)
+    receivers -= cordoned_brokers(state)
     down: set[int] = set()
     without_candidate: set[int] = set()
     names = []
@@ -66,7 +71,12 @@ def leaderless_steps(
         names.append((topic, partition.index))
         live = set(filter(state.is_active, partition.replicas))
         down |= {*partition.replicas} - live
-        if live.issubset(failed):
+        gets_empty_replica = not (
+            partition.is_reassigning
+            or emptied.isdisjoint(partition.replicas)
+            or receivers.issubset(partition.replicas)
+        )
+        if live.issubset(failed) and not gets_empty_replica:
             without_candidate.add(min(live, default=partition.replicas[0]))
     steps = [start_brokers_step(down)] if down else []
     if repair:

@@ -38,6 +38,15 @@ def the_broker_with_the_only_replica_is_gone(site):
     site.accept_loss(TOPIC, 2)
 
 
+@case("move_blocked", replication_factor=1, unclean=True, vary=["healing"])
+def a_removed_broker_had_the_only_replica_of_a_topic_with_unclean_elections(site):
+    site.impossible(Action.REPLACE_NODE)
+    site.lose(3)
+    site.wait_for_finding("no_leader")
+    site.ottla("broker", "remove", 3, "--detach")
+    site.accept_loss(TOPIC, 2)
+
+
 @case("under_min_isr", vary=["combined", "unclean"])
 def two_brokers_have_stopped(site):
     site.stop(2)

@@ -7,11 +7,13 @@ that the archive has. The command's output mentions this.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from ottla.cli.moves.cluster_layout import sizes_of
+from ottla.cli.moves.empty_replicas import targets_with_empty_replica
 from ottla.cli.moves.reassign import TopicsOption
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
@@ -64,6 +66,8 @@ def elect(
     """Elect the preferred leader of each partition.
 
     The exit code is 1 if a partition does not get its leader. The other elections still apply.
+    With --unclean, a partition without a live replica begins empty on another broker if its
+    broker is being drained or removed.
 
     Examples:
 
@@ -87,6 +91,8 @@ def elect(
                 for index in (partition or [p.index for p in description.partitions])
             ]
         results = admin.elect_leaders(requested_partitions, unclean=unclean)
+        if unclean:
+            results |= _elect_empty_replicas(admin, results)
         elected_topics = {topic for (topic, _), error in results.items() if error is None}
         archive_note = (
             _topics_restored_from_archive(admin, elected_topics)[1]
@@ -102,6 +108,28 @@ def elect(
         if error is not None and error.code is not ErrorCode.ELECTION_NOT_NEEDED
     ]:
         raise OttlaError(f"the election failed for {named('partition', sorted(failed))}")
+
+
+def _elect_empty_replicas(
+    admin: Admin, results: dict[tuple[str, int], ProtocolError | None]
+) -> dict[tuple[str, int], ProtocolError | None]:
+    """Add and elect an empty replica where a drain waits for an election that had no candidate.
+
+    Returns the new results of these partitions.
+    """
+    without_candidate = [
+        key
+        for key, error in results.items()
+        if error is not None and error.code is ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
+    ]
+    if not (targets := targets_with_empty_replica(admin, without_candidate)):
+        return {}
+    admin.alter_reassignments(targets)
+    # If the topic allows unclean elections, the controller has already elected the new replica.
+    return {
+        key: None if error is None or error.code is ErrorCode.ELECTION_NOT_NEEDED else error
+        for key, error in admin.elect_leaders([*targets], unclean=True).items()
+    }
 
 
 def _show_results(
@@ -162,6 +190,13 @@ def _preview_elections(
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
         ]
         demoted_ids = demoted_brokers(admin, live_ids)
+        without_live_replica = [
+            (topic.name, partition.index)
+            for topic in (descriptions if unclean else ())
+            for partition in topic.partitions
+            if set(partition.replicas).isdisjoint(live_ids)
+        ]
+        targets = targets_with_empty_replica(admin, without_live_replica)
     if indexes and max(indexes) >= len(descriptions[0].partitions):
         raise OttlaError(f"topic '{descriptions[0].name}' has no partition {max(indexes)}")
 
@@ -174,8 +209,13 @@ def _preview_elections(
             return partition.leader_id is None
         return partition.leader_id != preferred(partition)
 
+    def with_empty_replica(topic: str, partition: PartitionDescription) -> PartitionDescription:
+        return replace(
+            partition, replicas=targets.get((topic, partition.index), partition.replicas)
+        )
+
     pending_elections = [
-        (topic.name, partition, preferred(partition))
+        (topic.name, with_empty_replica(topic.name, partition), preferred(partition))
         for topic in descriptions
         for partition in topic.partitions
         if (not indexes or partition.index in indexes) and needs_election(partition)

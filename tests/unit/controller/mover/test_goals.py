@@ -179,7 +179,10 @@ def test_a_drain_never_lets_an_empty_replica_win_an_unclean_election():
     cluster.ask(DRAIN)
     cluster.settle()
     assert cluster.partition("single").replicas == (3,)
-    assert "1 partition (single-0)" in progress(cluster).obstacles[0].cause
+    (obstacle,) = progress(cluster).obstacles
+    assert "1 partition (single-0)" in obstacle.cause
+    elect = "leader elect --unclean --topic single --partition 0"
+    assert commands(obstacle) == ["start_node", elect]
 
 
 def test_a_removed_broker_is_unregistered_once_it_has_stopped_and_not_when_it_pauses():

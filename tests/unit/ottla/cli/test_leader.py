@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -10,6 +11,7 @@ from ottla.cli.options import common
 from ottla.client import Admin
 from ottla.client.model import PartitionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.protocol.calls.moves import Goal, GoalStatus
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 
@@ -94,3 +96,38 @@ def test_a_dry_run_fails_if_the_election_would(
     monkeypatch.setattr(Admin, "describe_topics", lambda *_: [topic])
     done = ottla(*f"leader elect --topic t --dry-run --json {options}".split())
     assert (done.code, error in done.errors) == (bool(error), True)
+
+
+@pytest.mark.parametrize(
+    ("goal", "is_elected"),
+    [
+        (GoalStatus(Goal("remove", 4), "active"), True),
+        (GoalStatus(Goal("drain", 4), "active"), True),
+        (GoalStatus(Goal("remove", 4), "withdrawn"), False),
+        (GoalStatus(Goal("remove", 3), "active"), False),
+    ],
+)
+def test_an_unclean_election_adds_an_empty_replica_only_for_a_broker_that_is_emptied(
+    ottla, cluster, goal, is_elected
+):
+    def describe_topics(names):
+        return [
+            replace(topic, partitions=tuple(replace(p, leader_id=None) for p in topic.partitions))
+            for topic in MovingCluster.describe_topics(cluster, names)
+        ]
+
+    def elect_leaders(partitions, *, unclean):
+        code = ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
+        return {
+            ("only", 0): ProtocolError(ErrorCode.ELECTION_NOT_NEEDED if cluster.ongoing else code)
+        }
+
+    cluster.add("only", 0, (4,))
+    cluster.dead = {4}
+    cluster.describe_topics, cluster.elect_leaders = describe_topics, elect_leaders
+    cluster.has_goals = lambda: True
+    cluster.move_status = lambda: SimpleNamespace(goals=[goal])
+    words = ("leader", "elect", "--unclean", "--topic", "only", "--json")
+    assert (ottla(*words, "--dry-run").code, cluster.ongoing) == (int(not is_elected), {})
+    assert ottla(*words).json[0]["elected"] == is_elected
+    assert cluster.replicas["only", 0] == ((1, 4) if is_elected else (4,))
