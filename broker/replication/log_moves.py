@@ -20,7 +20,7 @@ from ottla.core.clock import Clock
 from ottla.core.configs.broker_configs import ALTER_LOG_DIRS_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.health.steps import Action, manual_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import bytes_text
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DISK_FULL_ERRNOS, DamagedBatch, is_resource_shortage
@@ -63,6 +63,12 @@ def _missing_free_bytes(size_bytes: int, directory: LogDirectory) -> int:
     """Return how many more bytes `directory` needs to receive logs of this size, or 0."""
     space = directory.free_space
     return max(size_bytes + space.reserve - space.free, space.lacking_bytes * space.full, 0)
+
+
+def cancel_disk_moves_step(broker_id: int, path: str) -> Step:
+    """Return the step that cancels a broker's moves to the log directory `path`."""
+    words = ("reassign", "disks", broker_id, "--cancel", "--to", path)
+    return command_step("cancel the moves to that disk with {}", *words)
 
 
 class LogDirectoryMover:
@@ -189,14 +195,11 @@ class LogDirectoryMover:
                 _missing_free_bytes(self._logs.incoming_bytes(directory), directory)
             )
             enlarge = f"free {lacking} on the disk of {path}"
-            cancel = "cancel those moves with 'kafka-reassign-partitions --cancel'"
             yield Problem.with_steps(
                 ProblemKind.MOVE_PAUSED,
                 f"the move of {named('partition', waiting)} to {path} waits for space",
                 manual_step(Action.ENLARGE_DISK, enlarge, node_ids=[broker_id], path=path),
-                manual_step(
-                    Action.CANCEL_DISK_MOVE, cancel, node_ids=[broker_id], path=path
-                ).only_if("if that is impossible"),
+                cancel_disk_moves_step(broker_id, path).only_if("if that is impossible"),
             )
 
     async def run(self) -> None:

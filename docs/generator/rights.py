@@ -33,7 +33,7 @@ name, and with `--as` READ on the former name |
 | the other commands of `mirror`, also with `--dry-run` | ALTER | |
 | `reassign status`, `healing status`, `scrub status` | DESCRIBE | |
 | [goals](../operate/moving.md): `broker fill`, `drain` and `remove`, `reassign rebalance`; \
-`reassign cancel` | ALTER | |
+`reassign cancel`, `reassign disks` | ALTER | |
 | `reassign apply`, and another replication factor in `apply` | ALTER | DESCRIBE |
 | `reassign give-up`, `scrub give-up` | ALTER | DELETE |
 | `scrub start`, `stop` and `reset-count` | ALTER | |

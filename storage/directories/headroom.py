@@ -42,20 +42,27 @@ class Headroom:
         return self.appendable_bytes - self.incoming_bytes
 
     @property
+    def low_bytes(self) -> int:
+        """The disk is low if `left_bytes` is below this."""
+        usable_bytes = max(self.capacity.size_bytes - self.reserve_bytes, 0)
+        return _low_threshold(usable_bytes, LOW_FREE_BYTES_THRESHOLD)
+
+    @property
+    def low_inodes(self) -> int:
+        """The disk is low if fewer inodes are free."""
+        inodes = self.capacity.inodes
+        return 0 if inodes is None else _low_threshold(inodes.total, LOW_FREE_INODES_THRESHOLD)
+
+    @property
     def lacking_bytes(self) -> int:
         """How many bytes must be freed before the disk is not low."""
-        usable_bytes = max(self.capacity.size_bytes - self.reserve_bytes, 0)
-        return max(0, _low_threshold(usable_bytes, LOW_FREE_BYTES_THRESHOLD) - self.left_bytes)
+        return max(0, self.low_bytes - self.left_bytes)
 
     @property
     def lacking_inodes(self) -> int:
         """How many inodes must be freed before the disk is not low."""
         inodes = self.capacity.inodes
-        return (
-            0
-            if inodes is None
-            else max(0, _low_threshold(inodes.total, LOW_FREE_INODES_THRESHOLD) - inodes.free)
-        )
+        return 0 if inodes is None else max(0, self.low_inodes - inodes.free)
 
     @property
     def is_low(self) -> bool:

@@ -23,6 +23,8 @@ from broker.replication.health.deletions import (
     unsaved_index_inodes,
 )
 from broker.replication.health.disk_headroom import headroom_of, remaining_copy_bytes
+from broker.replication.health.other_disks import DiskMovePlanner
+from broker.replication.log_moves import cancel_disk_moves_step
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.health.problems import Problem, ProblemKind
@@ -87,6 +89,9 @@ class _DiskSpaceAdvisor:
                 self._copies.append(log)
             elif broker_id in partition.replicas:
                 self._replicas.append(log)
+        self._disk_moves = DiskMovePlanner(logs, directory, state, broker_id)
+        self._leaving_space = self._disk_moves.leaving_space(self._replicas)
+        """The replicas that are moving to the broker's other disks."""
         # `leftovers` knows the files of deleted records, and the set-aside folders.
         leftovers = logs.housekeeping.leftovers
         neighbours = [
@@ -111,7 +116,7 @@ class _DiskSpaceAdvisor:
             f"the disk of log directory {self._directory.path} {what_is_left}"
             f"{self._describe_usage(lacking)}",
             *self._first_remedy_steps(lacking, "before writes are refused"),
-            *self._lossless_steps(lacking),
+            *self._lossless_steps(lacking, lacking),
         )
 
     def full(self, below_limit: DiskSpace) -> Problem:
@@ -150,7 +155,7 @@ class _DiskSpaceAdvisor:
             ProblemKind.DISK_FULL,
             cause + self._describe_usage(lacking),
             *self._first_remedy_steps(lacking, "(writes resume without a restart)"),
-            *self._lossless_steps(lacking),
+            *self._lossless_steps(lacking, lacking + (below_limit - lacking)),
             *self._lossy_steps(lacking, below_limit - lacking),
         )
 
@@ -211,11 +216,14 @@ class _DiskSpaceAdvisor:
         `ending` completes the text of the step that enlarges it.
         """
         enlarge = self._enlarge_step(lacking, ending)
-        if not self._deleted_space.covers(lacking):
+        if self._deleted_space.covers(lacking):
+            text = "wait until the broker has freed the deleted records"
+            if not self._directory.free_space.full:
+                text += ", which it does at the latest when the disk is full"
+        elif (self._deleted_space + self._leaving_space).covers(lacking):
+            text = "wait for the moves to the broker's other disks ('ottla reassign status')"
+        else:
             return [enlarge]
-        text = "wait until the broker has freed the deleted records"
-        if not self._directory.free_space.full:
-            text += ", which it does at the latest when the disk is full"
         return [manual_step(Action.WAIT, text), enlarge.only_if("if the problem stays")]
 
     def _enlarge_step(self, lacking: DiskSpace, ending: str) -> Step:
@@ -227,11 +235,15 @@ class _DiskSpaceAdvisor:
             path=self._directory.path,
         )
 
-    def _lossless_steps(self, lacking: DiskSpace) -> Iterator[Step]:
+    def _lossless_steps(self, lacking: DiskSpace, below_limit: DiskSpace) -> Iterator[Step]:
+        """Yield the alternatives that free `lacking`. Freeing `below_limit` ends `disk_low`."""
         if (self._deleted_space + _size_of_folders(self._redundant_folders)).covers(lacking):
             yield from _as_alternative_remedy("otherwise", self._remove_redundant_steps())
         if self._incoming_move_space.covers(lacking):
             yield from _as_alternative_remedy("otherwise", self._cancel_move_steps())
+        if self._arriving_space.covers(lacking):
+            yield cancel_disk_moves_step(self._broker_id, self._directory.path).only_if("otherwise")
+        yield from _as_alternative_remedy("otherwise", self._disk_move_steps(lacking, below_limit))
         yield from _as_alternative_remedy("otherwise", self._shorten_local_retention_steps(lacking))
         if self._can_drain() and (
             self._incoming_move_space + space_freed_by_removing(self._replicas)
@@ -265,6 +277,25 @@ class _DiskSpaceAdvisor:
         ):
             harmless = [*self._remove_redundant_steps(), *self._cancel_move_steps()]
             yield from _as_alternative_remedy("as a last resort", [*harmless, *steps])
+
+    def _disk_move_steps(self, lacking: DiskSpace, below_limit: DiskSpace) -> list[Step]:
+        """Return steps that move replicas to the broker's other disks, if that is enough."""
+        freed, planner = self._leaving_space + self._deleted_space, self._disk_moves
+        if freed.covers(lacking):
+            return []
+        is_full = self._directory.free_space.full
+        return planner.steps(
+            self._replicas, below_limit - freed, may_leave_low=False
+        ) or planner.steps(self._replicas, lacking - freed, may_leave_low=is_full)
+
+    @property
+    def _arriving_space(self) -> DiskSpace:
+        """The space that cancelling the moves from the broker's other disks to this one saves."""
+        moves = self._logs.moving.pending.all()
+        sources = (
+            self._logs.get_log(*move.key) for move in moves if move.target is self._directory
+        )
+        return DiskSpace(sum(log.size_bytes for log in sources if log is not None))
 
     def _remove_redundant_steps(self) -> list[Step]:
         """Return steps that delete the largest redundant folders. Any further folders are listed

@@ -671,6 +671,16 @@ class Admin(ClientContext):
         """
         return reassignments.describe_log_directories(self._cluster, broker_ids, timeout_ms)
 
+    def move_between_disks(
+        self, broker_id: int, paths: Mapping[TopicPartition, str]
+    ) -> dict[TopicPartition, ProtocolError]:
+        """Begin to move a broker's replicas to these log directories of the same broker.
+
+        Naming the directory that has a replica cancels its move. Returns the error of each
+        partition that the broker has refused. `describe_log_directories` shows the progress.
+        """
+        return reassignments.move_between_disks(self._cluster, broker_id, paths)
+
     def elect_leaders(
         self, partitions: Collection[TopicPartition] | None = None, *, unclean: bool = False
     ) -> dict[TopicPartition, ProtocolError | None]:

@@ -18,6 +18,12 @@ from ottla.protocol.messages.alter_partition_reassignments_request import (
 from ottla.protocol.messages.alter_partition_reassignments_response import (
     AlterPartitionReassignmentsResponse,
 )
+from ottla.protocol.messages.alter_replica_log_dirs_request import (
+    AlterReplicaLogDir,
+    AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirTopic,
+)
+from ottla.protocol.messages.alter_replica_log_dirs_response import AlterReplicaLogDirsResponse
 from ottla.protocol.messages.describe_log_dirs_request import DescribeLogDirsRequest
 from ottla.protocol.messages.describe_log_dirs_response import DescribeLogDirsResponse
 from ottla.protocol.messages.elect_leaders_request import ElectLeadersRequest, TopicPartitions
@@ -201,6 +207,37 @@ def _describe_broker_directories(
 
     what = f"describing the log directories of broker {broker_id}"
     return cluster.retry(what, attempt, timeout_ms)
+
+
+def move_between_disks(
+    cluster: Cluster, broker_id: int, paths: Mapping[TopicPartition, str]
+) -> dict[TopicPartition, ProtocolError]:
+    """Begin to move a broker's replicas to these log directories, and return the refusals."""
+    indexes: dict[str, dict[str, list[int]]] = {}
+    for (topic, index), path in sorted(paths.items()):
+        indexes.setdefault(path, {}).setdefault(topic, []).append(index)
+    request = AlterReplicaLogDirsRequest(
+        [
+            AlterReplicaLogDir(path, [AlterReplicaLogDirTopic(*item) for item in topics.items()])
+            for path, topics in indexes.items()
+        ]
+    )
+
+    def attempt() -> dict[TopicPartition, ProtocolError]:
+        cluster.metadata([])
+        response = cluster.connection(broker_id).request(
+            ApiKey.ALTER_REPLICA_LOG_DIRS, request, AlterReplicaLogDirsResponse
+        )
+        return {
+            (topic.topic_name, result.partition_index): protocol_error(
+                result.error_code, partition_subject(topic.topic_name, result.partition_index)
+            )
+            for topic in response.results
+            for result in topic.partitions
+            if result.error_code
+        }
+
+    return cluster.retry(f"moving replicas between the disks of broker {broker_id}", attempt)
 
 
 def elect_leaders(

@@ -14,6 +14,7 @@ from tests.support.machine.mounts import Tmpfs
 NEEDS_ROOT = [pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")]
 RESERVE = {"ottla.log.min.free.bytes": 4 << 20}
 RECORD_BYTES = 500_000
+RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 
 
 def small_disk(site, node_id, folder="disk-1", megabytes=40, inodes=None):
@@ -70,6 +71,36 @@ def a_full_disk_is_drained(site):
     small_disk(site, 2)
     site.create_topic("events", [2])
     write_until_refused(site, "events", RECORD_BYTES)
+
+
+def put_on_disk(site, topic, disk):
+    """Create a topic on broker 1, in the log directory with this number."""
+    site.create_topic(topic, [1])
+    directory = site.log_directory(1, disk)
+    site.write(topic, 0)
+    site.ottla("reassign", "disks", 1, "--to", directory, "--topic", topic)
+    other = site.log_directory(1, 3 - disk) / f"{topic}-0"
+    site.wait_until(lambda: not other.exists(), f"the move of {topic}")
+
+
+@case("disk_full", brokers=1, disks=2, settings=RESERVE, vary=["combined"], marks=NEEDS_ROOT)
+def one_disk_is_full_and_the_other_is_empty(site):
+    small_disk(site, 1)
+    put_on_disk(site, "events", 1)
+    site.write("events", 0, 10, RECORD_BYTES)
+    write_until_refused(site, "events", RECORD_BYTES)
+
+
+@case("move_paused", brokers=1, disks=2, settings=RESERVE, marks=NEEDS_ROOT)
+def a_move_between_disks_will_not_fit_any_more(site):
+    disk = small_disk(site, 1)
+    put_on_disk(site, "events", 2)
+    site.write("events", 0, 20, RECORD_BYTES)
+    site.ottla("config", "set", f"{RATE}=0", "--broker", 1)
+    site.ottla("reassign", "disks", 1, "--to", site.log_directory(1), "--topic", "events")
+    leave_free(disk, 12)
+    site.wait_for_finding("disk_low")
+    site.ottla("config", "unset", RATE, "--broker", 1)
 
 
 @case("disk_low", brokers=2, replication_factor=1, settings=RESERVE, marks=NEEDS_ROOT)

@@ -1,4 +1,4 @@
-"""Reports the moves between the disks of a broker (AlterReplicaLogDirs).
+"""Selects and reports the moves between the disks of a broker (AlterReplicaLogDirs).
 
 The controller does not track these moves. Each broker reports its own moves as future logs in
 DescribeLogDirs, so a command has to ask every live broker.
@@ -6,13 +6,14 @@ DescribeLogDirs, so a command has to ask every live broker.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from ottla.cli.moves.cluster_layout import ANSWER_MS_MAX
 from ottla.cli.terminal.output import note, print_table, say, suggest
-from ottla.core.errors import OttlaError, ProtocolError
+from ottla.core.errors import ConfigError, OttlaError, ProtocolError
 from ottla.core.health.problems import named
 from ottla.core.health.remedies import broker_list_text
 from ottla.core.text.units import bytes_text
@@ -24,8 +25,7 @@ if TYPE_CHECKING:
 UNRESPONSIVE_BROKERS_MAX: Final = 2
 """After this many brokers have not responded, the remaining ones are not asked."""
 _HOW_TO_CANCEL: Final = (
-    "To cancel a move between disks, run Kafka's 'kafka-reassign-partitions --cancel' with the "
-    "file that started it."
+    "'ottla reassign disks BROKER --cancel' cancels the moves between its disks."
 )
 
 
@@ -89,6 +89,73 @@ def read_broker_logs(admin: Admin) -> BrokerLogs:
             "described, so their sizes and their moves between disks are left out."
         )
     return logs
+
+
+def select_disk_moves(
+    broker_id: int,
+    directories: Sequence[LogDirectoryDescription],
+    *,
+    source: str | None,
+    target: str | None,
+    topics: Collection[str],
+    indexes: Collection[int],
+    cancel: bool,
+) -> dict[tuple[str, int], str]:
+    """Return the directory to request for each selected replica of a broker.
+
+    With `cancel`, the running moves are selected, and each replica gets its present directory.
+    Raises ConfigError if the broker lacks a named directory or replica, or if `target` cannot
+    receive the replicas.
+    """
+    from_directory = None if source is None else _find_directory(broker_id, directories, source)
+    to_directory = None if target is None else _find_directory(broker_id, directories, target)
+    homes = {key: directory for directory in directories for key in directory.sizes}
+    for topic in topics:
+        present = {index for name, index in homes if name == topic}
+        if not present or not present.issuperset(indexes):
+            name = f"{topic}-{min(set(indexes) - present)}" if indexes else f"topic '{topic}'"
+            raise ConfigError(f"broker {broker_id} has no usable replica of {name}")
+    selected = {
+        (topic, index): home
+        for (topic, index), home in sorted(homes.items(), key=lambda item: item[0])
+        if (not topics or topic in topics)
+        and (not indexes or index in indexes)
+        and (from_directory is None or home is from_directory)
+    }
+    if cancel or to_directory is None:
+        receiving = directories if to_directory is None else [to_directory]
+        moving = {key for directory in receiving for key in directory.future_sizes}
+        return {key: home.path for key, home in selected.items() if key in moving}
+    sizes = {key: home.sizes[key] for key, home in selected.items() if home is not to_directory}
+    _check_can_receive(to_directory, sizes)
+    return dict.fromkeys(sizes, to_directory.path)
+
+
+def _find_directory(
+    broker_id: int, directories: Sequence[LogDirectoryDescription], path: str
+) -> LogDirectoryDescription:
+    """Return the directory with this path. Raises ConfigError if it is unknown or offline."""
+    for directory in directories:
+        if PurePosixPath(directory.path) == PurePosixPath(path):
+            if directory.error:
+                raise ConfigError(f"{path} is offline: 'ottla doctor' names the cause")
+            return directory
+    paths = ", ".join(directory.path for directory in directories)
+    raise ConfigError(f"{path} is no log directory of broker {broker_id}, which has {paths}")
+
+
+def _check_can_receive(
+    directory: LogDirectoryDescription, sizes: Mapping[tuple[str, int], int]
+) -> None:
+    """Raise ConfigError if the directory is cordoned, or too small for logs of these sizes."""
+    if sizes and directory.is_cordoned:
+        raise ConfigError(f"{directory.path} is cordoned: remove it from cordoned.log.dirs first")
+    needed = sum(size - directory.future_sizes.get(key, 0) for key, size in sizes.items())
+    if directory.total_bytes > 0 and 0 <= directory.usable_bytes < needed:
+        raise ConfigError(
+            f"the replicas need {bytes_text(needed)}, but {directory.path} has only "
+            f"{bytes_text(directory.usable_bytes)} free: select fewer with --topic or --partition"
+        )
 
 
 def show_disk_moves(moves: Sequence[DiskMove]) -> None:

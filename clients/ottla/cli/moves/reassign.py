@@ -1,4 +1,4 @@
-"""`ottla reassign rebalance | plan | apply | status | cancel | give-up`.
+"""`ottla reassign rebalance | plan | apply | status | cancel | disks | give-up`.
 
 A *move* is the reassignment of one partition. A *goal* is a desired placement, such as "rebalance"
 or "drain broker 3", for which the controller plans and runs the moves by itself. Apache Kafka and
@@ -46,6 +46,12 @@ TopicsOption = Annotated[
         "--topic", "-t", metavar="TOPIC", help="Only this topic. Repeatable. Default: all."
     ),
 ]
+PartitionsOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--partition", min=0, help="Only this partition. Requires one --topic. Repeatable."
+    ),
+]
 ThrottleOption = Annotated[
     str | None,
     typer.Option(
@@ -64,7 +70,7 @@ DetachOption = Annotated[
 
 @app.callback()
 def reassign() -> None:
-    """Move partitions to other brokers."""
+    """Move partitions to other brokers or disks."""
 
 
 @app.command()
@@ -367,12 +373,7 @@ def _show_goals(move_status: MoveStatus) -> None:
 @app.command()
 def cancel(
     topics: TopicsOption = None,
-    indexes: Annotated[
-        list[int] | None,
-        typer.Option(
-            "--partition", min=0, help="Only this partition. Requires one --topic. Repeatable."
-        ),
-    ] = None,
+    indexes: PartitionsOption = None,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
@@ -496,6 +497,83 @@ def _check_moves_stay_cancelled(admin: Admin, partitions: Sequence[tuple[str, in
             f"The unfinished copies of {len(remaining)} partitions are removed once another "
             "replica is checked: 'ottla reassign status' shows them."
         )
+
+
+@app.command()
+def disks(
+    broker_id: Annotated[int, typer.Argument(metavar="BROKER", min=0, help="Id of the broker.")],
+    target: Annotated[
+        str | None,
+        typer.Option("--to", metavar="PATH", help="The log directory that receives the replicas."),
+    ] = None,
+    source: Annotated[
+        str | None,
+        typer.Option("--from", metavar="PATH", help="Only the replicas in this log directory."),
+    ] = None,
+    topics: TopicsOption = None,
+    indexes: PartitionsOption = None,
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="Cancel the selected moves, and delete their copies.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Move replicas between the disks of a broker, or cancel such moves.
+
+    The command ends when the broker has stored the request. The replicas keep serving while they
+    are copied, and 'ottla reassign status' shows the progress.
+
+    Examples:
+
+      ottla reassign disks 1 --to /disk2/log --topic orders --partition 0
+
+      ottla reassign disks 1 --from /disk1/log --to /disk2/log
+
+      ottla reassign disks 1 --cancel
+    """
+    from ottla.cli.moves.disk_moves import select_disk_moves
+    from ottla.core.health.problems import named
+
+    if indexes and len(topics or ()) != 1:
+        raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
+    if not cancel and (target is None or not (source or topics)):
+        raise typer.BadParameter("name the replicas with --from or --topic, and the disk with --to")
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        if not any(
+            b.broker_id == broker_id and not b.fenced for b in admin.describe_cluster().brokers
+        ):
+            raise ConfigError(
+                f"broker {broker_id} is not live: 'ottla broker list' shows the brokers"
+            )
+        paths = select_disk_moves(
+            broker_id,
+            admin.describe_log_directories([broker_id])[broker_id],
+            source=source,
+            target=target,
+            topics=topics or (),
+            indexes=indexes or (),
+            cancel=cancel,
+        )
+        refused = admin.move_between_disks(broker_id, paths) if paths and execute else {}
+    accepted = [key for key in paths if key not in refused]
+    names = named("partition", [f"{topic}-{index}" for topic, index in accepted])
+    if json_output:
+        print_json([{"topic": t, "partition": i, "directory": paths[t, i]} for t, i in accepted])
+    elif not paths:
+        say("No such move is running." if cancel else "No replica has to move.")
+    elif accepted and cancel:
+        say(f"{'Cancelled' if execute else 'Would cancel'} the move of {names}.")
+    elif accepted:
+        say(f"{'Moving' if execute else 'Would move'} {names} to {target}.")
+        if execute:
+            suggest("'ottla reassign status' shows the progress.")
+    if len(refused) > 1:
+        note(f"Refused: {named('partition', [f'{t}-{i}' for t, i in refused])}.")
+    if refused:
+        raise next(iter(refused.values()))
 
 
 @app.command(name="give-up")

@@ -4,7 +4,7 @@
         {"topic": "t", "partition": 0, "replicas": [2, 3], "log_dirs": ["any", "any"]}]}
 
 `log_dirs` is optional, and ``any`` is its only legal value. To move replicas between the
-directories of one broker, use Kafka's own tool, which sends AlterReplicaLogDirs.
+directories of one broker, use `ottla reassign disks`.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def _parse_entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, .
     if not isinstance(directories, list) or not all(map(_is_any_log_dir, directories)):
         raise ConfigError(
             f'{where} ({topic}-{index}) names log directories; remove "log_dirs" or write "any". '
-            "To move replicas between the directories of a broker, use kafka-reassign-partitions"
+            "To move replicas between the directories of a broker, use 'ottla reassign disks'"
         )
     return (topic, index), valid_ids
 

@@ -189,6 +189,7 @@ def test_a_move_waits_until_it_fits_and_reports_that():
     assert broker.manager.incoming_bytes(broker.manager.directories[1]) == broker.log.size_bytes
     (problem,) = broker.moves.problems(1)
     assert f"(t-0) to {TWO} waits for space; free 7 B on" in str(problem)
+    assert problem.remedy.endswith(f"'ottla reassign disks 1 --cancel --to {TWO}'")
     space.note(broker.log.size_bytes)
     broker.move()
     assert (broker.where(), [*broker.moves.problems(1)]) == (TWO, [])

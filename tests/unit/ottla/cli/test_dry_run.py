@@ -14,6 +14,7 @@ CHANGING = {
     "leader elect": (),
     "reassign apply": ("plan.json",),
     "reassign cancel": (),
+    "reassign disks": ("1", "--cancel"),
     "quota set": ("producer_byte_rate=1MB", "--any-client"),
     "quota unset": ("producer_byte_rate", "--any-client"),
     "group reset-offsets": ("g", "--all-topics", "--to-latest"),

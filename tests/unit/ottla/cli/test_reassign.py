@@ -12,6 +12,7 @@ from ottla.cli.moves import moving
 from ottla.cli.moves.move_throttle import MoveThrottle
 from ottla.cli.moves.reassign import ids_text, plan_json, show_plan
 from ottla.cli.options import common
+from ottla.client.reassignments import LogDirectoryDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
 from ottla.core.reassignment.progress import Copying
@@ -250,7 +251,7 @@ def test_status_lists_the_moves_between_disks(ottla, cluster):
     cluster.future_sizes[2] = {("t", 0): 250}
     done = ottla("reassign", "status")
     assert ["t", "0", "2", "/b", "250", "B", "1.0", "kB"] in [line.split() for line in done.lines]
-    assert "kafka-reassign-partitions --cancel" in done.text
+    assert "ottla reassign disks BROKER --cancel" in done.text
     assert "No partition" not in done.text
     done = ottla("reassign", "status", "--json")
     assert (done.code, done.json, "(t-0)" in done.errors) == (0, [], True)
@@ -262,7 +263,7 @@ def test_cancel_names_the_selected_moves_between_disks(ottla, cluster):
     done = ottla("reassign", "cancel")
     assert (done.code, "No partition" in done.text) == (0, False)
     assert "disks of broker 2: 1 partition (t-0)" in done.errors
-    assert "kafka-reassign-partitions --cancel" in done.errors
+    assert "ottla reassign disks BROKER --cancel" in done.errors
     assert not ottla("reassign", "cancel", "--topic", "t", "--partition", "1").errors
 
 
@@ -275,7 +276,7 @@ def test_silent_brokers_are_left_out_and_only_two_are_awaited(ottla, cluster, co
     cluster.silent = {2, 3}
     done = ottla("reassign", command)
     assert done.code == 0, done
-    assert "kafka-reassign-partitions" in done.text + done.errors
+    assert "ottla reassign disks" in done.text + done.errors
     assert "4 could not be described" in done.errors
 
 
@@ -288,3 +289,59 @@ def test_a_user_who_may_not_describe_log_directories_gets_a_warning(ottla, clust
     done = ottla("reassign", command)
     assert (done.code, done.lines) == (0, ["No partition is being reassigned."])
     assert "could not be described" in done.errors
+
+
+@pytest.fixture
+def disk_requests(cluster):
+    """Give broker 1 three disks, and return the list of the moves that it is asked for."""
+    requests = []
+    directories = [
+        LogDirectoryDescription("/a", None, {("t", 0): 10, ("t", 1): 10, ("u", 0): 10}, 100, 5),
+        LogDirectoryDescription("/b", None, {("t", 2): 10}, 100, 30, future_sizes={("u", 0): 1}),
+        LogDirectoryDescription("/c", "KAFKA_STORAGE_ERROR", {}, -1, -1),
+    ]
+    cluster.describe_log_directories = lambda _: {1: directories}
+    cluster.move_between_disks = lambda _, paths: requests.append(paths) or {}
+    return requests
+
+
+@pytest.mark.parametrize(
+    ("words", "requested"),
+    [
+        ("--to /b --topic t", [{("t", 0): "/b", ("t", 1): "/b"}]),
+        ("--to /b/ --topic t --partition 1", [{("t", 1): "/b"}]),
+        ("--to /b --from /a", [{("t", 0): "/b", ("t", 1): "/b", ("u", 0): "/b"}]),
+        ("--to /b --from /a --dry-run", []),
+        ("--to /b --topic t --partition 2", []),
+        ("--cancel", [{("u", 0): "/a"}]),
+        ("--cancel --to /b", [{("u", 0): "/a"}]),
+        ("--cancel --to /a", []),
+        ("--cancel --topic t", []),
+    ],
+)
+def test_disks_moves_or_cancels_only_the_selected_replicas(ottla, disk_requests, words, requested):
+    assert (ottla("reassign", "disks", "1", *words.split()).code, disk_requests) == (0, requested)
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("1 --to /b", "name the replicas"),
+        ("1 --to /typo --topic t", "which has /a, /b, /c"),
+        ("1 --to /c --topic t", "is offline"),
+        ("1 --to /b --topic typo", "no usable replica of topic 'typo'"),
+        ("1 --to /b --topic t --partition 9", "no usable replica of t-9"),
+        ("1 --to /a --from /b", "need 10 B, but /a has only 5 B free"),
+        ("9 --cancel", "broker 9 is not live"),
+    ],
+)
+def test_disks_refuses_a_wrong_selection_and_moves_nothing(ottla, disk_requests, words, error):
+    done = ottla("reassign", "disks", *words.split())
+    assert (bool(done.code), error in done.errors, disk_requests) == (True, True, [])
+
+
+@pytest.mark.usefixtures("disk_requests")
+def test_disks_fails_if_the_broker_refuses_a_replica(ottla, cluster):
+    cluster.move_between_disks = lambda *_: {("t", 0): ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR)}
+    done = ottla("reassign", "disks", "1", "--to", "/b", "--topic", "t", "--json")
+    assert (done.code, done.json) == (1, [{"topic": "t", "partition": 1, "directory": "/b"}])

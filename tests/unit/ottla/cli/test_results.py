@@ -92,6 +92,7 @@ CHANGING = {
     "broker serve-reads": "the broker responds after the change, or refuses it",
     "reassign apply": MOVES,
     "reassign cancel": f"{CONTROLLER}; it fails if a move has begun again",
+    "reassign disks": "the broker responds after it has stored the request; a refusal fails it",
     "healing pause": CONTROLLER,
     "healing resume": CONTROLLER,
     "scrub start": "it waits for every broker; damage, a stop or an absent broker fails it",
