@@ -12,6 +12,11 @@ The active controller has *lost* a broker that it does not hear, but that anothe
 hands over if it has lost more brokers than it hears. Dead brokers count on neither side. The
 successor hears more brokers than its predecessor, so a lasting fault causes one handover.
 
+In a *tie*, the controller has lost as many brokers as it hears. Brokers with a session do not
+search, so it is unknown whether they reach the other voter too. The controller hands over to find
+out. If the leadership is handed back, the controller keeps it for as long as the tie lasts. A
+lasting tie therefore causes at most one handover for each voter.
+
 The controller hands over only if it would otherwise fence a broker, or if a lost broker is already
 fenced or unregistered. A machine or a link that is slow but causes no fencing causes no handover
 either.
@@ -33,6 +38,10 @@ after another.
 """
 HANDOVER_BACKOFF_RESET_MS: Final = 20_000
 """If no handover is needed for this long after a pause, the next pause is short again."""
+HAND_BACK_WINDOW_MS: Final = 600_000
+"""A controller that is asked to lead within this time after its handover in a tie assumes that the
+handover has not helped. The time covers the longest pause of each other voter.
+"""
 
 
 class BrokersSeekingController:
@@ -81,16 +90,31 @@ class SuccessorChooser:
 
     def __init__(self, patience_ms: int) -> None:
         self._patience_ms = patience_ms
-        # Since when this controller has lost more brokers than it hears.
+        # A tie has ended if it is absent for this long. It is also absent while a fresh lease
+        # makes a lost broker count as heard, which takes `patience_ms`.
+        self._tie_end_ms = patience_ms + HANDOVER_BACKOFF_RESET_MS
+        # Since when this controller has lost enough brokers for a handover.
         self._outnumbered_since_ms: int | None = None
         self._pause_ms = 0
         self._tried_ms = 0
         self._failed_voter_id: int | None = None
+        self._tie_handover_ms: int | None = None
+        """When this controller has last handed over in a tie."""
+        self._stays_in_tie_until_ms = 0
+        """Before this time, a tie causes no handover, and postpones this time."""
+
+    def on_active(self, now_ms: int, *, was_asked_to_lead: bool) -> None:
+        """Record that this controller has become active, by a handover or by an election."""
+        self.restart()
+        is_handed_back = (
+            was_asked_to_lead
+            and self._tie_handover_ms is not None
+            and now_ms - self._tie_handover_ms < HAND_BACK_WINDOW_MS
+        )
+        self._stays_in_tie_until_ms = now_ms + self._tie_end_ms if is_handed_back else 0
 
     def restart(self) -> None:
-        """Restart the wait of `patience_ms`, for example because this controller was paused or has
-        just become active.
-        """
+        """Restart the wait of `patience_ms`, for example because this controller was paused."""
         self._outnumbered_since_ms = None
 
     def choose(
@@ -111,8 +135,13 @@ class SuccessorChooser:
         candidates = [
             Successor(voter_id, lost)
             for voter_id, searching in sorted(reports.items())
-            if len(lost := frozenset(searching - heard)) > len(heard)
+            if (lost := frozenset(searching - heard)) and len(lost) >= len(heard)
         ]
+        if candidates and now_ms < self._stays_in_tie_until_ms:
+            self._stays_in_tie_until_ms = now_ms + self._tie_end_ms
+            candidates = [
+                candidate for candidate in candidates if len(candidate.lost_broker_ids) > len(heard)
+            ]
         if not is_fencing_due:
             candidates = [
                 candidate for candidate in candidates if candidate.lost_broker_ids - leased
@@ -132,13 +161,16 @@ class SuccessorChooser:
             max(2 * self._pause_ms, HANDOVER_BACKOFF_MS_MIN), HANDOVER_BACKOFF_MS_MAX
         )
         self._tried_ms = now_ms
-        return max(
+        successor = max(
             candidates,
             key=lambda candidate: (
                 candidate.voter_id != self._failed_voter_id,
                 len(candidate.lost_broker_ids),
             ),
         )
+        if len(successor.lost_broker_ids) == len(heard):
+            self._tie_handover_ms = now_ms
+        return successor
 
     def on_failed(self, voter_id: int) -> None:
         """Prefer another voter next time, because this one did not take over."""

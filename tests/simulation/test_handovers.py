@@ -166,6 +166,41 @@ def test_a_controller_that_cannot_dial_out_stays_active(rule):
     play(script)
 
 
+def lose_another_node(story):
+    """Pause a node that lacks the active controller. Return the hosts of the two other nodes."""
+    world = story.world
+    active_id = world.quorum.leader_id
+    lost_id, last_id = sorted(world.controllers.keys() - {active_id})
+    world.controllers[lost_id].process.pause()
+    world.brokers[lost_id - 100].process.pause()
+    return story.active_node(is_combined=True), [f"c{last_id}", f"b{last_id - 100}"]
+
+
+@pytest.mark.parametrize("rule", ["refused", "dropped"])
+def test_a_controller_behind_a_closed_port_hands_over_although_a_node_is_dead(rule):
+    async def script(story):
+        active, _ = lose_another_node(story)
+        await asyncio.sleep(3)
+        story.close_port(active, rule)
+        await story.check_service(transfers=1)
+
+    play(script)
+
+
+@pytest.mark.parametrize("rule", ["refused", "dropped"])
+def test_two_controllers_that_each_hear_only_their_own_broker_hand_over_once_each(rule):
+    async def script(story):
+        quorum = story.world.quorum
+        first_id, nodes = quorum.leader_id, lose_another_node(story)
+        await asyncio.sleep(3)
+        for node in nodes:
+            story.close_port(node, rule)
+        await asyncio.sleep(150)
+        assert (quorum.transfers, quorum.leader_id) == (2, first_id)
+
+    play(script, producers=())
+
+
 def test_a_controller_that_one_broker_cannot_reach_fences_it_without_delay():
     async def script(story):
         (controller,) = story.active_node(is_combined=False)

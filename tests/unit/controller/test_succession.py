@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from controller.active.succession import (
+    HAND_BACK_WINDOW_MS,
     HANDOVER_BACKOFF_MS_MAX,
     HANDOVER_BACKOFF_RESET_MS,
     REPEATED_SEARCH_WINDOW_MS,
@@ -39,12 +40,14 @@ def successor_id(
         ({2: {2, 3}, 3: {2, 3, 4}}, (1,), 3),
         ({2: {2}}, (), 2),
         ({2: {2}}, (1, 3), None),
-        ({2: {2}, 3: {3}}, (1,), None),
+        ({2: {2}}, (1,), 2),
+        ({2: {2}, 3: {3}}, (1, 4), None),
+        ({2: set()}, (), None),
         ({2: {1, 2, 3}}, (1, 2), None),
         ({}, (), None),
     ],
 )
-def test_a_successor_reaches_more_lost_brokers_than_the_controller_hears(
+def test_a_successor_reaches_at_least_as_many_lost_brokers_as_the_controller_hears(
     reports: dict[int, set[int]], heard: tuple[int, ...], expected: int | None
 ) -> None:
     assert successor_id(SuccessorChooser(PATIENCE_MS), reports, heard=heard) == expected
@@ -74,6 +77,31 @@ def test_handovers_back_off_and_are_prompt_again_after_a_quiet_time() -> None:
     assert handover_seconds(0, 200) == [0, 2, 6, 14, 30, 62, 126, 190]
     later = 190 + (HANDOVER_BACKOFF_MS_MAX + HANDOVER_BACKOFF_RESET_MS) // 1000
     assert handover_seconds(later, later + 3) == [later, later + 2]
+
+
+TIE = {2: {2}}
+
+
+def test_a_controller_that_is_handed_back_the_leadership_stays_until_the_tie_has_ended() -> None:
+    succession = SuccessorChooser(PATIENCE_MS)
+    assert successor_id(succession, TIE) == 2
+    succession.on_active(5_000, was_asked_to_lead=True)
+    hour_ms = 3_600_000
+    assert not any(successor_id(succession, TIE, ms) for ms in range(5_000, hour_ms, 1_000))
+    assert successor_id(succession, {2: {2, 3}}, hour_ms) == 2
+    assert successor_id(succession, TIE, hour_ms + 2 * HANDOVER_BACKOFF_RESET_MS) == 2
+
+
+@pytest.mark.parametrize(
+    ("now_ms", "was_asked_to_lead"), [(5_000, False), (HAND_BACK_WINDOW_MS, True)]
+)
+def test_a_tie_causes_another_handover_after_an_election_or_a_long_time(
+    now_ms: int, was_asked_to_lead: bool
+) -> None:
+    succession = SuccessorChooser(PATIENCE_MS)
+    assert successor_id(succession, TIE) == 2
+    succession.on_active(now_ms, was_asked_to_lead=was_asked_to_lead)
+    assert successor_id(succession, TIE, now_ms) == 2
 
 
 def test_another_voter_is_asked_after_one_did_not_take_over() -> None:
