@@ -23,7 +23,7 @@ from typing import Final, Protocol
 
 from broker.confirmation import questions
 from broker.confirmation.machine import TICK_MS, ConfirmationMachine
-from broker.confirmation.verdict import Verdict, VerdictSummary
+from broker.confirmation.verdict import Verdict, VerdictSummary, possible_successors
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion
 from broker.rpc.links import InterBrokerTransport
@@ -106,7 +106,9 @@ class Confirmation:
         self._now_ms = now_ms
         self._heartbeat_ms = heartbeat_ms
         self._response_timeout_ms_min = patience_ms
-        self._machine = ConfirmationMachine(node_id)
+        self._machine = ConfirmationMachine(node_id, self._possible_successors)
+        # The offset of the metadata for which the successors were computed, and the successors.
+        self._cached_successors: tuple[int, frozenset[int]] | None = None
         self._changed = Signal()
         self._ticket: int | None = None
         """The ticket of the newest waiting request, or None once the controller has confirmed it.
@@ -242,6 +244,13 @@ class Confirmation:
     def _response_timeout_ms(self) -> int:
         """How long other nodes may take to respond. Long network round trips extend it."""
         return max(self._response_timeout_ms_min, distance.peer_timeout_ms_min())
+
+    def _possible_successors(self) -> frozenset[int]:
+        offset = self._metadata.applied_offset
+        if self._cached_successors is None or self._cached_successors[0] != offset:
+            successors = possible_successors(self._metadata.state, self._node_id)
+            self._cached_successors = (offset, successors)
+        return self._cached_successors[1]
 
     def _tick(self) -> None:
         if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:

@@ -10,7 +10,7 @@ failure. A *verdict* (verdict.py) combines the outcomes.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
 from typing import Final
 
@@ -47,10 +47,11 @@ class ConfirmationMachine:
     silent.
 
     In all methods, `offset` is the offset of this broker's metadata, and `patience_ms` is how long
-    a node may take to respond.
+    a node may take to respond. `possible_successors` returns the brokers that a controller could
+    elect for any partition of this broker.
     """
 
-    def __init__(self, node_id: int) -> None:
+    def __init__(self, node_id: int, possible_successors: Callable[[], Set[int]]) -> None:
         # The number of the latest heartbeat or question.
         self.number = 0
         self.until_ms = 0
@@ -62,6 +63,7 @@ class ConfirmationMachine:
         self.unconfirmed_ms = 0
         """The time since the latest confirmation arrived."""
         self._node_id = node_id
+        self._possible_successors = possible_successors
         # The number and the send time of each unconfirmed heartbeat, oldest first.
         self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_HEARTBEATS_MAX)
         self._handover = (0, 0)
@@ -192,7 +194,9 @@ class ConfirmationMachine:
             return None
         verdict = self._build_verdict(outcomes, brokers, offset, patience_ms)
         if verdict.has_minority_of_responses:
-            is_unanimous = is_read and others <= outcomes.keys()
+            is_unanimous = (
+                others <= outcomes.keys() if is_read else not self._without_retired(others, brokers)
+            )
         else:
             is_unanimous = self._unfenced_peer_ids(brokers) <= outcomes.keys()
         is_unanimous &= verdict.is_metadata_current
@@ -213,9 +217,13 @@ class ConfirmationMachine:
         if any(report.is_fenced and report.offset >= offset for report in reports):
             return True
         # A silent broker that is fenced may be gone for good, so it is normally ignored. If no
-        # broker responds at all, fenced brokers are included, since they may have rejoined
-        # unnoticed.
-        counted_silent_ids = silent & self._unfenced_peer_ids(brokers) if reports else silent
+        # broker responds at all, it may have rejoined unnoticed, and counts if it could have
+        # taken over a partition.
+        counted_silent_ids = (
+            silent & self._unfenced_peer_ids(brokers)
+            if reports
+            else self._without_retired(silent, brokers)
+        )
         return len(counted_silent_ids - self._declared_dead) > len(reports)
 
     def _build_verdict(
@@ -242,6 +250,18 @@ class ConfirmationMachine:
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
             is_behind_silent_broker=any(report.offset > offset for report in last_reports),
         )
+
+    def _without_retired(
+        self, peer_ids: Set[int], brokers: Mapping[int, BrokerRegistration]
+    ) -> set[int]:
+        """Return `peer_ids` without the *retired* brokers: those that are fenced, and could not be
+        elected for any partition of this broker.
+        """
+        return {
+            peer_id
+            for peer_id in peer_ids
+            if not brokers[peer_id].fenced or peer_id in self._possible_successors()
+        }
 
     def _unfenced_peer_ids(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
         return {broker_id for broker_id, broker in brokers.items() if not broker.fenced} - {

@@ -195,6 +195,19 @@ class Verdict:
         return VerdictSummary(serves, refuses, is_isolated=self.is_cut_off and not has_witness)
 
 
+def possible_successors(state: ClusterState, node_id: int) -> frozenset[int]:
+    """Return the brokers that a controller could elect for a partition with a replica on `node_id`.
+
+    The time is linear in the number of partitions.
+    """
+    return frozenset(
+        replica
+        for partition in state.partitions()
+        if node_id in partition.replicas
+        for replica in possible_new_leaders(state, partition)
+    )
+
+
 def possible_new_leaders(state: ClusterState, partition: PartitionMetadata) -> list[int]:
     """Return the other replicas that a controller could elect.
 

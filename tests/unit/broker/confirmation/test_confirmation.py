@@ -217,7 +217,7 @@ async def test_a_silent_replica_outside_the_isr_counts_only_if_it_could_be_elect
 
 @pytest.mark.parametrize(("second", "is_isolated"), [("silent", True), ("responds", False)])
 @on_virtual_time
-async def test_fenced_brokers_count_as_silent_only_if_no_broker_responds(second, is_isolated):
+async def test_an_electable_fenced_broker_counts_only_if_no_broker_responds(second, is_isolated):
     async with doubting_broker() as broker:
         broker.cluster.fence(2)
         broker.cluster.fence(3)
@@ -226,6 +226,31 @@ async def test_fenced_brokers_count_as_silent_only_if_no_broker_responds(second,
         broker.peers = {2: second, 3: "silent"}
         await lose_patience()
         assert broker.confirmation.is_isolated == is_isolated
+
+
+@pytest.mark.parametrize("others", ["silent", "dead"])
+@on_virtual_time
+async def test_fenced_brokers_that_could_lead_none_of_its_partitions_do_not_stop_the_last_broker(
+    others,
+):
+    """Brokers 2 and 3 have left the ISRs, 4 has a topic to itself, and 5 has no replica."""
+    async with doubting_broker(broker_count=5) as broker:
+        change = metadata_pb2.ConfigChange(key="min.insync.replicas", value="1")
+        for name in ("t", "pair"):
+            alter = metadata_pb2.AlterConfigs(
+                resource_type="topic", resource_name=name, changes=[change]
+            )
+            broker.cluster.do(alter_configs=alter)
+        broker.cluster.topic("elsewhere", (4,))
+        fence_with_its_knowledge(broker, 2, 3, 4, 5)
+        broker.peers = dict.fromkeys(broker.peers, others)
+        for _ in range(2):
+            served, seconds = await broker.served(is_read=False)
+            assert (served, seconds < 1) == (ALL, True)
+            await lose_patience()
+        verdict = broker.confirmation.current_verdict
+        assert (verdict.is_metadata_current, verdict.confirms_absence) == (True, others == "dead")
+        assert [*broker.confirmation.not_serving_reasons()] == []
 
 
 @pytest.mark.parametrize(("other", "is_isolated"), [(2, False), (4, True)])
