@@ -360,6 +360,8 @@ class ControllerClient:
 
     def _on_response(self, response: control_pb2.SessionResponse) -> None:
         self._time_receiver.receive(response)
+        if response.controllers:
+            self._locator.on_session_voters(response.controllers)
         if response.wants_disks:
             self._disk_report_requested.set()
 

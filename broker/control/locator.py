@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -84,10 +84,10 @@ class ControllerLocator:
     """Finds the active controller: asks all controllers at once and uses the first that is active.
 
     Each controller is asked repeatedly and independently, so that a slow or silent one delays
-    nothing. The first addresses come from the settings. Each response adds the addresses of the
-    voters that an operator has added to the quorum since. A controller that was replaced may not
-    know it yet and still claim to be active. A controller whose epoch is below the highest known
-    one is therefore ignored.
+    nothing. The first addresses come from the settings. Each response, and the session, adds the
+    addresses of the voters that have joined the quorum since. A controller that was replaced may
+    not know it yet and still claim to be active. A controller whose epoch is below the highest
+    known one is therefore ignored.
 
     A controller of another cluster is ignored too, since addresses are reused (SAFETY.md, rule 23).
     The locator raises ConfigError only if the broker has never reached its own cluster, and finds
@@ -114,6 +114,10 @@ class ControllerLocator:
         self._channels: dict[str, tuple[float, grpc.aio.Channel]] = {}
         self._retired = channels.RetiredChannels()
         self._reported_addresses: tuple[str, ...] = ()
+        self._session_addresses: tuple[str, ...] = ()
+        """The voters as of the latest session. They are kept apart from `_reported_addresses`,
+        which a removed controller that still runs can overwrite with its old list.
+        """
         self._has_reached_own_cluster = False
         self._foreign_controllers: dict[str, tuple[str, float]] = {}
         """The cluster id and the last response time of each controller of another cluster, by
@@ -124,6 +128,10 @@ class ControllerLocator:
         lowest epoch that this broker accepts).
         """
         self._searching_since: float | None = None
+
+    def on_session_voters(self, addresses: Sequence[str]) -> None:
+        """Record the voters' addresses that the active controller has sent in the session."""
+        self._session_addresses = tuple(addresses[:REPORTED_VOTERS_MAX])
 
     def problems(self) -> Iterator[Problem]:
         """Report foreign controllers, and why a long search finds no active controller."""
@@ -144,8 +152,13 @@ class ControllerLocator:
         else:
             yield Problem.with_steps(
                 ProblemKind.NO_QUORUM,
-                f"no active controller among {', '.join(self._settings.controllers)}",
+                f"no active controller among {', '.join(self._addresses(but=None))}",
                 remedies.start_controllers_step(),
+                manual_step(
+                    Action.CHANGE_SETTINGS,
+                    "put their addresses into controller.quorum.bootstrap.servers, and restart "
+                    "this broker",
+                ).only_if("if they have moved"),
                 manual_step(
                     Action.INVESTIGATE,
                     "follow the steps in /health/ready of a controller, which knows whether "
@@ -227,7 +240,9 @@ class ControllerLocator:
 
     def _addresses(self, but: str | None) -> list[str]:
         """Return the addresses of all known controllers except `but`."""
-        addresses = dict.fromkeys((*self._settings.controllers, *self._reported_addresses))
+        addresses = dict.fromkeys(
+            (*self._settings.controllers, *self._session_addresses, *self._reported_addresses)
+        )
         return [address for address in addresses if address != but]
 
     async def _find(self, controller_epoch_min: int, but: str | None = None) -> KnownController:

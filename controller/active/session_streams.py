@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from typing import Final, TypeAlias, cast
 
 import grpc.aio
@@ -44,6 +45,9 @@ class SessionStreams:
 
     It adds a session to `sessions` when a stream begins, and removes it when the stream ends. It
     also waits until the brokers report that they have applied a change.
+
+    `voter_addresses` returns the voters' internal listeners. Each broker receives them, so that it
+    finds the next active controller even if all voters are replaced during its session.
     """
 
     def __init__(
@@ -54,6 +58,7 @@ class SessionStreams:
         sessions: Sessions,
         time: TimeService,
         clock: Clock,
+        voter_addresses: Callable[[], list[str]],
     ) -> None:
         self._log = log
         self._active = active
@@ -61,6 +66,7 @@ class SessionStreams:
         self._sessions = sessions
         self._time = time
         self._clock = clock
+        self._voter_addresses = voter_addresses
         self._send_lock = asyncio.Lock()
         """Limits large sends to one session per iteration of the event loop."""
 
@@ -174,11 +180,12 @@ class SessionStreams:
         session.end(ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker ended the session"))
 
     async def _write_broker_messages(self, session: BrokerSession, context: SessionContext) -> None:
-        # Whether a handover or an unconfirmed heartbeat is waiting. The loop then polls.
         """Send metadata and confirmations until the session ends, and then send the reason for its
         end.
         """
+        # Whether a handover or an unconfirmed heartbeat is waiting. The loop then polls.
         is_delayed = False
+        sent_addresses: list[str] = []
         while session.ended is None:
             await (_wait_or_recheck(session.wake) if is_delayed else session.wake.wait())
             session.wake.clear()
@@ -200,6 +207,9 @@ class SessionStreams:
                 if number == 1 and not handovers:
                     message.time.CopyFrom(self._time.message())
                     message.wants_disks, session.wants_disks = session.wants_disks, False
+                    if (addresses := self._voter_addresses()) != sent_addresses:
+                        message.controllers.extend(addresses)
+                        sent_addresses = addresses
                 await context.write(message)
                 if message.more or not number % EVENTS_PER_LOOP_ITERATION:
                     async with self._send_lock:

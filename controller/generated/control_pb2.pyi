@@ -635,6 +635,7 @@ class SessionResponse(_message.Message):
     WANTS_DISKS_FIELD_NUMBER: _builtins.int
     CONFIRMATION_FIELD_NUMBER: _builtins.int
     HANDOVER_OFFSET_FIELD_NUMBER: _builtins.int
+    CONTROLLERS_FIELD_NUMBER: _builtins.int
     error_code: _builtins.int
     """The last message of a refused session; nothing else is set."""
     message: _builtins.str
@@ -666,6 +667,12 @@ class SessionResponse(_message.Message):
     def confirmation(self) -> Global___Confirmation:
         """From level 30 on, after the changes up to its offset."""
 
+    @_builtins.property
+    def controllers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in LocateResponse. Sent when the session begins, and when they have changed. Releases up to
+        0.7.0 neither send nor read it.
+        """
+
     def __init__(
         self,
         *,
@@ -681,10 +688,11 @@ class SessionResponse(_message.Message):
         wants_disks: _builtins.bool = ...,
         confirmation: Global___Confirmation | None = ...,
         handover_offset: _builtins.int = ...,
+        controllers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "confirmation", b"confirmation", "leader_id", b"leader_id", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "confirmation", b"confirmation", "controller_epoch", b"controller_epoch", "error_code", b"error_code", "handover_offset", b"handover_offset", "leader_id", b"leader_id", "message", b"message", "more", b"more", "offset", b"offset", "records", b"records", "snapshot_start", b"snapshot_start", "time", b"time", "wants_disks", b"wants_disks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "confirmation", b"confirmation", "controller_epoch", b"controller_epoch", "controllers", b"controllers", "error_code", b"error_code", "handover_offset", b"handover_offset", "leader_id", b"leader_id", "message", b"message", "more", b"more", "offset", b"offset", "records", b"records", "snapshot_start", b"snapshot_start", "time", b"time", "wants_disks", b"wants_disks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015

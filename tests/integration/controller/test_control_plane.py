@@ -13,6 +13,7 @@ import pytest
 from broker.control.client import NewPartitions, NewTopic
 from broker.control.requests import LogEndPosition, ReplicaState
 from controller import image as image_module
+from controller.active.voters import VoterRpcHandlers
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
@@ -183,6 +184,29 @@ def test_a_controller_that_was_replaced_sends_brokers_to_the_new_one() -> None:
                 located = await stub.Locate(pb.LocateRequest(cluster_id=CLUSTER))
                 assert (located.node_id, located.active, located.leader_id) == (1, False, 2)
             assert not any(b.fenced for b in nodes[0].cache.state.brokers.values())
+
+    run(test())
+
+
+def test_a_broker_finds_a_controller_that_has_joined_during_its_session(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    added: list[str] = []
+    monkeypatch.setattr(VoterRpcHandlers, "controllers", lambda _: [*added])
+
+    async def test() -> None:
+        async with control_plane(controllers=3, lease_ms=LONG_LEASE_MS) as plane:
+            node = await BrokerNode(1, (plane.controllers[1].address,)).start()
+            try:
+                await node.client.unfenced.wait()
+                for number, voter_id in enumerate((2, 3)):
+                    added[:] = [plane.controllers[voter_id].address]
+                    await create(node, f"topic-{number}", factor=1)
+                await plane.controllers[1].kill()
+                plane.quorum.elect(3)
+                await async_wait_until(lambda: node.cache.state.controller_id == 3)
+            finally:
+                await node.kill()
 
     run(test())
 

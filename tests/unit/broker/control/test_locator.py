@@ -201,6 +201,20 @@ def test_voters_that_were_added_are_asked_too() -> None:
     asyncio.run(test())
 
 
+def test_a_removed_controller_does_not_hide_the_voters_of_the_last_session() -> None:
+    async def test() -> None:
+        old, new = FakeController(1, active=False), FakeController(4, active=False)
+        old.controllers = ["old"]
+        where = locator("old", old=old, new=new)
+        where.on_session_voters(["new"])
+        finding = asyncio.ensure_future(where.find(0))
+        await async_wait_until(lambda: new.asked >= 3)
+        new.active = True
+        assert (await finding).node_id == 4
+
+    asyncio.run(test())
+
+
 def test_a_successor_is_another_controller_with_a_higher_epoch() -> None:
     async def test() -> None:
         old, new = FakeController(1, epoch=4), FakeController(2, epoch=3)
