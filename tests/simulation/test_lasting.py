@@ -8,7 +8,13 @@ import pytest
 
 from tests.simulation.campaign import named, run_each, run_many, run_planted
 from tests.simulation.lasting import oracle
-from tests.simulation.lasting.settings import LASTING_FAULTS, LASTING_FROM, Fault, LastingSettings
+from tests.simulation.lasting.settings import (
+    LASTING_FAULTS,
+    LASTING_FROM,
+    Fault,
+    LastingSettings,
+    draw_lasting,
+)
 from tests.simulation.limits import JOBS
 
 pytestmark = pytest.mark.process
@@ -63,6 +69,17 @@ def test_a_planted_fault_is_found_in_a_run_that_passes_without_it(name: str) -> 
 def test_transactions_and_share_groups_work_although_one_link_is_dropped() -> None:
     settings = LastingSettings(faults=(Fault("link dropped", "leader"),), demands_relays=True)
     (outcome,) = run_each(4, [settings], JOBS)
+    assert not outcome.violation
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="Clients stay with a replaced leader, and cannot write, if a firewall refuses all of "
+    "that broker's connections to other nodes.",
+)
+def test_clients_leave_a_broker_whose_connections_are_all_refused() -> None:
+    (outcome,) = run_each(700_072, [draw_lasting(700_072)], JOBS)
     assert not outcome.violation
 
 
