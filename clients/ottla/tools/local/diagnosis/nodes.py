@@ -106,7 +106,14 @@ def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> Rep
     active_id = facts.active_controller_id
     if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
         text = f"controller {active_id} is active for other nodes: repair the network to it"
-        return problem.with_steps(manual_step(Action.REPAIR_NETWORK, text, node_ids=[active_id]))
+        return problem.with_steps(
+            manual_step(Action.REPAIR_NETWORK, text, node_ids=[active_id]),
+            manual_step(
+                Action.CHANGE_SETTINGS,
+                "put their addresses into this node's controller.quorum.bootstrap.servers, and "
+                "restart it",
+            ).only_if("if the controllers have moved"),
+        )
     if problem.kind == ProblemKind.LOG_DAMAGED.value and not is_about_rescued_logs(problem):
         # The election in this remedy could discard the records that another broker has rescued.
         for other in filter(is_about_rescued_logs, facts.problems):

@@ -93,7 +93,9 @@ def test_a_node_that_is_cut_off_is_not_advised_to_recover_the_quorum() -> None:
     cut_off = ReportedProblem("node 2", "no_quorum", "no leader", "run 'ottla recover controller'")
     facts = ClusterFacts(addresses=[address(1, brokers_seen={1}), address(2)], problems=[cut_off])
     assert problems(facts) == [
-        "node 2: no leader; controller 1 is active for other nodes: repair the network to it"
+        "node 2: no leader; controller 1 is active for other nodes: repair the network to it; "
+        "if the controllers have moved, put their addresses into this node's "
+        "controller.quorum.bootstrap.servers, and restart it"
     ]
 
 
