@@ -8,7 +8,8 @@ Otherwise the next start opens the log, in which the segments that were not open
 
 An open file is *detached* if its path was removed or refers to another file. The *scrub*, a
 periodic read of all logs, finds the detached files of the other segments. It copies them back while
-the log keeps serving.
+the log keeps serving. Housekeeping does the same for removed files, once a minute and at a clean
+stop. Until then a segment does not close its removed file.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import logging
 import os
 from collections.abc import Iterable, Mapping
 
-from ottla.core.errors import DecodeError
+from ottla.core.errors import DecodeError, ProtocolError
 from storage import names
 from storage.directories import marks
 from storage.log.log import Log
@@ -68,6 +69,38 @@ def find_removed_by_path(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
         )
     except OSError:
         return logs_with_removed_active_file(vfs, paths)
+
+
+def find_removed_rolled_segments(logs: Iterable[Log]) -> list[tuple[Log, Segment]]:
+    """Return the open rolled segments of usable logs whose file seems to be removed. Blocks."""
+    return [
+        (log, segment)
+        for log in logs
+        if log.health.usable
+        for segment in log.segment_list.find_open_without_path()
+    ]
+
+
+async def restore_removed_rolled_segment(log: Log, segment: Segment) -> None:
+    """Write a removed file again while its log serves. After a failure the file stays open."""
+    path = segment.file_path(names.LOG_SUFFIX)
+    try:
+        if log.health.usable and not segment.removed and await restore_unlinked_file(log, segment):
+            logger.error("somebody removed %s, which was still open and is written again", path)
+    except (DecodeError, OSError, ProtocolError) as error:
+        logger.error("somebody removed %s, which cannot be written again: %s", path, error)
+
+
+def rescue_rolled_segments_at_stop(logs: Iterable[Log]) -> None:
+    """Write the removed files of open rolled segments again, before the logs close. Blocks."""
+    for log in dict.fromkeys(log for log, _ in find_removed_rolled_segments(logs)):
+        with contextlib.suppress(ProtocolError):  # the log is offline, and has reported why
+            log.write_queued()  # a queued rename must not pass for a removal
+            if find_removed_rolled_segments([log]):
+                logger.error("somebody removed open files from %s; writing them again", log.folder)
+                rescue = RemovedFilesRescue(log.vfs, log)
+                rescue.copy()
+                rescue.sync()
 
 
 def is_file_unlinked_or_replaced(vfs: Vfs, segment: Segment) -> bool:

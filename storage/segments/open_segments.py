@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
@@ -22,6 +22,8 @@ class Releasable(Protocol):
     """The segments of one log. `release_cold` closes those that were not read recently."""
 
     def release_cold(self) -> None: ...
+
+    def find_open_without_path(self) -> Sequence[object]: ...
 
 
 class OpenSegments:

@@ -573,9 +573,17 @@ class Segment:
             self.dirty = True  # the next flush tries again
             raise IndexesNotSaved(error.errno, error.strerror, self.path) from error
 
+    @property
+    def _is_only_in_open_file(self) -> bool:
+        """Whether somebody has removed the open file, whose batches the log still needs.
+
+        The file must stay open until it is written again (repair/removed_files.py).
+        """
+        return not self.removed and self.size > 0 and self.files.is_unlinked
+
     def sync_and_close(self) -> None:
         """Close the files of a sealed segment before its flush. Blocks."""
-        if self.sealed and not self.files.is_behind:
+        if self.sealed and not self.files.is_behind and not self._is_only_in_open_file:
             if self.dirty and (file := self.files.log) is not None:
                 file.fsync()
             self.files.log, self.files.synced_size = None, self.size
@@ -597,6 +605,8 @@ class Segment:
         """
         is_unsynced = self.dirty and self.files.synced_size != self.size
         if is_unsynced or not self.sealed or (self.files.is_behind and not self.removed):
+            return
+        if self._is_only_in_open_file:
             return
         self.files.is_used = False
         self.files.log = None

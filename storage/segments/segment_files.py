@@ -50,6 +50,18 @@ class SegmentFiles:
         """Whether changes of the .log file are still queued."""
         return isinstance(file := self.log, QueuedFile) and file.is_behind
 
+    @property
+    def is_unlinked(self) -> bool:
+        """Whether the open .log file has no name left, so that closing it destroys its content."""
+        if (file := self.log) is None:
+            return False
+        try:
+            has_links = os.fstat(file.fileno()).st_nlink > 0
+        except OSError:  # also for a file that is in memory, or not created yet
+            return False
+        # Some file systems count no links at all.
+        return not has_links and not self.vfs.exists(self.path_of(names.LOG_SUFFIX))
+
     def open_log(self) -> VfsFile:
         return self.vfs.open(self.path_of(names.LOG_SUFFIX), OpenMode.WRITE)
 

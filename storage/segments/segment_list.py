@@ -8,7 +8,8 @@ a reader that has just found its segment can still open it. The caller sets the 
 (`earliest_unlink_ms`, in monotonic time).
 
 Only the event loop changes the segments. It changes the memory at once, and queues the changes of
-the files (write_queue.py). Two methods may run in worker threads: `all`, and `unlink_removed`.
+the files (write_queue.py). Three methods may run in worker threads: `all`,
+`find_open_without_path` and `unlink_removed`.
 
 Methods raise OSError if a read fails, and DecodeError if data is damaged. If a queued step fails in
 the middle of a change, the log goes offline, and the next start completes or undoes the change (see
@@ -165,6 +166,22 @@ class SegmentList:
         if not self._writes.has_slow_steps:  # see `release_cold`
             segment.close_files_until_needed()
         return segment.files.log is None
+
+    def find_open_without_path(self) -> list[Segment]:
+        """Return the rolled segments whose file is open, but has lost its path. Blocks.
+
+        Somebody has removed these files, unless a rename is queued.
+        """
+        try:
+            return [
+                segment
+                for segment in self.rolled()
+                if segment.files.log is not None
+                and segment.size
+                and not self._vfs.exists(segment.file_path(names.LOG_SUFFIX))
+            ]
+        except OSError:  # the next write or read reports a failed disk
+            return []
 
     def release_cold(self) -> None:
         """Close the files of rolled segments that nobody has read since the last call."""

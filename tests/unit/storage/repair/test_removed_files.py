@@ -1,18 +1,21 @@
-"""Somebody removes the folder of an open log."""
+"""Somebody removes the folder or some files of an open log."""
 
 import asyncio
+import contextlib
 import errno
 from dataclasses import replace
 
 import pytest
 
 from ottla.core.errors import ProtocolError
+from ottla.record.batch import read_header
 from storage.config import LogConfig
 from storage.log.expiry import delete_old_segments
 from storage.manager.housekeeping import IDLE_FILE_CLOSE_MS
 from storage.manifest.trust import LogTrust
 from storage.repair.ranges import give_up, repair
-from storage.vfs import OpenMode
+from storage.segments.segment import Segment
+from storage.vfs import OpenMode, OsVfs
 from tests.support.storage.compaction import COMPACTED, compact
 from tests.support.storage.disk import (
     FOLDER,
@@ -51,6 +54,87 @@ def test_the_log_stops_and_the_next_start_finds_all_records(noticed):
     again = disk.restart()
     assert read_all(again)[-1].next_offset == end
     assert [one.producer_id for one in again.segments[0].transactions.entries()] == [7]
+
+
+def remove_open_rolled_segment(disk, *, is_synced=True):
+    """Return a log that has lost all files of its first segment, which has an abort marker."""
+    log = disk.open()
+    append(log, batch(producer_id=7, sequence=0, transactional=True))
+    append(log, marker(7, commit=False), internal=True)
+    fill(log, 48)
+    if is_synced:
+        disk.keep_house(10_000)
+    read_all(log)
+    for path in log.segments[0].files.existing():
+        disk.vfs.unlink(path)
+    disk.vfs.fsync_dir(FOLDER)
+    return log
+
+
+def assert_is_whole(log):
+    async def fetch_aborted():
+        with contextlib.suppress(ProtocolError):  # the first fetch has a removed index rebuilt
+            log.reader.find_aborted(0, 50)
+        await log.damage.settled()
+        return log.reader.find_aborted(0, 50)
+
+    assert not log.damage.ranges
+    assert len(read_all(log)) == 50
+    assert [aborted.producer_id for aborted in asyncio.run(fetch_aborted())] == [7]
+
+
+@pytest.mark.parametrize("is_synced", [True, False])
+def test_a_clean_stop_writes_a_removed_rolled_segment_again(is_synced):
+    disk = Disk()
+    remove_open_rolled_segment(disk, is_synced=is_synced)
+    log = disk.restart()
+    assert_is_whole(log)
+    assert log.facts.trust is LogTrust.SOUND
+
+
+@pytest.mark.parametrize("is_synced", [True, False])
+def test_a_removed_rolled_segment_is_written_again_while_its_log_serves(is_synced):
+    disk = Disk()
+    log = remove_open_rolled_segment(disk, is_synced=is_synced)
+    for _ in range(3):
+        disk.keep_house(IDLE_FILE_CLOSE_MS)
+    assert_is_whole(log)
+    assert_is_whole(disk.process_crash())
+
+
+def test_a_copy_of_a_rolled_segment_that_the_disk_refuses_is_repeated():
+    disk = Disk()
+    log = remove_open_rolled_segment(disk)
+    disk.vfs.fail("write", errno.ENOSPC, path=disk.path(0, ".log.cleaned"))
+    disk.keep_house(IDLE_FILE_CLOSE_MS)
+    assert log.health.usable
+    assert "0.log" not in disk.files()
+    disk.keep_house(IDLE_FILE_CLOSE_MS)
+    assert_is_whole(disk.process_crash())
+
+
+def test_a_removed_rolled_segment_that_retention_deletes_does_not_return():
+    disk = Disk()
+    log = remove_open_rolled_segment(disk)
+    log.advance_log_start(20)
+    assert delete_old_segments(log, 0, 50)
+    assert disk.restart().log_start_offset == 20
+    assert "0.log" not in disk.files()
+
+
+@pytest.mark.parametrize("close", [Segment.close_files_until_needed, Segment.sync_and_close])
+def test_a_segment_keeps_a_removed_file_open_until_it_leaves_its_log(tmp_path, close):
+    segment = Segment.create(OsVfs(), str(tmp_path), 0, 0)
+    segment.append(data := batch())
+    segment.note(read_header(data), data, 4096)
+    segment.seal()
+    segment.flush()
+    (tmp_path / f"{0:020}.log").unlink()
+    close(segment)
+    assert segment.file.pread(segment.size, 0) == data
+    segment.removed = True
+    close(segment)
+    assert segment.files.log is None
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
