@@ -1,12 +1,13 @@
-"""Converts a dashboard to Grafana's JSON, with its panels placed in rows."""
+"""Converts a dashboard to Grafana's JSON, with its panels placed on the grid."""
 
 from __future__ import annotations
 
+import itertools
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from deploy.grafana.panels import Dashboard, Panel, Variable
+from deploy.grafana.panels import Dashboard, Panel, Switch, Variable
 from deploy.grafana.scope import CLUSTER_LABELS, restrict_to_cluster
 
 DATASOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
@@ -17,6 +18,9 @@ _DATASOURCE_VARIABLE: Final = {
     "query": "prometheus",
     "current": {"text": "Prometheus", "value": "prometheus"},
 }
+_CHECK_SCRAPES: Final = "check the scrapes and their interval."
+NO_REPORT: Final = f"No node reports this: {_CHECK_SCRAPES}"
+"""What an empty graph shows, unless it has a reason of its own."""
 _GRID_COLUMNS: Final = 24
 _HEIGHT: Final = 8
 _STAT_HEIGHT: Final = 4
@@ -27,7 +31,10 @@ def to_json(dashboard: Dashboard) -> str:
     variables = [
         _DATASOURCE_VARIABLE,
         *map(_cluster_variable, CLUSTER_LABELS),
-        *map(_variable, dashboard.variables),
+        *(
+            _switch(variable) if isinstance(variable, Switch) else _variable(variable)
+            for variable in dashboard.variables
+        ),
     ]
     value = {
         "uid": f"ottla-{dashboard.name}",
@@ -49,31 +56,54 @@ def to_json(dashboard: Dashboard) -> str:
                 "keepTime": True,
             }
         ],
-        "panels": _lay_out_panels(dashboard.panels),
+        "panels": _lay_out(dashboard),
     }
     return json.dumps(value, indent=1, ensure_ascii=False) + "\n"
 
 
-def _lay_out_panels(panels: Sequence[Panel]) -> list[dict[str, Any]]:
-    """Place the panels from left to right, row by row."""
+def _lay_out(dashboard: Dashboard) -> list[dict[str, Any]]:
+    """Return the open panels, and below them the collapsed rows, which contain their panels."""
+    ids = itertools.count(1)
+    placed = _lay_out_panels(dashboard.panels, ids, y=0)
+    bottom = max(panel["gridPos"]["y"] + panel["gridPos"]["h"] for panel in placed)
+    for y, row in enumerate(dashboard.rows, bottom):
+        placed.append(
+            {
+                "id": next(ids),
+                "type": "row",
+                "title": row.title,
+                "collapsed": True,
+                "gridPos": {"x": 0, "y": y, "w": _GRID_COLUMNS, "h": 1},
+                "panels": _lay_out_panels(row.panels, ids, y=y + 1),
+            }
+        )
+    return placed
+
+
+def _lay_out_panels(panels: Sequence[Panel], ids: Iterator[int], *, y: int) -> list[dict[str, Any]]:
+    """Place the panels from left to right, line by line, from `y` downwards."""
     placed = []
-    x = y = row_height = 0
-    for number, panel in enumerate(panels, 1):
+    x = row_height = 0
+    for panel in panels:
         height = _STAT_HEIGHT if panel.stat else _HEIGHT
         if x + panel.width > _GRID_COLUMNS:
             x, y, row_height = 0, y + row_height, 0
         grid_position = {"x": x, "y": y, "w": panel.width, "h": height}
-        placed.append(_panel(panel, number, grid_position))
+        placed.append(_panel(panel, next(ids), grid_position))
         x, row_height = x + panel.width, max(row_height, height)
     return placed
 
 
 def _panel(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str, Any]:
-    defaults: dict[str, Any] = {"unit": panel.unit, "min": 0}
-    options: dict[str, Any] = {"legend": {"displayMode": "list", "placement": "bottom"}}
+    defaults: dict[str, Any] = {"unit": panel.unit, "min": 0, "noValue": NO_REPORT}
+    options: dict[str, Any] = {
+        "legend": {"showLegend": True, "displayMode": "list", "placement": "bottom"}
+    }
+    if panel.if_empty:
+        defaults["noValue"] = f"{panel.if_empty}. If that is wrong, {_CHECK_SCRAPES}"
     if panel.stat:
         defaults |= {
-            "noValue": "No data",
+            "noValue": "No report",
             "color": {"mode": "thresholds"},
             "thresholds": {"mode": "absolute", "steps": _threshold_steps(panel)},
         }
@@ -142,10 +172,32 @@ def _variable(variable: Variable) -> dict[str, Any]:
     }
 
 
+def _switch(switch: Switch) -> dict[str, Any]:
+    options = [
+        {"text": caption, "value": value, "selected": position == 0}
+        for position, (caption, value) in enumerate(switch.values.items())
+    ]
+    return {
+        "name": switch.name,
+        "label": _label(switch.name),
+        "type": "custom",
+        "query": ",".join(f"{caption} : {value}" for caption, value in switch.values.items()),
+        "options": options,
+        "current": options[0],
+        # Grafana would escape the patterns of a variable with several choices.
+        "multi": False,
+        "includeAll": False,
+    }
+
+
+def _label(name: str) -> str:
+    return name.replace("_", " ").capitalize()
+
+
 def _query_variable(name: str, query: str) -> dict[str, Any]:
     return {
         "name": name,
-        "label": name.capitalize(),
+        "label": _label(name),
         "type": "query",
         "datasource": DATASOURCE,
         "query": {"query": query, "refId": "A"},

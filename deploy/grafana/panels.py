@@ -1,12 +1,21 @@
-"""The parts of a dashboard, and helpers for common expressions."""
+"""The parts of a dashboard, and functions that build the queries of its graphs.
+
+Each of these functions aggregates by exactly the labels that its legend shows, so no legend has a
+name twice. `where` is a list of PromQL label matchers.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 RATE_INTERVAL: Final = "$__rate_interval"
+WITHOUT_NAN: Final = " >= 0"
+"""Removes the NaN of a mean or quantile without events. Grafana would draw an empty grid for it,
+and not the panel's `if_empty`.
+"""
 
 Target = tuple[str, str]
 """A PromQL expression and its legend."""
@@ -14,7 +23,10 @@ Target = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """A graph, or a stat that shows the present value. `unit` is Grafana's name for the unit.
+    """A graph, or a stat that shows the present value.
+
+    `help` says what is normal, and what to do otherwise. `unit` is Grafana's name for the unit.
+    `if_empty` is the reason why a healthy cluster may have no data for the panel.
 
     A stat is green from `bad_below` (inclusive) to `bad_from` (exclusive). Otherwise it is red,
     also without data.
@@ -22,8 +34,9 @@ class Panel:
 
     title: str
     targets: Sequence[Target]
+    help: str
     unit: str = "short"
-    help: str = ""
+    if_empty: str = ""
     stat: bool = False
     bad_from: float | None = None
     bad_below: float = 0
@@ -31,8 +44,19 @@ class Panel:
 
 
 @dataclass(frozen=True, slots=True)
+class CollapsedRow:
+    """A collapsed row with the panels of a feature that is off by default."""
+
+    title: str
+    panels: Sequence[Panel]
+
+
+@dataclass(frozen=True, slots=True)
 class Variable:
-    """A choice at the top of a dashboard: the values of `label` in `metric`."""
+    """A choice at the top of a dashboard: the values of `label` in `metric`.
+
+    Links pass all variables on, so a name must have one meaning in all dashboards.
+    """
 
     name: str
     metric: str
@@ -40,19 +64,56 @@ class Variable:
 
 
 @dataclass(frozen=True, slots=True)
+class Switch:
+    """A choice among fixed values, by their captions. The first is the default."""
+
+    name: str
+    values: dict[str, str]
+
+
+@dataclass(frozen=True, slots=True)
 class Dashboard:
     name: str
     title: str
     panels: Sequence[Panel]
-    variables: Sequence[Variable] = ()
+    variables: Sequence[Variable | Switch] = ()
+    rows: Sequence[CollapsedRow] = ()
 
 
-def stat(title: str, expression: str, *, width: int = 3, **options: Any) -> Panel:
-    return Panel(title, [(expression, "")], stat=True, width=width, **options)
+def stat(title: str, expression: str, text: str, *, width: int = 2, **options: Any) -> Panel:
+    return Panel(title, [(expression, "")], text, stat=True, width=width, **options)
 
 
-def rate(metric: str, by: str, where: str = "") -> str:
-    return f"sum by ({by}) (rate({metric}{{{where}}}[{RATE_INTERVAL}]))"
+def highest(expression: str, legend: str) -> Target:
+    return _aggregate("max", expression, legend), legend
+
+
+def total(expression: str, legend: str) -> Target:
+    return _aggregate("sum", expression, legend), legend
+
+
+def rate(counter: str, legend: str, where: str = "") -> Target:
+    return total(f"rate({counter}{{{where}}}[{RATE_INTERVAL}])", legend)
+
+
+def growth(counter: str, legend: str, where: str = "") -> Target:
+    """Return a counter's growth within the rate interval, in whole numbers.
+
+    increase() would extrapolate, and show 1.2 elections.
+    """
+    series = f"{counter}{{{where}}}"
+    return total(f"{series} - min_over_time({series}[{RATE_INTERVAL}])", legend)
+
+
+def mean(sum_counter: str, event_counter: str, legend: str, where: str = "") -> Target:
+    sums, _ = rate(sum_counter, legend, where)
+    events, _ = rate(event_counter, legend, where)
+    return f"{sums} / {events}{WITHOUT_NAN}", legend
+
+
+def percentile_99(histogram: str, legend: str, where: str = "") -> Target:
+    buckets, _ = rate(f"{histogram}_bucket", legend + "{{le}}", where)
+    return f"histogram_quantile(0.99, {buckets}){WITHOUT_NAN}", legend
 
 
 def only_ottla_nodes(expression: str) -> str:
@@ -63,14 +124,6 @@ def only_ottla_nodes(expression: str) -> str:
     return f"{expression} and ignoring (generation) ottla_node_ready"
 
 
-def counter_increase(metric: str, where: str = "") -> str:
-    """Return an expression for a counter's growth since the panel's last point, in whole numbers.
-
-    increase() would extrapolate, and show 1.2 elections.
-    """
-    return f"{metric}{{{where}}} - min_over_time({metric}{{{where}}}[{RATE_INTERVAL}])"
-
-
-def quantile(value: float, metric: str, by: str, where: str = "") -> str:
-    buckets = f"sum by (le, {by}) (rate({metric}_bucket{{{where}}}[{RATE_INTERVAL}]))"
-    return f"histogram_quantile({value}, {buckets})"
+def _aggregate(operator: str, expression: str, legend: str) -> str:
+    labels = ", ".join(re.findall(r"\{\{(\w+)\}\}", legend))
+    return f"{operator} by ({labels}) ({expression})" if labels else f"{operator}({expression})"

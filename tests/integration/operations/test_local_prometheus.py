@@ -9,20 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.dashboards import top_row
-from tests.support.cluster.prometheus import Prometheus
+from tests.support.cluster.prometheus import PrometheusWithFile
 from tests.support.cluster.shell import User, first_port
 from tests.support.waiting import wait_until
-
-
-class WithFile(Prometheus):
-    """Runs with an existing configuration, unchanged."""
-
-    def __init__(self, folder: Path, file: Path) -> None:
-        super().__init__(folder, [])
-        self._file = file
-
-    def _write_config(self) -> Path:
-        return self._file
 
 
 @pytest.fixture
@@ -47,7 +36,7 @@ def test_prometheus_scrapes_every_node(user: User, brokers: int, options: list[s
         ["promtool", "check", "config", file], capture_output=True, text=True, check=True
     )
     assert "1 rule files found" in checked.stdout
-    with WithFile(user.folder / "prometheus", file) as prometheus:
+    with PrometheusWithFile(user.folder / "prometheus", file) as prometheus:
         wait_until(
             lambda: len(prometheus.query("ottla_node_ready == 1")) == brokers,
             lambda: f"metrics of all nodes: {prometheus.query('up')}",

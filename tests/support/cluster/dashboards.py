@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
@@ -11,6 +12,8 @@ from typing import Any, Final
 import promql_parser
 
 from deploy.grafana.dashboards import FOLDER
+from deploy.grafana.definitions.topic import INTERNAL_TOPICS
+from deploy.grafana.panels import WITHOUT_NAN
 from tests.support.cluster.prometheus import Prometheus
 
 _DEFAULTS: Final = {
@@ -20,6 +23,8 @@ _DEFAULTS: Final = {
     "instance": ".*",
     "topic": ".*",
     "group": ".*",
+    "share_group": ".*",
+    "internal_topics": INTERNAL_TOPICS,
     "__rate_interval": "20s",
 }
 """The variables' values for the shipped prometheus.yml."""
@@ -35,19 +40,51 @@ def dashboard(name: str) -> Any:
     return json.loads((FOLDER / f"{name}.json").read_text("utf-8"))
 
 
+def panels(name: str) -> list[Any]:
+    """Return the graphs and stats of a dashboard, also those in collapsed rows."""
+    return [panel for item in dashboard(name)["panels"] for panel in item.get("panels", [item])]
+
+
+def all_panels() -> dict[str, Any]:
+    """Return the panels of all dashboards, under keys such as "cluster: Brokers"."""
+    return {
+        f"{file.stem}: {panel['title']}": panel
+        for file in sorted(FOLDER.glob("*.json"))
+        for panel in panels(file.stem)
+    }
+
+
 def filled(expression: str, **chosen: str) -> str:
     """Return the expression with the values of its variables."""
     return re.sub(r"\$(\w+)", lambda found: (_DEFAULTS | chosen)[found[1]], expression)
 
 
 def queries(**chosen: str) -> list[tuple[str, str]]:
-    """Return (panel, PromQL) for all dashboards."""
+    """Return (panel, PromQL) for all dashboards.
+
+    Means and quantiles keep their NaN, so a query has a result whenever its metrics exist.
+    """
     return [
-        (f"{file.stem}: {panel['title']}", filled(target["expr"], **chosen))
-        for file in sorted(FOLDER.glob("*.json"))
-        for panel in dashboard(file.stem)["panels"]
+        (key, filled(target["expr"], **chosen).removesuffix(WITHOUT_NAN))
+        for key, panel in all_panels().items()
         for target in panel["targets"]
     ]
+
+
+def legend(prometheus: Prometheus, panel: Any, *, seconds: float = 0, **chosen: str) -> list[str]:
+    """Return the names of the lines that a panel draws for the last `seconds`."""
+    end = time.time()
+    names = []
+    for target in panel["targets"]:
+        start = end if target["instant"] else end - seconds
+        for series in prometheus.query_range(filled(target["expr"], **chosen), start, end):
+            assert "NaN" not in {value for _, value in series["values"]}, (panel["title"], series)
+            names.append(_line_name(target["legendFormat"], series["metric"]))
+    return names
+
+
+def _line_name(template: str, labels: dict[str, str]) -> str:
+    return re.sub(r"\{\{(\w+)\}\}", lambda found: labels.get(found[1], ""), template)
 
 
 def color(panel: Any, value: float | None) -> str:
@@ -60,7 +97,7 @@ def color(panel: Any, value: float | None) -> str:
 def top_row(prometheus: Prometheus, **chosen: str) -> dict[str, Stat]:
     """Return the stats of "Ottla / Cluster" by title."""
     row = {}
-    for panel in dashboard("cluster")["panels"]:
+    for panel in panels("cluster"):
         if panel["type"] == "stat":
             (target,) = panel["targets"]
             assert target["instant"], "a range query shows the last value of a dead node"

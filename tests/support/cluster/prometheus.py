@@ -143,12 +143,19 @@ class Prometheus:
 
     def query(self, expression: str) -> list[dict[str, Any]]:
         """The series of an instant query."""
-        asked = urllib.parse.urlencode({"query": expression})
-        url = f"http://127.0.0.1:{self._port}/api/v1/query?{asked}"
-        with urllib.request.urlopen(url, timeout=SECONDS_MAX) as answer:
-            data = json.load(answer)["data"]
+        data = self._get("query", query=expression)
         result = data["result"]
         return [{"value": result}] if data["resultType"] == "scalar" else list(result)
+
+    def query_range(self, expression: str, start: float, end: float) -> list[dict[str, Any]]:
+        """Return the series between two Unix timestamps, with a value for each second."""
+        data = self._get("query_range", query=expression, start=start, end=end, step=1)
+        return list(data["result"])
+
+    def _get(self, route: str, **parameters: object) -> Any:
+        url = f"http://127.0.0.1:{self._port}/api/v1/{route}?{urllib.parse.urlencode(parameters)}"
+        with urllib.request.urlopen(url, timeout=SECONDS_MAX) as response:
+            return json.load(response)["data"]
 
     def firing(self) -> set[str]:
         found = self.query('ALERTS{alertstate="firing"}')
@@ -169,3 +176,14 @@ class Prometheus:
         self._wait_alerts(f"{names} are silent", {*names}.isdisjoint)
         yield
         self.wait_firing(*names)
+
+
+class PrometheusWithFile(Prometheus):
+    """Runs with an existing configuration, unchanged."""
+
+    def __init__(self, folder: Path, file: Path) -> None:
+        super().__init__(folder, [])
+        self._file = file
+
+    def _write_config(self) -> Path:
+        return self._file

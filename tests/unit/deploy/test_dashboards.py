@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import promql_parser
 import pytest
 import yaml
+from grafana_foundation_sdk.cog.encoder import JSONEncoder
+from grafana_foundation_sdk.cog.plugins import register_default_plugins
+from grafana_foundation_sdk.models.dashboard import Dashboard as GrafanaDashboard
 
 from broker.http.metrics.node import ProcessMetricsReader
+from controller.metadata.state import INTERNAL_TOPICS
 from deploy.grafana.dashboards import DASHBOARDS, FOLDER
 from deploy.grafana.grafana_json import to_json
 from deploy.grafana.panels import Dashboard
-from tests.support.cluster.dashboards import color, filled, queries, selectors
+from tests.support.cluster.dashboards import all_panels, color, filled, panels, queries, selectors
+from tests.support.paths import ROOT
 
 ALERTS = FOLDER.parents[1] / "prometheus" / "alerts.yml"
 METRICS = Path(__file__).parents[3] / "broker" / "http" / "metrics"
@@ -47,8 +53,7 @@ def test_there_is_no_other_file() -> None:
 @pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda d: d.name)
 def test_expressions_are_promql_of_metrics_that_there_are(dashboard: Dashboard) -> None:
     known = known_names()
-    panels = json.loads(to_json(dashboard))["panels"]
-    for panel in panels:
+    for panel in panels(dashboard.name):
         for target in panel["targets"]:
             expression = filled(target["expr"])
             promql_parser.parse(expression)  # ValueError: what is wrong
@@ -84,17 +89,17 @@ def test_the_data_source_and_a_single_cluster_are_variables(dashboard: Dashboard
     for variable in (job, namespace, cluster):
         assert not variable["multi"]
         assert not variable["includeAll"]
+    others = [variable for variable in others if variable["type"] == "query"]
     for variable in others:
         query = variable["query"]["query"]
         assert all(f'=~"${name}"' in query for name in ("job", "namespace", "cluster"))
-    targets = [target for panel in value["panels"] for target in panel["targets"]]
-    users = [job, namespace, cluster, *others, *value["panels"], *targets]
+    targets = [target for panel in panels(dashboard.name) for target in panel["targets"]]
+    users = [job, namespace, cluster, *others, *panels(dashboard.name), *targets]
     assert {user["datasource"]["uid"] for user in users} == {"${datasource}"}
 
 
 def test_stats_show_the_present_and_are_red_without_data() -> None:
-    panels = [panel for found in DASHBOARDS for panel in json.loads(to_json(found))["panels"]]
-    stats = {panel["title"]: panel for panel in panels if panel["type"] != "timeseries"}
+    stats = {panel["title"]: panel for panel in all_panels().values() if panel["type"] == "stat"}
     for title, panel in stats.items():
         assert all(target["instant"] and not target["range"] for target in panel["targets"]), title
         assert color(panel, None) == "red", title
@@ -104,10 +109,15 @@ def test_stats_show_the_present_and_are_red_without_data() -> None:
     assert colors == ["red", "green", "red"]
 
 
-def test_panels_do_not_overlap() -> None:
-    for dashboard in DASHBOARDS:
+@pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda d: d.name)
+def test_panels_do_not_overlap_and_have_their_own_ids(dashboard: Dashboard) -> None:
+    items = json.loads(to_json(dashboard))["panels"]
+    rows = [item for item in items if item["type"] == "row"]
+    ids = [item["id"] for item in (*rows, *panels(dashboard.name))]
+    assert len(set(ids)) == len(ids)
+    for visible in (items, *([row, *row["panels"]] for row in rows)):
         taken: set[tuple[int, int]] = set()
-        for panel in json.loads(to_json(dashboard))["panels"]:
+        for panel in visible:
             place = panel["gridPos"]
             assert place["x"] + place["w"] <= 24
             cells = {
@@ -115,5 +125,56 @@ def test_panels_do_not_overlap() -> None:
                 for x in range(place["x"], place["x"] + place["w"])
                 for y in range(place["y"], place["y"] + place["h"])
             }
-            assert not cells & taken, (dashboard.name, panel["title"])
+            assert not cells & taken, panel["title"]
             taken |= cells
+
+
+def differences(ours: Any, theirs: Any, path: str = "") -> Iterator[str]:
+    """Yield the paths of the values in `ours` that `theirs` lacks or has changed."""
+    if isinstance(ours, dict) and isinstance(theirs, dict):
+        for key, value in ours.items():
+            yield from differences(value, theirs.get(key), f"{path}/{key}")
+    elif isinstance(ours, list) and isinstance(theirs, list):
+        for index, pair in enumerate(zip(ours, theirs, strict=True)):
+            yield from differences(*pair, f"{path}/{index}")
+    elif ours != theirs:
+        yield path
+
+
+@pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda d: d.name)
+def test_grafanas_models_know_every_field(dashboard: Dashboard) -> None:
+    register_default_plugins()
+    ours = json.loads(to_json(dashboard))
+    theirs = json.loads(json.dumps(GrafanaDashboard.from_json(ours), cls=JSONEncoder))
+    assert [*differences(ours, theirs)] == []
+
+
+def test_every_panel_says_what_is_normal_and_names_only_commands_that_exist() -> None:
+    reference = (ROOT / "docs/reference/command-line.md").read_text("utf-8")
+    for key, panel in all_panels().items():
+        assert "Normal: " in panel["description"], key
+        for command in re.findall(r"'(ottla [^']+)'", panel["description"]):
+            assert f"\n## {command}\n" in reference, key
+
+
+def test_a_link_passes_no_variable_to_a_dashboard_where_it_means_something_else() -> None:
+    seen: dict[str, Any] = {}
+    for dashboard in DASHBOARDS:
+        for variable in json.loads(to_json(dashboard))["templating"]["list"]:
+            assert seen.setdefault(variable["name"], variable) == variable
+
+
+@pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda d: d.name)
+def test_queries_use_only_the_variables_of_their_dashboard(dashboard: Dashboard) -> None:
+    text = to_json(dashboard)
+    declared = {variable["name"] for variable in json.loads(text)["templating"]["list"]}
+    assert set(re.findall(r"\$\{?(?!__)(\w+)", text)) == declared
+
+
+def test_exactly_the_internal_topics_are_hidden_by_default() -> None:
+    variables = json.loads((FOLDER / "topic.json").read_text("utf-8"))["templating"]["list"]
+    (switch,) = (variable for variable in variables if variable["name"] == "internal_topics")
+    assert set(switch["current"]["value"].split("|")) == INTERNAL_TOPICS
+    for key, expression in queries():
+        if key.startswith("topic: ") or key in ("cluster: Records in", "cluster: Bytes"):
+            assert f'topic!~"{switch["current"]["value"]}"' in expression, key

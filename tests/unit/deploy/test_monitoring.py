@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 import pytest
@@ -21,8 +21,9 @@ def document(name: str) -> Any:
 
 def expressions() -> list[str]:
     rules = document("prometheus/alerts.yml")["groups"][0]["rules"]
-    panels = [panel for dashboard in DASHBOARDS for panel in dashboard.panels]
-    return [rule["expr"] for rule in rules] + [e for panel in panels for e, _ in panel.targets]
+    rows = [row for dashboard in DASHBOARDS for row in (dashboard, *dashboard.rows)]
+    targets = [target for row in rows for panel in row.panels for target in panel.targets]
+    return [rule["expr"] for rule in rules] + [expression for expression, _ in targets]
 
 
 def test_the_operators_job_has_the_name_that_docker_compose_gives() -> None:
@@ -49,6 +50,19 @@ def test_the_operator_asks_the_port_that_has_the_metrics(kind: str) -> None:
     annotations = template["metadata"]["annotations"]
     assert ports[endpoint["port"]] == int(annotations["prometheus.io/port"])
     assert endpoint["path"] == "/metrics"
+
+
+def test_grafanas_data_source_knows_the_scrape_interval() -> None:
+    (source,) = document("grafana/provisioning/datasources/prometheus.yml")["datasources"]
+    scrape_interval = document("prometheus/prometheus.yml")["global"]["scrape_interval"]
+    assert source["jsonData"]["timeInterval"] == scrape_interval
+
+
+def test_the_home_dashboard_of_docker_compose_is_the_clusters() -> None:
+    grafana = document("../docker-compose.yml")["services"]["grafana"]
+    home = PurePosixPath(grafana["environment"]["GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"])
+    assert f"./deploy/grafana/dashboards:{home.parent}:ro" in grafana["volumes"]
+    assert document(f"grafana/dashboards/{home.name}")["uid"] == "ottla-cluster"
 
 
 def test_nothing_is_counted_by_extrapolation() -> None:

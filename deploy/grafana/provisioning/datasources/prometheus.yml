@@ -6,3 +6,6 @@ datasources:
     access: proxy
     url: http://prometheus:9090
     isDefault: true
+    jsonData:
+      # The scrape_interval of prometheus.yml. Grafana derives the windows of rates from it.
+      timeInterval: 5s
