@@ -205,7 +205,7 @@ _STORAGE: Final = (
     Panel(
         "Time since the last scrub",
         [highest(_chosen("ottla_scrub_age_seconds"), _DIRECTORY)],
-        "Normal: below twice ottla.scrub.interval.ms, which is a week by default. Otherwise run "
+        "Normal: below twice ottla.scrub.interval.ms, so two weeks by default. Otherwise run "
         "'ottla scrub status'.",
         "s",
     ),

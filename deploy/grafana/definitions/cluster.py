@@ -195,8 +195,8 @@ _SECURITY: Final = (
             rate("ottla_request_errors_total", "{{api}}", 'error=~".+_AUTHORIZATION_FAILED"'),
             rate("ottla_audit_lost_entries_total", "lost audit entries"),
         ],
-        "Requests of clients that lack a right. Normal: 0. The audit log names the user, and "
-        "'ottla acl test' explains the decision.",
+        "Requests of clients that lack a right. Normal: 0. Turn on the audit log to find the "
+        "user. 'ottla acl test' explains the decision.",
         "cps",
     ),
     Panel(
