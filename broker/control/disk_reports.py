@@ -16,6 +16,7 @@ from controller.metadata.rules import finalized_level
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
+from storage.vfs import UNLIMITED_FREE_BYTES
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -65,7 +66,7 @@ async def measure_disks(
     for directory in logs.directories:
         if not (directory.offline or directory.free_space.full or directory.is_hanging):
             with contextlib.suppress(OSError):
-                total, free = await asyncio.to_thread(logs.disk_space, directory)
+                total, free = await _disk_space(logs, directory)
                 report.disks.add(total_bytes=total, free_bytes=free)
     return report
 
@@ -89,9 +90,7 @@ async def _measure_directory(
     else:
         try:
             name = await asyncio.to_thread(logs.vfs.mount_identity, directory.path)
-            space.total_bytes, space.free_bytes = await asyncio.to_thread(
-                logs.disk_space, directory
-            )
+            space.total_bytes, space.free_bytes = await _disk_space(logs, directory)
         except OSError:
             space.health = pb.DIRECTORY_HEALTH_HANGING  # only the log manager declares a failure
         if directory.free_space.full:
@@ -99,3 +98,9 @@ async def _measure_directory(
     file_systems.append(name)
     space.file_system = file_systems.index(name)
     return space
+
+
+async def _disk_space(logs: LogManager, directory: LogDirectory) -> tuple[int, int]:
+    """Return the total and the free bytes. A disk of unknown size has space for every move."""
+    total_bytes, free_bytes = await asyncio.to_thread(logs.disk_space, directory)
+    return (0, UNLIMITED_FREE_BYTES) if total_bytes < 0 else (total_bytes, free_bytes)

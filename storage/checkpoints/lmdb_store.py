@@ -38,6 +38,7 @@ from typing import Any
 import lmdb
 from crc32c import crc32c
 
+from ottla.core.system.disk_space import is_known_space
 from storage.ballast import retry_freeing_ballast
 from storage.checkpoints.cache import FORMAT_VERSION, VERSION_KEY
 from storage.errors import NewerFormat
@@ -222,7 +223,9 @@ class LmdbStore:
             stats = os.statvfs(self._path)
         except OSError:
             return False
-        return stats.f_bavail * stats.f_frsize < _FULL_DISK_FREE_BYTES_MAX
+        total_bytes, free_bytes = stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize
+        is_known = is_known_space(total_bytes=total_bytes, free_bytes=free_bytes)
+        return is_known and free_bytes < _FULL_DISK_FREE_BYTES_MAX
 
     def _grow_map(self) -> None:
         size = self._environment.info()["map_size"]

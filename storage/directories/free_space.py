@@ -21,11 +21,10 @@ from typing import Final
 
 from ottla.core.clock import Clock
 from storage.errors import DiskFull
-from storage.vfs import FileSystemCapacity
+from storage.vfs import UNLIMITED_FREE_BYTES, FileSystemCapacity
 
 _log = logging.getLogger(__name__)
 
-UNLIMITED_FREE_BYTES: Final = 1 << 62
 RESUME_BYTES_MIN: Final = 1 << 20
 """The smallest margin above the reserve at which a full directory accepts appends again."""
 FAILED_WRITE_BACKOFF_MS: Final = 5_000

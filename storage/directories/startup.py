@@ -21,7 +21,7 @@ from storage.directories.directory import LogDirectory, StopState
 from storage.directories.free_space import FreeSpace
 from storage.directories.preloading import preload_logs
 from storage.directories.used_logs import WrittenLogRegistry
-from storage.vfs import Vfs, VfsLock
+from storage.vfs import UNLIMITED_FREE_BYTES, Vfs, VfsLock
 
 
 def open_directories(
@@ -156,4 +156,7 @@ def _free_bytes(vfs: Vfs, directory: LogDirectory) -> int:
     This also updates `free_space.capacity`.
     """
     directory.free_space.capacity = vfs.capacity_of(directory.path)
-    return max(vfs.free_bytes(directory.path) - directory.writer.unwritten_bytes, 0)
+    free_bytes = vfs.free_bytes(directory.path)
+    if free_bytes == UNLIMITED_FREE_BYTES:
+        return free_bytes
+    return max(free_bytes - directory.writer.unwritten_bytes, 0)

@@ -260,11 +260,12 @@ class LogManager:
         return self._directories.scrub(directory)
 
     def disk_space(self, directory: LogDirectory) -> tuple[int, int]:
-        """Return the total and the free bytes of a directory's disk.
+        """Return the total and the free bytes of a directory's disk, or (-1, -1) if unknown.
 
         Blocks. Raises OSError if the disk fails.
         """
-        return self.vfs.total_bytes(directory.path), self.vfs.free_bytes(directory.path)
+        total_bytes = self.vfs.total_bytes(directory.path)
+        return (total_bytes, self.vfs.free_bytes(directory.path)) if total_bytes else (-1, -1)
 
     def open_log(
         self,

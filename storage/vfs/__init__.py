@@ -7,6 +7,7 @@ LMDB does its own input and output (see storage/README.md).
 
 from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in
 from storage.vfs.interface import (
+    UNLIMITED_FREE_BYTES,
     Buffer,
     FileSystemCapacity,
     InodeCounts,
@@ -32,6 +33,7 @@ from storage.vfs.real import OsVfs
 from storage.vfs.uncached import read_file_uncached, read_uncached
 
 __all__ = [
+    "UNLIMITED_FREE_BYTES",
     "Buffer",
     "FileSystemCapacity",
     "InodeCounts",

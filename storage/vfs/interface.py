@@ -11,7 +11,7 @@ import errno
 import os
 from dataclasses import dataclass
 from enum import Enum
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from storage.vfs.btrfs import disable_copy_on_write
 
@@ -25,6 +25,10 @@ class OpenMode(Enum):
     WRITE = "write"  # the file must exist
     CREATE = "create"  # a missing file is created
     CREATE_NEW = "create new"  # the file must not exist
+
+
+UNLIMITED_FREE_BYTES: Final = 1 << 62
+"""The free bytes of a file system that reports no limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +157,7 @@ class Vfs(Protocol):
         """Return how many bytes this process may still write to the file system of `path`.
 
         Space that is only reserved for this process's files counts as free (preallocation.py).
+        Returns UNLIMITED_FREE_BYTES if the file system reports no limit.
         """
         ...
 
@@ -161,7 +166,7 @@ class Vfs(Protocol):
         ...
 
     def total_bytes(self, path: str) -> int:
-        """Return the size of the file system of `path` in bytes."""
+        """Return the size of the file system of `path` in bytes, or 0 if it is unknown."""
         ...
 
     def modified_ms(self, path: str) -> int | None:

@@ -12,8 +12,15 @@ import uuid
 from pathlib import Path
 
 from ottla.core.system import operating_system
+from ottla.core.system.disk_space import REAL_AMOUNT_MAX, is_known_space
 from storage.vfs.btrfs import delayed_allocation_bytes
-from storage.vfs.interface import Buffer, FileSystemCapacity, InodeCounts, OpenMode
+from storage.vfs.interface import (
+    UNLIMITED_FREE_BYTES,
+    Buffer,
+    FileSystemCapacity,
+    InodeCounts,
+    OpenMode,
+)
 from storage.vfs.mount_points import mount_point_text
 from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
 from storage.vfs.preallocation import paths_with_preallocation, preallocated_bytes
@@ -25,7 +32,9 @@ _OPEN_FLAGS_BY_MODE = {
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
 _PLAUSIBLE_MTIME_MS_MIN = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
-_XFS_INODE_BYTES = 512
+_INODE_BYTES = 512  # on XFS and ZFS
+_REMOTE_FILE_SYSTEMS = ("9p", "ceph", "cifs", "fuse", "nfs", "smb", "virtiofs")
+"""Prefixes of the types of file systems whose figures come from a server or another program."""
 _pread = os.pread
 _pwrite = os.pwrite
 
@@ -214,6 +223,8 @@ class OsVfs:
 
     def free_bytes(self, path: str) -> int:
         stats = os.statvfs(path)
+        if not _size_bytes(stats):
+            return UNLIMITED_FREE_BYTES
         xfs_paths = paths_with_preallocation(path, os.stat(path).st_dev)
         if not xfs_paths:
             return max(0, stats.f_bavail * stats.f_frsize - delayed_allocation_bytes(path))
@@ -224,17 +235,12 @@ class OsVfs:
 
     def capacity_of(self, path: str) -> FileSystemCapacity:
         stats = os.statvfs(path)
-        has_limit = stats.f_files > 0
-        if paths_with_preallocation(path, os.stat(path).st_dev) is not None:
-            # XFS creates inodes on demand in free blocks, and normally reports how many would fit
-            # there. Only a much lower number means that it has a real inode limit.
-            has_limit = stats.f_favail < stats.f_bavail * stats.f_frsize // _XFS_INODE_BYTES // 2
+        has_limit = _has_inode_limit(path, stats)
         inodes = InodeCounts(stats.f_files, stats.f_favail) if has_limit else None
-        return FileSystemCapacity(stats.f_blocks * stats.f_frsize, inodes)
+        return FileSystemCapacity(_size_bytes(stats), inodes)
 
     def total_bytes(self, path: str) -> int:
-        stats = os.statvfs(path)
-        return stats.f_blocks * stats.f_frsize
+        return _size_bytes(os.statvfs(path))
 
     def modified_ms(self, path: str) -> int | None:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000
@@ -259,3 +265,28 @@ def _random_identity() -> str:
     The id never matches a stored one, so every crash is treated like a power cut.
     """
     return f"unknown-{uuid.uuid4()}"
+
+
+def _size_bytes(stats: os.statvfs_result) -> int:
+    """Return the size of a file system, or 0 if its size or its free space is unknown."""
+    total_bytes, free_bytes = stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize
+    is_known = is_known_space(total_bytes=total_bytes, free_bytes=free_bytes)
+    return max(total_bytes, free_bytes) if is_known else 0
+
+
+def _has_inode_limit(path: str, stats: os.statvfs_result) -> bool:
+    """Return whether the file system of `path` can run out of inodes while it has free bytes."""
+    if not (0 < stats.f_files < REAL_AMOUNT_MAX and 0 <= stats.f_favail <= stats.f_files):
+        return False  # btrfs reports 0 inodes, and CephFS reports -1 free ones
+    free_bytes = stats.f_bavail * stats.f_frsize
+    if paths_with_preallocation(path, os.stat(path).st_dev) is not None:
+        # XFS creates inodes on demand in free blocks, and normally reports how many would fit
+        # there. Only a much lower number means that it has a real inode limit.
+        return stats.f_favail < free_bytes // _INODE_BYTES // 2
+    if 0 <= stats.f_favail * _INODE_BYTES - free_bytes < stats.f_frsize:
+        return False  # ZFS reports exactly how many inodes would fit into its free bytes
+    if stats.f_favail == 0:
+        # Some servers report the existing files as the total, and never a free inode.
+        mount = operating_system.mount_of(path)
+        return mount is None or not mount[1].startswith(_REMOTE_FILE_SYSTEMS)
+    return True

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.http.metrics.families import Family, add_samples
-from storage.directories.free_space import UNLIMITED_FREE_BYTES
 from storage.manager.manager import LogManager
+from storage.vfs import UNLIMITED_FREE_BYTES
 from storage.work_counts import WorkCounts
 
 

@@ -4,7 +4,8 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from broker.http.metrics.storage import storage_families
-from storage.directories.free_space import UNLIMITED_FREE_BYTES, FreeSpace
+from storage.directories.free_space import FreeSpace
+from storage.vfs import UNLIMITED_FREE_BYTES
 from storage.work_counts import WorkCounts
 from tests.support.broker.metrics_page import values
 
