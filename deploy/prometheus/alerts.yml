@@ -93,11 +93,16 @@ groups:
 
       - alert: OttlaIsrFlapping
         # Shrinks for each replica: a restart of every broker is one.
+        # At their cap, the series of partitions undercount the replicas. Brokers before 0.8.0 have no other count.
         expr: >-
           sum by (job, namespace, cluster, topic) (
             ottla_topic_isr_shrinks_total - min_over_time(ottla_topic_isr_shrinks_total[15m])
           )
-          / count by (job, namespace, cluster, topic) (last_over_time(ottla_partition_log_end_offset[15m])) > 2
+          / (
+            sum by (job, namespace, cluster, topic) (last_over_time(ottla_topic_replicas[15m])) > 0
+            and on (job, namespace, cluster) last_over_time(ottla_metrics_left_out{kind="partitions"}[15m]) > 0
+            or count by (job, namespace, cluster, topic) (last_over_time(ottla_partition_log_end_offset[15m]))
+          ) > 2
         labels: {severity: warning}
         annotations:
           summary: "Replicas of {{ $labels.topic }} leave the in-sync replicas and come back, again and again"
@@ -403,8 +408,10 @@ groups:
           remedy: "Reuse producers, or shorten producer.id.expiration.ms with 'ottla config set'; 'ottla doctor' names the topics."
           procedure: "docs/operate/recovery.md#too-many-producers"
 
+      # Partitions without a leader or with too few replicas refuse too. Their own alerts name that cause.
       - alert: OttlaRequestsRefused
         expr: ottla_node_problem{kind="requests_refused"} == 1
+          unless on (job, namespace, cluster) (ottla_partitions_under_min_isr > 0 or ottla_controller_partitions_offline > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -552,6 +559,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
 
       - alert: OttlaFollowerLags
+        # A follower that is down, cut off or out of space has no series.
         expr: max by (job, namespace, cluster, follower) (ottla_follower_lag_max_records) > 100000
         for: 5m
         labels: {severity: warning}

@@ -116,6 +116,35 @@ tests:
         eval_time: 4m
         exp_samples: [{labels: '{alertname="OttlaIsrFlapping", topic="t"}', value: 1}]
 
+  - name: one crash is no flapping if most partitions of a topic have no series
+    interval: 5s
+    input_series:
+      - {series: 'ottla_controller_active{instance="a"}', values: "1x100"}
+      - {series: 'ottla_metrics_left_out{instance="a",kind="partitions"}', values: "99x100"}
+      - {series: 'ottla_topic_isr_shrinks_total{instance="a",topic="wide"}', values: "0x10 50x90"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="wide"}', values: "100x100"}
+      - {series: 'ottla_partition_log_end_offset{instance="a",topic="wide",partition="0"}', values: "0x100"}
+      - {series: 'ottla_topic_isr_shrinks_total{instance="a",topic="t"}', values: "0x10 3x90"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "1x100"}
+    promql_expr_test:
+      - expr: 'count by (alertname, topic) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="OttlaIsrFlapping", topic="t"}', value: 1}]
+
+  - name: refusals are no alert of their own while replicas are missing
+    interval: 1m
+    input_series:
+      - {series: 'ottla_controller_active{instance="a"}', values: "1x30"}
+      - {series: 'ottla_node_problem{instance="a",kind="requests_refused"}', values: "1x30"}
+      - {series: 'ottla_partitions_under_min_isr{instance="a"}', values: "1x10 0x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS)'
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="OttlaPartitionUnderMinIsr"}', value: 1}]
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="OttlaRequestsRefused"}', value: 1}]
+
   - name: disks fail, are full, and fill up
     interval: 1m
     input_series:
