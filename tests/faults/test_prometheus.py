@@ -25,6 +25,7 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.share_consumer import ShareConsumer
 from ottla.core.errors import OttlaError
+from ottla.core.reassignment.throttles import LISTS, RATES
 from ottla.protocol.calls.mirror import LinkRequest
 from ottla.testing import Cluster
 from tests.support.cluster import faulty_server
@@ -362,7 +363,7 @@ def a_disk_fills_up(scene: Scene) -> None:
 
 
 def a_broker_stands_still(scene: Scene, victim: int, controller: int) -> None:
-    """For longer than its lease, again and again; and once while much is produced."""
+    """For longer than its lease, again and again. Then it catches up under a throttle."""
     cluster, prometheus = scene.cluster, scene.prometheus
     with Admin(cluster.address(controller), security=cluster.security) as admin:
 
@@ -378,11 +379,17 @@ def a_broker_stands_still(scene: Scene, victim: int, controller: int) -> None:
                 cluster.resume(victim)
             cluster.wait_in_sync("orders")
         prometheus.wait_firing("OttlaIsrFlapping", "OttlaEventLoopStalls", "OttlaBrokerSaturated")
+        throttled = ConfigResource(ResourceKind.TOPIC, "orders")
+        admin.alter_configs(throttled, [ConfigChange(LISTS[0], ConfigOperation.SET, "*")])
+        rate = ConfigChange(RATES[0], ConfigOperation.SET, "1000")
+        admin.alter_configs(ConfigResource(ResourceKind.BROKER, ""), [rate])
         with prometheus.fires("OttlaFollowerLags"):
-            cluster.pause(victim)
-            wait_until(is_out, "the paused broker leaves the ISR")
-            produce(cluster, LAG_RECORDS, acks="1", partition=0)
-        cluster.resume(victim)
+            cluster.kill(victim)
+            wait_until(is_out, "the dead broker leaves the ISR")
+            for _ in range(3):  # a throttled follower still receives its first batches
+                produce(cluster, LAG_RECORDS, acks="1", partition=0)
+            cluster.start(victim, wait=False)
+        admin.alter_configs(throttled, [ConfigChange(LISTS[0], ConfigOperation.DELETE)])
     cluster.wait_in_sync("orders")
 
 

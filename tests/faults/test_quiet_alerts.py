@@ -44,7 +44,6 @@ OF_A_STOPPED_NODE = frozenset(
         "OttlaBrokerAbsent",
         "OttlaBrokerFenced",
         "OttlaControllerAbsent",
-        "OttlaFollowerLags",
         "OttlaNoActiveController",
         "OttlaNodeDown",
         "OttlaNodeNotReady",

@@ -138,6 +138,8 @@ class BrokerServices:
     """Returns the problems of the whole node."""
     load: Callable[[], BrokerLoad] | None = None
     """Returns how close the broker is to its CPU limit."""
+    left_out_series: Callable[[], Sequence[str]] | None = None
+    """Returns the kinds of series of which the metrics leave out an active one."""
     registry_address: Callable[[], dict[str, str]] = dict
     """Returns the address of the schema registry, as the entries that
     ottla/protocol/extensions/registry_address.py defines.

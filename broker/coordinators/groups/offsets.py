@@ -37,17 +37,31 @@ _OFFSET_METADATA_LENGTH_MAX = RECORD_STRING_BYTES_MAX // 4
 class OffsetStore:
     """Maps group → topic → partition → offset. Only `replay` changes it."""
 
-    __slots__ = ("_groups", "count")
+    __slots__ = ("_groups", "count", "first_commits_ms", "pair_count", "repeated_commits_ms")
 
     def __init__(self) -> None:
         self._groups: dict[str, dict[str, dict[int, CommittedOffset]]] = {}
         self.count = 0
+        self.pair_count = 0
+        """The number of (group, topic) pairs that have offsets."""
+        self.repeated_commits_ms: dict[str, int] = {}
+        """For each group that has replaced an offset, when it last did so. The latest is last."""
+        self.first_commits_ms: dict[str, int] = {}
+        """For each other group, the time of its first commit. The latest is last."""
 
     def replay(self, record: OffsetRecord) -> None:
         if record.committed is not None:
-            topics = self._groups.setdefault(record.group_id, {})
+            group_id, commit_ms = record.group_id, record.committed.commit_timestamp_ms
+            if (topics := self._groups.get(group_id)) is None:
+                topics = self._groups[group_id] = {}
+                self.first_commits_ms[group_id] = commit_ms
             partitions = topics.setdefault(record.topic, {})
-            self.count += record.partition not in partitions
+            if record.partition not in partitions:
+                self.count += 1
+                self.pair_count += not partitions
+            elif self.repeated_commits_ms.get(group_id) != commit_ms:
+                self._forget_commit_time(group_id)
+                self.repeated_commits_ms[group_id] = commit_ms
             partitions[record.partition] = record.committed
             return
         topics = self._groups.get(record.group_id, {})
@@ -57,8 +71,14 @@ class OffsetStore:
         self.count -= 1
         if not partitions:
             del topics[record.topic]
+            self.pair_count -= 1
             if not topics:
                 del self._groups[record.group_id]
+                self._forget_commit_time(record.group_id)
+
+    def _forget_commit_time(self, group_id: str) -> None:
+        self.first_commits_ms.pop(group_id, None)
+        self.repeated_commits_ms.pop(group_id, None)
 
     @property
     def group_ids(self) -> Iterable[str]:

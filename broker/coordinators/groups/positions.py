@@ -6,52 +6,116 @@ sync, and otherwise from the leader's last report, which `RemoteOffsetCache` sto
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
+from heapq import merge
+from itertools import repeat
+from operator import itemgetter
+from typing import Final, NamedTuple
 
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
+from broker.coordinators.groups.offsets import OffsetStore
+from broker.coordinators.groups.stored import CommittedOffset
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
 from broker.replication.remote_ends import LogStartAndHighWatermark, RemoteOffsetCache
 from broker.replication.state.partition_machine import Role
+from controller.metadata.state import TopicMetadata
 from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
 
+ACTIVE_MS: Final = 600_000
+"""How long a group, topic or partition counts as active after its last use."""
 
-def committed_offsets_by_group(
-    groups: GroupCoordinator,
-) -> Iterator[tuple[str, str, list[tuple[int, int | None]]] | None]:
-    """Yield (group, topic, [(partition, offset)]), for each topic of each group.
 
-    In between, this yields None at points where the caller may let the event loop run.
+class GroupTopic(NamedTuple):
+    """A topic of a group. The group's offsets are read only by `offsets`."""
 
-    A partition that a member owns has the offset None until its first commit. Offsets of deleted
-    topics are left out, also if a topic with the same name exists. The groups may change while the
-    event loop runs.
+    group_id: str
+    topic: TopicMetadata
+    committed: Mapping[int, CommittedOffset]
+    owned_indexes: Collection[int]
+    is_active: bool
+
+    def offsets(self) -> list[tuple[int, int | None]]:
+        """Return (partition, offset) for each partition with a commit or an owner.
+
+        A partition that a member owns has the offset None until its first commit. Offsets of an
+        earlier topic with the same name are left out.
+        """
+        offsets: dict[int, int | None] = dict.fromkeys(self.owned_indexes)
+        for index, stored in self.committed.items():
+            if stored.topic_id in (NIL_UUID, self.topic.topic_id) and stored.offset >= 0:
+                offsets[index] = stored.offset
+        count = len(self.topic.partitions)
+        return [(index, offset) for index, offset in offsets.items() if 0 <= index < count]
+
+
+def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupTopic | None]:
+    """Yield each existing topic of each group. All active ones come before the others.
+
+    The order is:
+
+    1. Active: the topics that members consume.
+    2. Active: groups without members that have replaced an offset within `ACTIVE_MS`, as a consumer
+       with manually assigned partitions does.
+    3. The other topics of groups with members.
+    4. The other groups that have replaced an offset, the latest first. Their consumers may be down.
+    5. Groups that have only committed once, the latest first.
+
+    In between, this yields None at points where the caller may let the event loop run. The groups
+    may change meanwhile. A caller that stops early does not pay for the remaining offsets.
     """
-    for machine in groups.runtime.machines():
-        for group_id in dict.fromkeys([*machine.offsets.group_ids, *machine.groups]):
-            owned: dict[str, dict[int, int | None]] = {}
-            if (group := machine.groups.get(group_id)) is not None:
-                for member_id in [*group.members]:
-                    for name, index in group.partitions_of(member_id, groups.topic_name):
-                        owned.setdefault(name, {})[index] = None
-                    yield None
-            committed = machine.offsets.of_group(group_id)
-            for name in dict.fromkeys([*committed, *owned]):
-                topic = groups.topic_named(name)
-                if topic is None:
-                    continue
-                offsets = owned.get(name, {}) | {
-                    index: stored.offset
-                    for index, stored in committed.get(name, {}).items()
-                    if stored.topic_id in (NIL_UUID, topic.topic_id) and stored.offset >= 0
-                }
-                count = len(topic.partitions)
-                existing = [
-                    (index, offset) for index, offset in offsets.items() if 0 <= index < count
-                ]
-                if existing:
-                    yield group_id, name, existing
+    machines = groups.runtime.machines()
+    seen_ids: set[str] = set()
+    unconsumed: list[tuple[str, OffsetStore, list[str]]] = []
+
+    def topics_of(
+        group_id: str, store: OffsetStore, owned: Mapping[str, Collection[int]], *, is_active: bool
+    ) -> Iterator[GroupTopic]:
+        for name, indexes in owned.items():
+            if (topic := groups.topic_named(name)) is not None:
+                committed = store.of_group(group_id).get(name, {})
+                yield GroupTopic(group_id, topic, committed, indexes, is_active)
+
+    def unconsumed_topics() -> Iterator[GroupTopic]:
+        while unconsumed:
+            group_id, store, names = unconsumed.pop()
+            yield from topics_of(group_id, store, dict.fromkeys(names, ()), is_active=False)
+
+    for machine in machines:
+        yield None
+        for group_id, group in [item for item in machine.groups.items() if item[1].members]:
+            owned: dict[str, list[int]] = {}
+            for member_id in [*group.members]:
+                for name, index in group.partitions_of(member_id, groups.topic_name):
+                    owned.setdefault(name, []).append(index)
+                yield None
+            seen_ids.add(group_id)
+            other_names = [name for name in machine.offsets.of_group(group_id) if name not in owned]
+            if owned:
+                unconsumed.append((group_id, machine.offsets, other_names))
+            else:  # during a rebalance, the members may own nothing
+                owned = {name: [] for name in other_names}
+            yield from topics_of(group_id, machine.offsets, owned, is_active=True)
+    is_active = True
+    for is_repeated in (True, False):
+        latest_first = []
+        for machine in machines:
+            store = machine.offsets
+            times = store.repeated_commits_ms if is_repeated else store.first_commits_ms
+            latest_first.append(
+                zip([*reversed(times.values())], [*reversed(times)], repeat(store), strict=False)
+            )
+            yield None
+        for commit_ms, group_id, store in merge(*latest_first, key=itemgetter(0), reverse=True):
+            if is_active and (not is_repeated or timestamp_ms - commit_ms > ACTIVE_MS):
+                is_active = False
+                yield from unconsumed_topics()
+            if group_id not in seen_ids:
+                seen_ids.add(group_id)
+                names = dict.fromkeys(store.of_group(group_id), ())
+                yield from topics_of(group_id, store, names, is_active=is_active)
+    yield from unconsumed_topics()
 
 
 def partition_lag(

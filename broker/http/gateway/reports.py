@@ -18,7 +18,7 @@ from typing import Final
 
 from broker.api.network.dispatch import Dispatcher
 from broker.coordinators.groups.positions import (
-    committed_offsets_by_group,
+    group_topics,
     partition_lag,
     start_offset_and_watermark,
 )
@@ -91,12 +91,12 @@ def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, in
     The lag is None if it is unknown. An item (None, None) only lets the caller pause.
     """
     bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
-    for position in committed_offsets_by_group(broker.groups):
-        if position is None:
+    for pair in group_topics(broker.groups, broker.services.clock.timestamp_ms()):
+        if pair is None:
             yield None, None
             continue
-        group_id, topic_name, offsets = position
-        for index, offset in offsets:
+        group_id, topic_name = pair.group_id, pair.topic.name
+        for index, offset in pair.offsets():
             lag = partition_lag(broker.replicas, broker.remote_ends, topic_name, index, offset)
             yield (group_id, topic_name), lag
     for machine in broker.share_coordinator.runtime.machines():

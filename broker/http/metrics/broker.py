@@ -12,6 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.api.network.listener import Server
 from broker.coordinators.groups.positions import start_offset_and_watermark
+from broker.http.metrics.activity import IDLE_RANK, ScrapeHistory, rank_of
 from broker.http.metrics.archive import archive_families
 from broker.http.metrics.confirmation import confirmation_families
 from broker.http.metrics.coordinators import (
@@ -38,9 +39,15 @@ from storage.work_counts import WorkCounts
 
 
 def broker_families(
-    broker: Broker, logs: LogManager, server: Server, compaction: WorkCounts, clock: Clock
+    broker: Broker,
+    logs: LogManager,
+    server: Server,
+    compaction: WorkCounts,
+    clock: Clock,
+    history: ScrapeHistory,
 ) -> Iterator[Family | None]:
-    left_out = OmittedSeriesCounts()
+    left_out, changes, timestamp_ms = OmittedSeriesCounts(), history.changes, clock.timestamp_ms()
+    changes.begin_scrape()
     metadata = broker.services.metadata
     yield GaugeMetricFamily(
         "ottla_broker_unfenced",
@@ -61,8 +68,11 @@ def broker_families(
     )
     yield from network_families(server, broker.quotas)
     yield from audit_families(() if broker.audit is None else broker.audit.journals)
-    yield from topic_families(broker.replicas, lambda: metadata.state, left_out)
-    yield from replica_families(broker.replicas, left_out)
+    yield from topic_families(
+        broker.replicas, lambda: metadata.state, left_out, changes, timestamp_ms
+    )
+    fenced_ids = {known.broker_id for known in metadata.state.brokers.values() if known.fenced}
+    yield from replica_families(broker.replicas, fenced_ids, left_out, timestamp_ms)
     yield from storage_families(logs, compaction)
     yield GaugeMetricFamily(
         "ottla_compaction_waiting_partitions",
@@ -91,12 +101,26 @@ def broker_families(
     # on other brokers in a cache, and `group_families` ends by requesting the offsets that were
     # missing.
     bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
-    yield from share_lag_families(share_runtime.machines(), metadata.state, bounds_of, left_out)
-    yield from group_families(broker.groups, broker.replicas, broker.remote_ends, left_out)
+    yield from share_lag_families(
+        share_runtime.machines(),
+        metadata.state,
+        bounds_of,
+        left_out,
+        fetching_group_ids=share_leader.partitions.by_group if share_leader else (),
+        changes=changes,
+        timestamp_ms=timestamp_ms,
+    )
+    yield from group_families(
+        broker.groups, broker.replicas, broker.remote_ends, left_out, timestamp_ms
+    )
     yield from transaction_families(broker.transactions, clock)
     yield from open_transaction_families(broker.replicas, clock)
     if broker.services.producer_limit is not None:
         yield from producer_families(broker.services.producer_limit)
     if broker.telemetry is not None:
         yield from telemetry_families(broker.telemetry, clock)
+        omitted_ms = changes.observe("clients", broker.telemetry.series.left_out, timestamp_ms)
+        if rank_of(omitted_ms, timestamp_ms) < IDLE_RANK:
+            left_out.active_kinds.add("clients")
+    history.on_scrape_finished(left_out.active_kinds)
     yield from left_out.families()

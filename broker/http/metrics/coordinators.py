@@ -15,7 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.groups.positions import (
-    committed_offsets_by_group,
+    group_topics,
     partition_lag,
     start_offset_and_watermark,
 )
@@ -93,6 +93,7 @@ def group_families(
     replicas: ReplicaManager,
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
+    timestamp_ms: int,
 ) -> Iterator[Family | None]:
     group_counts: Counter[tuple[str, str]] = Counter()
     member_count = offset_count = 0
@@ -131,7 +132,7 @@ def group_families(
         ),
         [([kind], counts["offset_commits", kind]) for kind in ("plain", "transactional")],
     )
-    yield from _lag_families(groups, replicas, remote, left_out)
+    yield from _lag_families(groups, replicas, remote, left_out, timestamp_ms)
 
 
 def _lag_families(
@@ -139,8 +140,11 @@ def _lag_families(
     replicas: ReplicaManager,
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
+    timestamp_ms: int,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
+
+    Active groups come first, in the order of `group_topics`.
 
     The metrics whose names end in `_offsets` compute the lag as kafka_exporter does. If the
     partitions of a (group, topic) pair would exceed GROUP_PARTITIONS_MAX, the pair gets no
@@ -153,14 +157,26 @@ def _lag_families(
     lags: list[tuple[str, int, int]] = []
     offset_lags: list[tuple[str, int]] = []
     partition_lags: list[tuple[str, int]] = []
-    pair_count = partitions_visited = partitions_left_out = 0
-    for position in committed_offsets_by_group(groups):
-        if position is None:
+    partitions_visited = partitions_left_out = 0
+    # The idle pairs beyond the cap are not visited, so their number comes from the stores.
+    unvisited_pair_count = sum(machine.offsets.pair_count for machine in groups.runtime.machines())
+    active_pairs_left_out = idle_pairs_left_out = 0
+    lacks_active_partitions = False
+    for pair in group_topics(groups, timestamp_ms):
+        if pair is None:
             yield None
             continue
-        group_id, topic, offsets = position
-        pair_count += 1
-        if pair_count > GROUP_TOPICS_MAX:
+        if len(lags) >= GROUP_TOPICS_MAX and not pair.is_active:
+            idle_pairs_left_out = max(unvisited_pair_count, 1)
+            break
+        unvisited_pair_count -= bool(pair.committed)
+        if len(lags) >= GROUP_TOPICS_MAX:
+            active_pairs_left_out += 1
+            if active_pairs_left_out % ENTRIES_PER_PAUSE == 0:
+                yield None
+            continue
+        group_id, topic, metadata = pair.group_id, pair.topic.name, pair.topic
+        if not (offsets := pair.offsets()):
             continue
         lag = unknown_count = 0
         offset_lag_by_index: dict[int, int | None] = {}
@@ -179,13 +195,14 @@ def _lag_families(
                 yield None
         pair_labels = ("group", group_id), ("topic", topic)
         lags.append((label_text(*pair_labels), lag, unknown_count))
-        if not offset_lag_by_index or (metadata := groups.topic_named(topic)) is None:
+        if not offset_lag_by_index:
             continue
         offset_lags.append(
             (label_text(*pair_labels), sum(filter(None, offset_lag_by_index.values())))
         )
         if len(partition_lags) + len(metadata.partitions) > GROUP_PARTITIONS_MAX:
             partitions_left_out += len(metadata.partitions)
+            lacks_active_partitions |= pair.is_active
             continue
         for index in range(len(metadata.partitions)):
             if (offset_lag := offset_lag_by_index.get(index, LAG_WITHOUT_COMMIT)) is not None:
@@ -196,8 +213,12 @@ def _lag_families(
                     yield None
     # Request the offsets that were missing from the cache, for the next scrape.
     remote.on_scrape_finished()
-    left_out.note("group_partitions", partitions_left_out)
-    left_out.note("group_topics", pair_count - GROUP_TOPICS_MAX)
+    left_out.note("group_partitions", partitions_left_out, has_active=lacks_active_partitions)
+    left_out.note(
+        "group_topics",
+        active_pairs_left_out + idle_pairs_left_out,
+        has_active=active_pairs_left_out > 0,
+    )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_records",

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 from prometheus_client.core import (
@@ -22,6 +22,7 @@ from prometheus_client.core import (
     Metric,
 )
 
+from broker.http.metrics.activity import IDLE_RANK
 from storage.process.measures import DurationHistogram
 
 BUCKET_BOUND_EXPONENTS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
@@ -110,8 +111,8 @@ def label_text(*labels: tuple[str, str]) -> str:
 
 _BUCKET_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in BUCKET_BOUND_EXPONENTS)
 
-# The constants `TOPICS_MAX` to `GROUP_PARTITIONS_MAX` cap the series of a page. The first items up
-# to a cap get series, and the remaining items are only counted.
+# The constants `TOPICS_MAX` to `GROUP_PARTITIONS_MAX` cap the series of a page. Active items come
+# first (activity.py). The items beyond a cap are only counted.
 
 
 class OmittedSeriesCounts:
@@ -122,10 +123,19 @@ class OmittedSeriesCounts:
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(_CAPPED_SERIES_KINDS, 0)
+        self.active_kinds: set[str] = set()
+        """The kinds of which an active item was left out."""
 
-    def note(self, kind: str, count: int) -> None:
+    def note(self, kind: str, count: int, *, has_active: bool) -> None:
         """Store how many items of `kind` were left out. A negative `count` is stored as 0."""
         self._counts[kind] = max(count, 0)
+        if has_active:
+            self.active_kinds.add(kind)
+
+    def note_ranked(self, kind: str, ranked: Sequence[tuple[Any, ...]], count_max: int) -> None:
+        """Count the items beyond `count_max`. Each item begins with its rank, the lowest first."""
+        has_active = len(ranked) > count_max and ranked[count_max][0] < IDLE_RANK
+        self.note(kind, len(ranked) - count_max, has_active=has_active)
 
     def families(self) -> Iterator[Family]:
         yield add_samples(

@@ -6,12 +6,14 @@ work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from operator import attrgetter
+from collections import Counter
+from collections.abc import Callable, Container, Iterator, Sequence
+from operator import attrgetter, itemgetter
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.coordinators.transactions.producer_limit import ProducerStateLimit
+from broker.http.metrics.activity import IDLE_RANK, ValueChanges, rank_of
 from broker.http.metrics.families import (
     PARTITIONS_MAX,
     TOPICS_MAX,
@@ -79,27 +81,53 @@ ENTRIES_PER_PAUSE = 200
 
 
 def topic_families(
-    replicas: ReplicaManager, state: Callable[[], ClusterState], left_out: OmittedSeriesCounts
+    replicas: ReplicaManager,
+    state: Callable[[], ClusterState],
+    left_out: OmittedSeriesCounts,
+    changes: ValueChanges,
+    timestamp_ms: int,
 ) -> Iterator[Family | None]:
     """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX.
 
-    The broker-wide counters also include deleted topics and topics beyond the cap, so that these
-    counters never decrease.
+    Topics that were recently written or read come first. The broker-wide counters also include
+    deleted topics and topics beyond the cap, so that these counters never decrease.
     """
     topics = state().topics
-    labelled_traffic: list[tuple[str, TopicTraffic]] = []
-    topic_count = 0
+    replica_counts: Counter[str] = Counter()
+    write_ranks: dict[str, int] = {}
+    is_capped = len(replicas.traffic) > TOPICS_MAX
+    for number, partition in enumerate(replicas.partitions, 1):
+        replica_counts[partition.topic] += 1
+        if is_capped and (rank := _write_rank(partition, timestamp_ms)) < IDLE_RANK:
+            write_ranks[partition.topic] = min(rank, write_ranks.get(partition.topic, rank))
+        if number % ENTRIES_PER_PAUSE == 0:
+            yield None
+    ranked: list[tuple[int, str, TopicTraffic]] = []
     total = TopicTraffic()
     for number, (topic_id, traffic) in enumerate([*replicas.traffic.items()], 1):
         total.add(traffic)
-        topic = topics.get(topic_id)
-        if topic is not None:
-            topic_count += 1
-            if topic_count <= TOPICS_MAX:
-                labelled_traffic.append((label_text(("topic", topic.name)), traffic))
+        if (topic := topics.get(topic_id)) is not None:
+            rank = write_ranks.get(topic.name, IDLE_RANK)
+            if is_capped:
+                read_ms = changes.observe(topic_id, traffic.bytes_out, timestamp_ms)
+                rank = min(rank, rank_of(read_ms, timestamp_ms))
+            ranked.append((rank, topic.name, traffic))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
-    left_out.note("topics", topic_count - TOPICS_MAX)
+    ranked.sort(key=itemgetter(0))
+    left_out.note_ranked("topics", ranked, TOPICS_MAX)
+    labelled_traffic: list[tuple[str, TopicTraffic]] = []
+    labelled_counts: list[tuple[str, int]] = []
+    for number, (_, name, traffic) in enumerate(ranked[:TOPICS_MAX], 1):
+        label = label_text(("topic", name))
+        labelled_traffic.append((label, traffic))
+        labelled_counts.append((label, replica_counts[name]))
+        if number % ENTRIES_PER_PAUSE == 0:
+            yield None
+    yield HighCardinalityFamily(
+        GaugeMetricFamily("ottla_topic_replicas", "Replicas of a topic on this broker."),
+        labelled_counts,
+    )
     for name, attribute, help in _TOPIC_COUNTERS:
         read_counter = attrgetter(attribute)
         yield HighCardinalityFamily(
@@ -111,10 +139,25 @@ def topic_families(
 
 
 def replica_families(
-    replicas: ReplicaManager, left_out: OmittedSeriesCounts
+    replicas: ReplicaManager,
+    fenced_ids: Container[int],
+    left_out: OmittedSeriesCounts,
+    timestamp_ms: int,
 ) -> Iterator[Family | None]:
-    """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX."""
-    partitions = replicas.partitions
+    """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX.
+
+    Partitions that were recently written come first.
+    """
+    partitions: Sequence[Partition] = replicas.partitions
+    if len(partitions) > PARTITIONS_MAX:
+        ranked: list[tuple[int, Partition]] = []
+        for number, partition in enumerate(partitions, 1):
+            ranked.append((_write_rank(partition, timestamp_ms), partition))
+            if number % ENTRIES_PER_PAUSE == 0:
+                yield None
+        ranked.sort(key=itemgetter(0))
+        left_out.note_ranked("partitions", ranked, PARTITIONS_MAX)
+        partitions = [partition for _, partition in ranked]
     roles: list[Role] = []
     under_replicated = below_replication_factor = under_min_isr = 0
     largest_lag_by_follower: dict[int, int] = {}
@@ -133,8 +176,15 @@ def replica_families(
             under_min_isr += not machine.enough_replicas
             largest_lag = 0
             for follower_id, follower in machine.followers.items():
-                lag = _follower_offset_lag(log, follower.log_end_offset)
+                end_offset = follower.last_known_end_offset
+                if log is None or end_offset is None:
+                    continue
+                lag = lag_of(end_offset, log.log_start_offset, log.log_end_offset)
                 largest_lag = max(largest_lag, lag)
+                # A follower that is down, cut off or out of space is not slow. Other metrics report
+                # those causes. The connection to a machine without power stays open for long.
+                if follower.log_end_offset is None or follower.silent or follower_id in fenced_ids:
+                    continue
                 # A replica that a reassignment is still copying does not count as lagging.
                 if follower_id in partition.adding_replicas and follower_id not in partition.isr:
                     lag = 0
@@ -184,12 +234,12 @@ def replica_families(
         GaugeMetricFamily(
             "ottla_follower_lag_max_records",
             "Records that a follower has not yet confirmed, in the partition led here where it "
-            "lags most. The copy of a replica that a move is adding does not count.",
+            "lags most. The copy of a replica that a move is adding does not count. Absent while "
+            "the follower does not replicate.",
             labels=["follower"],
         ),
         [([follower], lag) for follower, lag in largest_lag_by_follower.items()],
     )
-    left_out.note("partitions", len(partitions) - PARTITIONS_MAX)
     yield from _log_families(labelled)
     yield from _isr_families(labelled)
     yield HighCardinalityFamily(
@@ -270,15 +320,12 @@ def _start_offset(partition: Partition, log: Log) -> int:
     return log.log_start_offset if is_offline else partition.consumer_view.start_offset
 
 
-def _follower_offset_lag(log: Log | None, position: int | None) -> int:
-    """Return the lag in offsets of a follower whose log ends at `position`.
-
-    If the position is unknown, the lag is the length of the whole log.
-    """
-    if log is None:
-        return 0
-    start = log.log_start_offset
-    return lag_of(start if position is None else position, start, log.log_end_offset)
+def _write_rank(partition: Partition, timestamp_ms: int) -> int:
+    """Return the rank of a partition by its last write. A log that never had a record is idle."""
+    log = partition.log
+    if log is None or log.log_end_offset == 0:
+        return IDLE_RANK
+    return rank_of(log.segment_list.active.modified_ms, timestamp_ms)
 
 
 # The state of idempotent producers, and its limit.

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from broker.http.metrics.activity import ScrapeHistory
 from broker.http.routes import HttpRequest, HttpResponse
 from broker.ports.fair_share import FairShareBudget
 
@@ -104,10 +105,13 @@ class MetricsRoute:
         compaction: WorkCounts,
         clock: Clock,
     ) -> None:
+        history = ScrapeHistory(clock)
+        broker.services.left_out_series = history.active_kinds_left_out
+
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.broker import broker_families
 
-            return broker_families(broker, logs, server, compaction, clock)
+            return broker_families(broker, logs, server, compaction, clock, history)
 
         self._collectors.append(collect)
 

@@ -12,12 +12,14 @@ None lets the event loop do other work.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
+from broker.http.metrics.activity import IDLE_RANK, ValueChanges, rank_of
 from broker.http.metrics.families import (
     GROUP_TOPICS_MAX,
     Family,
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from broker.replication.remote_ends import LogStartAndHighWatermark
     from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
     from broker.shares.delivery.loaded import LoadedSharePartitions
+    from broker.shares.state.interfaces import ShareState
     from broker.shares.state.machine import ShareCoordinatorMachine
     from controller.metadata.state import ClusterState
 
@@ -75,7 +78,11 @@ def delivery_families(
     pairs += islice(
         (pair for pair in counts if pair not in locked_counts), GROUP_TOPICS_MAX - len(pairs)
     )
-    left_out.note("share_deliveries", len(counts) - len(pairs))
+    left_out.note(
+        "share_deliveries",
+        len(counts) - len(pairs),
+        has_active=sum(pair in counts for pair in locked_counts) > GROUP_TOPICS_MAX,
+    )
     counts_by_pair = {pair: counts[pair] for pair in pairs}
     yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_share_in_flight_records", "Records that are locked for a member."),
@@ -96,28 +103,50 @@ def share_lag_families(
     cluster: ClusterState,
     bounds_of: Callable[[str, int], LogStartAndHighWatermark | None],
     left_out: OmittedSeriesCounts,
+    *,
+    fetching_group_ids: Container[str],
+    changes: ValueChanges,
+    timestamp_ms: int,
 ) -> Iterator[Family | None]:
-    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
-    lags: dict[tuple[str, str], int] = {}
-    unknown_counts: Counter[tuple[str, str]] = Counter()
-    omitted_pairs: set[tuple[str, str]] = set()
+    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
+
+    A group's members are known only to its group coordinator, which may be another broker. So a
+    pair is active if the group fetches from this broker, or if the pair's state has recently
+    changed. Among the other pairs, those that were never fetched come last.
+    """
+    states_by_pair: dict[tuple[str, str], list[tuple[int, ShareState]]] = {}
     for machine in machines:
         for key in [*machine.states]:
             yield None
             state, topic = machine.states.get(key), cluster.topics.get(key.topic_id)
-            if state is None or topic is None:
-                continue  # the state of a deleted topic stays for some minutes
-            pair = (key.group_id, topic.name)
-            if pair not in lags and len(lags) >= GROUP_TOPICS_MAX:
-                omitted_pairs.add(pair)
-                continue
-            bounds = bounds_of(topic.name, key.index)
-            lags.setdefault(pair, 0)
+            # The state of a deleted topic stays for some minutes.
+            if state is not None and topic is not None:
+                states_by_pair.setdefault((key.group_id, topic.name), []).append((key.index, state))
+    pairs = [*states_by_pair]
+    if len(pairs) > GROUP_TOPICS_MAX:
+        ranked: list[tuple[int, tuple[str, str]]] = []
+        for pair, states in states_by_pair.items():
+            yield None
+            progress = sum(hash((state.start_offset, state.batches[-1:])) for _, state in states)
+            rank = rank_of(changes.observe(pair, progress, timestamp_ms), timestamp_ms)
+            if pair[0] in fetching_group_ids:
+                rank = 0
+            elif rank == IDLE_RANK and all(state.leader_epoch is None for _, state in states):
+                rank += 1
+            ranked.append((rank, pair))
+        ranked.sort(key=itemgetter(0))
+        left_out.note_ranked("share_lags", ranked, GROUP_TOPICS_MAX)
+        pairs = [pair for _, pair in ranked[:GROUP_TOPICS_MAX]]
+    lags = dict.fromkeys(pairs, 0)
+    unknown_counts: Counter[tuple[str, str]] = Counter()
+    for pair in pairs:
+        for index, state in states_by_pair[pair]:
+            yield None
+            bounds = bounds_of(pair[1], index)
             if bounds is None or state.start_offset is None:
                 unknown_counts[pair] += 1
             else:
                 lags[pair] += state.lag(*bounds)
-    left_out.note("share_lags", len(omitted_pairs))
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_share_lag_records",

@@ -67,11 +67,20 @@ class FollowerProgress:
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskWriteLatency = NO_DELAY
     """How long the follower's disk writes take."""
+    _forgotten_end_offset: int | None = None
+
+    @property
+    def last_known_end_offset(self) -> int | None:
+        """The last log end offset that the follower has reported, or None if there is none.
+
+        It is only for metrics: a follower that has disconnected may have lost records since.
+        """
+        return self._forgotten_end_offset if self.log_end_offset is None else self.log_end_offset
 
     def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:
         self.broker_epoch = broker_epoch
         self.cannot_append = self.silent = False
-        self.log_end_offset = None
+        self._forgotten_end_offset, self.log_end_offset = self.last_known_end_offset, None
         self.mark = (leader_end, now_ms)
 
     def forget_position(self) -> None:
@@ -80,7 +89,7 @@ class FollowerProgress:
         `last_caught_up_ms` is kept, so that a brief disconnect does not remove the follower from
         the ISR.
         """
-        self.log_end_offset = None
+        self._forgotten_end_offset, self.log_end_offset = self.last_known_end_offset, None
         self.log_start_offset = None
         self.broker_epoch = None
         self.mark = None

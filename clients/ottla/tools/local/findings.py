@@ -51,6 +51,7 @@ class FindingKind(StrEnum):
     LITTLE_SPACE = "little_space"
     UNSEEN = "unseen"
     OVERLOADED = "overloaded"
+    METRICS_LEFT_OUT = "metrics_left_out"
     STALLED_MEMBER = "stalled_member"
     TRANSACTION_HANGS = "transaction_hangs"
     # The production checklist
@@ -93,6 +94,7 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.LITTLE_SPACE: procedures.DISK_FULL_LINK,
     FindingKind.UNSEEN: procedures.UNCHECKED_PART_LINK,
     FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,
+    FindingKind.METRICS_LEFT_OUT: procedures.METRICS_LEFT_OUT_LINK,
     FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER_LINK,
     FindingKind.TRANSACTION_HANGS: procedures.HANGING_TRANSACTION_LINK,
 }

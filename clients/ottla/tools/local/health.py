@@ -55,11 +55,13 @@ from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
+from ottla.core.health.left_out_series import LEFT_OUT_SETTING
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
 from ottla.core.health.steps import Action, manual_step, printable
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.core.identifiers import uuid_text
 from ottla.core.reassignment.throttles import LISTS, RATES
+from ottla.core.system.disk_space import is_known_space
 from ottla.protocol.extensions.hidden import Listing
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
@@ -572,6 +574,7 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
     settings, loads, hosts, unread, unseen = {}, {}, {}, [*facts.unread], [*facts.unseen]
     throttled: list[int | None] = []
     run_time_defaults: set[str] = set()
+    left_out_series: dict[int, list[str]] = {}
     for broker_id, address in _responding_brokers(facts).items():
         if broker_id in facts.fenced_brokers:
             continue  # A fenced broker is a finding already, and a client sends no request to it.
@@ -587,6 +590,8 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
             throttled += _throttled_broker_ids(admin, broker_id)
             if load := BrokerLoad.decode(_read_report_setting(admin, broker_id, LOAD_SETTING)):
                 loads[broker_id] = load
+            if kinds := _read_report_setting(admin, broker_id, LEFT_OUT_SETTING):
+                left_out_series[broker_id] = kinds.split(",")
             if host := HostReport.decode(_read_report_setting(admin, broker_id, HOST_SETTING)):
                 hosts[broker_id] = host
         if broker_id not in hosts:
@@ -595,6 +600,7 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
         facts,
         has_archive={i: bool(s[URL_SETTING]) for i, s in settings.items() if URL_SETTING in s},
         loads=loads,
+        left_out_series=left_out_series,
         settings=settings,
         hosts=hosts,
         run_time_defaults=frozenset(run_time_defaults),
@@ -748,6 +754,7 @@ def failure_of(reason: str) -> DialFailure:
 
 def _free_bytes(folder: Path) -> int | None:
     try:
-        return shutil.disk_usage(folder).free
+        usage = shutil.disk_usage(folder)
     except OSError:
         return None
+    return usage.free if is_known_space(total_bytes=usage.total, free_bytes=usage.free) else None

@@ -10,6 +10,7 @@ from typing import Final
 
 NODE_DOWN_LINK: Final = "docs/operate/recovery.md#a-node-is-down"
 NODE_NOT_READY_LINK: Final = "docs/operate/recovery.md#a-node-is-not-ready"
+METRICS_LEFT_OUT_LINK: Final = "docs/reference/limits.md#active-series-are-left-out"
 OVERLOADED_LINK: Final = "docs/operate/recovery.md#a-broker-is-overloaded"
 NO_LEADER_LINK: Final = "docs/operate/recovery.md#a-partition-has-no-leader"
 NOT_IN_SYNC_LINK: Final = "docs/operate/recovery.md#replicas-are-not-in-sync"

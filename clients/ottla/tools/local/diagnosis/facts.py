@@ -124,6 +124,8 @@ class ClusterFacts:
     """The settings that were set at run time for all brokers, which overrides their files."""
     hanging_transactions: frozenset[tuple[str, int]] = frozenset()
     """The partitions with an open transaction that no coordinator will end."""
+    left_out_series: Mapping[int, Sequence[str]] = field(default_factory=dict)
+    """By broker id, the kinds of series of which the broker's metrics leave out an active one."""
 
     @property
     def active_controller_id(self) -> int | None:

@@ -2,8 +2,8 @@
 unhealthy.
 
 There are hints about overloaded brokers, leftover replication throttles, stalled consumers, damaged
-bytes that were given up, and a missing backup. A hint uses the class `Finding`, like a real
-problem. This module does no I/O.
+bytes that were given up, series that the metrics leave out, and a missing backup. A hint uses the
+class `Finding`, like a real problem. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -12,9 +12,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ottla.core.configs.config_spec import split_list
+from ottla.core.health.left_out_series import SERIES_BY_KIND
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
 from ottla.core.health.problems import NAMES_MAX, named
-from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step, printable
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
@@ -45,6 +46,7 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     """
     yield from facts.stalled_members
     yield from load_hints(facts)
+    yield from _left_out_series_hints(facts)
     yield from _leftover_throttle_findings(facts)
     for problem in filter(is_about_given_up_bytes, facts.problems):
         yield finding_of_reported_problem(problem, [problem.node])
@@ -138,6 +140,20 @@ def _overload_steps(broker_id: int, load: BrokerLoad) -> list[Step]:
     text = "raise linger.ms of producers, or limit a client with a quota of request_percentage"
     add = manual_step(Action.ADD_BROKER, "add a broker and fill it")
     return [manual_step(Action.CHANGE_CLIENTS, text), add.only_if("if that is not enough")]
+
+
+def _left_out_series_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the brokers that have more active topics, partitions or groups than series."""
+    for broker_id, kinds in sorted(facts.left_out_series.items()):
+        series = ", ".join(SERIES_BY_KIND.get(kind, printable(kind)) for kind in kinds)
+        yield Finding.with_steps(
+            FindingKind.METRICS_LEFT_OUT,
+            f"the metrics of broker {broker_id} have reached a limit, so alerts and dashboards "
+            f"miss some active series: {series}",
+            manual_step(
+                Action.ADD_BROKER, "add a broker and fill it, because each has its own limits"
+            ),
+        )
 
 
 def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:

@@ -19,6 +19,7 @@ from tests.support.broker.metrics_page import values
 from tests.support.coordinators.transaction_driver import TransactionDriver
 
 TOPIC_ID, OTHER_ID = bytes([1] * 16), bytes([2] * 16)
+NOW_MS = 10**12
 
 
 class Remote:
@@ -43,10 +44,13 @@ class Remote:
 
 def groups(*machines: Any, counts: Counter[tuple[str, str]] | None = None) -> Any:
     """Every topic but `gone` has four partitions and the id `TOPIC_ID`."""
-    topic = SimpleNamespace(topic_id=TOPIC_ID, partitions=[None] * 4)
     return SimpleNamespace(
         runtime=SimpleNamespace(machines=lambda: machines, counts=counts or Counter()),
-        topic_named=lambda name: None if name == "gone" else topic,
+        topic_named=lambda name: (
+            None
+            if name == "gone"
+            else SimpleNamespace(name=name, topic_id=TOPIC_ID, partitions=[None] * 4)
+        ),
         topic_name=None,
     )
 
@@ -87,7 +91,9 @@ def page(
     made: Any, here: Any, remote: Remote | None = None, left_out: OmittedSeriesCounts | None = None
 ) -> dict[tuple[str, ...], float]:
     return values(
-        group_families(made, here, cast(Any, remote or Remote()), left_out or OmittedSeriesCounts())
+        group_families(
+            made, here, cast(Any, remote or Remote()), left_out or OmittedSeriesCounts(), NOW_MS
+        )
     )
 
 
@@ -177,7 +183,7 @@ def test_a_topic_beyond_the_cap_on_partitions_keeps_its_sum(
 ) -> None:
     monkeypatch.setattr(module, "GROUP_PARTITIONS_MAX", 7)
     left_out = OmittedSeriesCounts()
-    made = groups(machine(("g", "t", 0, 1), ("h", "t", 0, 2)))
+    made = groups(machine(("h", "t", 0, 2), ("g", "t", 0, 1)))
     found = page(made, replicas({("t", 0): 10}), None, left_out)
     assert offset_lags(found, "g") == (9, {0: 9, 1: -1, 2: -1, 3: -1})
     assert offset_lags(found, "h") == (8, {})
@@ -191,6 +197,55 @@ def test_series_of_groups_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     found = page(made, replicas({(f"t{number}", 0): 3 for number in range(5)}), None, left_out)
     assert sum(key[0] == "ottla_group_lag_records" for key in found) == 2
     assert values(left_out.families())["ottla_metrics_left_out", "group_topics"] == 3
+
+
+def used_and_abandoned_groups() -> Any:
+    """Two coordinators. The groups that committed once, `ci-…`, are the oldest and the newest."""
+    running = SimpleNamespace(
+        kind="classic",
+        state=GroupState.STABLE,
+        members={"m": None},
+        partitions_of=lambda *_: [("t", 0)],
+    )
+    first, second = machine(), machine(groups={"running": running})
+    for made, group, topic, ages_ms in (
+        (first, "ci-old", "t", [4 * 10**6]),
+        (second, "running", "unsubscribed", [3 * 10**6]),
+        (second, "crashed", "t", [2 * 10**6, 10**6]),
+        (first, "assigned", "t", [9_000, 4_000]),
+        (second, "ci-new", "t", [0]),
+    ):
+        for age_ms in ages_ms:
+            committed = CommittedOffset(1, -1, "", NOW_MS - age_ms)
+            made.offsets.replay(OffsetRecord(group, topic, 0, committed))
+    return groups(first, second)
+
+
+@pytest.mark.parametrize("count_max", range(1, 7))
+def test_groups_in_use_come_first_at_the_cap(
+    monkeypatch: pytest.MonkeyPatch, count_max: int
+) -> None:
+    monkeypatch.setattr(module, "GROUP_TOPICS_MAX", count_max)
+    left_out = OmittedSeriesCounts()
+    found = page(used_and_abandoned_groups(), replicas({}), None, left_out)
+    order = [
+        ("running", "t"),
+        ("assigned", "t"),
+        ("running", "unsubscribed"),
+        ("crashed", "t"),
+        ("ci-new", "t"),
+        ("ci-old", "t"),
+    ]
+    assert [key[1:] for key in found if key[0] == "ottla_group_lag_records"] == order[:count_max]
+    assert values(left_out.families())["ottla_metrics_left_out", "group_topics"] == 6 - count_max
+    assert left_out.active_kinds == ({"group_topics"} if count_max < 2 else set())
+
+
+def test_a_deleted_group_leaves_no_commit_time_behind() -> None:
+    store = machine(("g", "t", 0, 1), ("g", "t", 0, 2), ("h", "t", 0, 1)).offsets
+    for group in "gh":
+        store.replay(OffsetRecord(group, "t", 0, None))
+    assert (store.first_commits_ms, store.repeated_commits_ms, store.pair_count) == ({}, {}, 0)
 
 
 def test_groups_are_counted_by_protocol_and_state() -> None:
@@ -234,10 +289,10 @@ def test_others_have_turns_while_many_groups_are_counted(monkeypatch: pytest.Mon
     made = groups(machine(*committed))
     families = list(
         group_families(
-            made, replicas({("orders", 0): 3}), cast(Any, Remote()), OmittedSeriesCounts()
+            made, replicas({("orders", 0): 3}), cast(Any, Remote()), OmittedSeriesCounts(), NOW_MS
         )
     )
-    assert families.count(None) == 4 + 16  # for the commits, and for the series of partitions
+    assert families.count(None) == 3 + 4 + 16  # for the lists, the commits and the series
 
 
 def test_runtimes_tell_what_they_load() -> None:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from broker.http.metrics import shares
+from broker.http.metrics.activity import ValueChanges
 from broker.http.metrics.families import OmittedSeriesCounts
 from broker.shares.delivery.machine import RecordCounts
 from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
@@ -15,11 +16,21 @@ JOBS, DELETED = bytes([1] * 16), bytes([2] * 16)
 BOUNDS = {0: (0, 10), 1: (6, 10), 2: (0, 10)}
 
 
-def lags(states: dict[SharePartitionKey, ShareState]) -> dict[tuple[str, ...], float]:
+def lags(
+    states: dict[SharePartitionKey, ShareState], changes: ValueChanges | None = None
+) -> dict[tuple[str, ...], float]:
     machines: Any = [SimpleNamespace(states={key: state}) for key, state in states.items()]
     cluster: Any = SimpleNamespace(topics={JOBS: SimpleNamespace(name="jobs")})
     left_out = OmittedSeriesCounts()
-    families = shares.share_lag_families(machines, cluster, lambda _, i: BOUNDS.get(i), left_out)
+    families = shares.share_lag_families(
+        machines,
+        cluster,
+        lambda _, i: BOUNDS.get(i),
+        left_out,
+        fetching_group_ids={"fetching"},
+        changes=changes or ValueChanges(),
+        timestamp_ms=0,
+    )
     return values(families) | values(left_out.families())
 
 
@@ -68,3 +79,21 @@ def test_groups_that_fetch_come_first_at_the_cap(monkeypatch: pytest.MonkeyPatch
     assert found["ottla_share_lock_timeout_records_total", "a", "jobs"] == 3
     assert found["ottla_share_delivery_limit_records_total", "c", "jobs"] == 1
     assert values(left_out.families())["ottla_metrics_left_out", "share_deliveries"] == 1
+
+
+def test_the_lags_of_groups_that_work_come_first_at_the_cap(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shares, "GROUP_TOPICS_MAX", 3)
+    changes, found = ValueChanges(), {}
+    for offset in (1, 2):
+        states = {
+            "unused": ShareState(0, 0),
+            "stopped": ShareState(0, 0, leader_epoch=0),
+            "fetching": ShareState(0, 0, leader_epoch=0),
+            "elsewhere": ShareState(0, offset, leader_epoch=0),
+        }
+        changes.begin_scrape()
+        found = lags({SharePartitionKey(g, JOBS, 0): state for g, state in states.items()}, changes)
+    shown = [key[1] for key in found if key[0] == "ottla_share_lag_records"]
+    assert shown == ["fetching", "elsewhere", "stopped"]
