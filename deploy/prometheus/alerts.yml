@@ -559,7 +559,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
 
       - alert: OttlaFollowerLags
-        # A follower that is down, cut off or out of space has no series.
+        # A follower that is fenced, silent or out of space has no series.
         expr: max by (job, namespace, cluster, follower) (ottla_follower_lag_max_records) > 100000
         for: 5m
         labels: {severity: warning}

@@ -1,4 +1,4 @@
-"""A cluster runs on a file system that reports 0 for its size and free space, as FUSE often does."""
+"""A cluster runs on a file system that reports 0 for its size and free space."""
 
 from __future__ import annotations
 

@@ -183,7 +183,7 @@ def replica_families(
                 largest_lag = max(largest_lag, lag)
                 # A follower that is down, cut off or out of space is not slow. Other metrics report
                 # those causes. The connection to a machine without power stays open for long.
-                if follower.log_end_offset is None or follower.silent or follower_id in fenced_ids:
+                if follower.cannot_append or follower.silent or follower_id in fenced_ids:
                     continue
                 # A replica that a reassignment is still copying does not count as lagging.
                 if follower_id in partition.adding_replicas and follower_id not in partition.isr:
@@ -235,7 +235,7 @@ def replica_families(
             "ottla_follower_lag_max_records",
             "Records that a follower has not yet confirmed, in the partition led here where it "
             "lags most. The copy of a replica that a move is adding does not count. Absent while "
-            "the follower does not replicate.",
+            "the follower is fenced, silent or out of space.",
             labels=["follower"],
         ),
         [([follower], lag) for follower, lag in largest_lag_by_follower.items()],

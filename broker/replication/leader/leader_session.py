@@ -173,6 +173,7 @@ class LeaderSession:
         # there. Otherwise acks=all would wait for a stream that carries backlogs and throttled
         # data.
         if self.catch_up:
+            subscription.note_uncounted_end(end_offset)
             return
         if effects := machine.on_progress(self.follower_id, end_offset, self._now_ms):
             subscription.partition.run(effects)

@@ -235,6 +235,12 @@ class Subscription:
                 self.follower_id, broker_epoch, position, partition.host.clock.now_ms()
             )
         )
+        self.note_uncounted_end(self.position)
+
+    def note_uncounted_end(self, end_offset: int) -> None:
+        """Record the follower's log end for the metrics of its lag."""
+        if (follower := self.partition.machine.followers.get(self.follower_id)) is not None:
+            follower.note_uncounted_end(end_offset)
 
     def on_follower_disk_full(self, log_start_offset: int) -> None:
         """Record the log start offset of a follower whose disk is too full to receive data. A

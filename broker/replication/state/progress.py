@@ -67,7 +67,7 @@ class FollowerProgress:
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskWriteLatency = NO_DELAY
     """How long the follower's disk writes take."""
-    _forgotten_end_offset: int | None = None
+    _uncounted_end_offset: int | None = None
 
     @property
     def last_known_end_offset(self) -> int | None:
@@ -75,12 +75,16 @@ class FollowerProgress:
 
         It is only for metrics: a follower that has disconnected may have lost records since.
         """
-        return self._forgotten_end_offset if self.log_end_offset is None else self.log_end_offset
+        return self._uncounted_end_offset if self.log_end_offset is None else self.log_end_offset
+
+    def note_uncounted_end(self, end_offset: int) -> None:
+        """Record, only for metrics, an offset that does not count for the ISR or the watermark."""
+        self._uncounted_end_offset = end_offset
 
     def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:
         self.broker_epoch = broker_epoch
         self.cannot_append = self.silent = False
-        self._forgotten_end_offset, self.log_end_offset = self.last_known_end_offset, None
+        self._uncounted_end_offset, self.log_end_offset = self.last_known_end_offset, None
         self.mark = (leader_end, now_ms)
 
     def forget_position(self) -> None:
@@ -89,7 +93,7 @@ class FollowerProgress:
         `last_caught_up_ms` is kept, so that a brief disconnect does not remove the follower from
         the ISR.
         """
-        self._forgotten_end_offset, self.log_end_offset = self.last_known_end_offset, None
+        self._uncounted_end_offset, self.log_end_offset = self.last_known_end_offset, None
         self.log_start_offset = None
         self.broker_epoch = None
         self.mark = None

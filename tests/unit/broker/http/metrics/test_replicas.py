@@ -161,14 +161,22 @@ def test_a_follower_does_not_lag_by_records_that_are_deleted() -> None:
     assert found["ottla_partition_replica_lag_records", "0", "orders"] == 7
 
 
-def test_a_disconnected_follower_lags_from_its_last_known_offset_and_is_not_slow() -> None:
+def test_a_disconnected_follower_lags_from_its_last_known_offset() -> None:
     led = partition(0, Role.LEADER, behind=2)
     led.machine.followers[2].forget_position()
     led.machine.followers[2].subscribe(broker_epoch=1, leader_end=10, now_ms=0)
     led.machine.followers[2].forget_position()
     found = page([led])
     assert found["ottla_partition_replica_lag_records", "0", "orders"] == 2
-    assert ("ottla_follower_lag_max_records", "2") not in found
+    assert found["ottla_follower_lag_max_records", "2"] == 2
+
+
+def test_the_lag_of_a_follower_that_catches_up_falls_as_it_copies() -> None:
+    led = partition(0, Role.LEADER)
+    led.machine.followers[2] = FollowerProgress()
+    for end_offset in (4, 9):
+        led.machine.followers[2].note_uncounted_end(end_offset)
+        assert page([led])["ottla_follower_lag_max_records", "2"] == 10 - end_offset
 
 
 def test_a_follower_that_stops_responding_is_not_slow() -> None:
