@@ -22,7 +22,7 @@ LEFT_TO_THE_WHOLE_TABLE = {
     (client, scenario)
     for client in ("aiokafka", "kafka_python", "kcat")
     for scenario in ("compression-none", "compression-gzip", "compression-snappy", "leader-killed")
-}
+} | {(client, "rolling-restart") for client in CLIENTS}
 """What `make compatibility` alone runs: three minutes are enough here."""
 KEYS = [key for key in in_order(CLIENTS, SCENARIOS) if key not in LEFT_TO_THE_WHOLE_TABLE]
 

@@ -102,7 +102,7 @@ def _tell(cell: Cell) -> None:
     said = f"{cell.client} {cell.scenario}: {cell.outcome.value}"
     if cell.verdict is not None:
         said += f" in {cell.verdict.seconds:.1f} s: {cell.verdict.detail}"
-        if not cell.outcome.is_expected:
+        if not cell.outcome.is_expected or cell.scenario == "rolling-restart":
             said += "\n" + cell.verdict.errors[-_ERRORS_SHOWN:]
     print(said, flush=True)
 

@@ -25,6 +25,13 @@ _FIGURES = {
         "leader-killed",
         "longest_gap_ms",
     ),
+    "longest gap in a partition during the rolling restart, ms": (
+        "rolling-restart",
+        "longest_gap_ms",
+    ),
+    "the same gap on Apache Kafka, ms": ("rolling-restart", "kafka_longest_gap_ms"),
+    "errors during the rolling restart": ("rolling-restart", "errors"),
+    "the same errors on Apache Kafka": ("rolling-restart", "kafka_errors"),
     "messages read twice in the rebalance": ("rebalance", "duplicates"),
 }
 """What programs measured, while they shared the machine with the cluster: (scenario, number)."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 import sys
 import threading
@@ -16,6 +17,7 @@ from tests.conformance.compatibility.evidence import missing_evidence
 from tests.conformance.compatibility.gap_clusters import GapTopic, gap_topics, read_gap_topics
 from tests.conformance.compatibility.outcomes import Cell, Key, Known, Outcome, cell_of
 from tests.conformance.compatibility.program import ROOT, BuiltClient
+from tests.conformance.compatibility.rolling_restart import compare_with_kafka
 from tests.conformance.compatibility.scenarios import ALONE, SCHEMAS, SECURE, SHARES
 from tests.conformance.compatibility.scene import Scene
 from tests.conformance.compatibility.secure_cluster import SecureCluster
@@ -61,7 +63,7 @@ class TableRun:
         with ExitStack() as clusters:
             if "gaps" in scenarios:
                 self._gap_topics = clusters.enter_context(gap_topics())
-            if not scenarios.issubset({*SECURE, "gaps"}):
+            if not scenarios.issubset({*SECURE, "gaps", "rolling-restart"}):
                 self._open = clusters.enter_context(open_cluster())
             if not scenarios.isdisjoint(SECURE):
                 self._secure = clusters.enter_context(SecureCluster())
@@ -75,12 +77,18 @@ class TableRun:
         self._clusters.close()
 
     def _run(self) -> None:
-        together = [key for key in self.cells if key[1] not in ALONE]
+        last = [key for key in self.cells if key[1] in (*ALONE, "rolling-restart")]
+        together = [key for key in self.cells if key not in last]
         with ThreadPoolExecutor(AT_ONCE) as pool:
             list(pool.map(self._run_one, together))
-        for key in self.cells:
-            if key[1] in ALONE:
-                self._run_one(key)
+        for key in last:
+            self._run_one(key)
+
+    @functools.cached_property
+    def _rolling_restart(self) -> dict[str, Verdict]:
+        """The verdict of each client. All of them share one restart of Ottla and one of Kafka."""
+        names = [client for client, scenario in self.cells if scenario == "rolling-restart"]
+        return compare_with_kafka({name: self._clients[name] for name in names})
 
     def _run_one(self, key: Key) -> None:
         future = self.cells[key]
@@ -100,6 +108,8 @@ class TableRun:
         built = self._clients[client]
         if reason := built.program.not_offered.get(scenario):
             return Cell(client, scenario, Outcome.NOT_OFFERED, reason=reason)
+        if scenario == "rolling-restart":
+            return cell_of(key, self._rolling_restart[client], self._known)
         # A number: clients' names may be longer than a topic's may be with what they add.
         prefix = f"c{next(self._numbers)}-{scenario}"
         if scenario == "gaps":

@@ -42,5 +42,6 @@ SCENARIOS = (
     *SCHEMAS,
     *SECURE,
     "leader-killed",
+    "rolling-restart",
     "streams-exactly-once",
 )

@@ -341,6 +341,20 @@ class AioDriver:
     def admin(self) -> AioAdmin:
         return AioAdmin(self._loop, self._connection)
 
+    def describe_groups(self) -> None:
+        async def describe() -> None:
+            admin = AIOKafkaAdminClient(**self._connection)
+            try:
+                await admin.start()
+                # One at a time: aiokafka cannot parse a response with several groups.
+                for group, *_ in await admin.list_consumer_groups():
+                    (response,) = await admin.describe_consumer_groups([group])
+                    _check([(name, code) for code, name, *_ in response.groups])
+            finally:
+                await admin.close()
+
+        self._loop.run(describe())
+
     def producer(self, options: ProducerOptions) -> AioProducer:
         return AioProducer(self._loop, self._connection, options)
 

@@ -29,6 +29,8 @@ from tests.conformance.clients.shared.python.login import Login
 from tests.conformance.clients.shared.python.program import main
 
 SECONDS_MAX = 60.0
+GROUPS_SECONDS_MAX = 3.0
+"""librdkafka waits for a stopped broker. This time-out makes that count as an error."""
 LOGIN_SECONDS_MAX = 3.0
 CODES = {
     ck.KafkaError.MSG_SIZE_TOO_LARGE: "MESSAGE_TOO_LARGE",
@@ -302,6 +304,15 @@ class ConfluentDriver:
 
     def admin(self) -> ConfluentAdmin:
         return ConfluentAdmin(self._connection)
+
+    def describe_groups(self) -> None:
+        admin = AdminClient(dict(self._connection))
+        listed = _done(admin.list_consumer_groups(request_timeout=GROUPS_SECONDS_MAX))
+        expect(not listed.errors, f"the list of groups is incomplete: {listed.errors}")
+        if names := sorted({group.group_id for group in listed.valid}):
+            described = admin.describe_consumer_groups(names, request_timeout=GROUPS_SECONDS_MAX)
+            for future in described.values():
+                _done(future)
 
     def producer(self, options: ProducerOptions) -> ConfluentProducer:
         return ConfluentProducer(self._connection, options)

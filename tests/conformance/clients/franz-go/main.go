@@ -33,6 +33,7 @@ func main() {
 		"admin":                        admin,
 		"gaps":                         ReadAcrossGaps(readGapTopic),
 		"leader-killed":                leaderKilled,
+		"rolling-restart":              RollingRestart(sendNumbers, readNumbers, describeGroups),
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocol(false),
 		"group-protocol-consumer":      groupProtocol(true),

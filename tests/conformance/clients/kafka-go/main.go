@@ -32,6 +32,7 @@ func main() {
 		"admin":                        admin,
 		"gaps":                         ReadAcrossGaps(readGapTopic),
 		"leader-killed":                leaderKilled,
+		"rolling-restart":              RollingRestart(sendNumbers, readNumbers, describeGroups),
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocolClassic,
 		"sasl-scram":                   access.Scram,

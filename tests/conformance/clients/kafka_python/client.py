@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import time
 from collections.abc import Mapping
@@ -269,6 +270,13 @@ class PythonDriver:
 
     def admin(self) -> PythonAdmin:
         return PythonAdmin(self._connection)
+
+    def describe_groups(self) -> None:
+        with contextlib.closing(KafkaAdminClient(**self._connection)) as admin:
+            described = admin.describe_groups([group["group_id"] for group in admin.list_groups()])
+        for group in described.values():
+            if group["error"]:
+                raise Refused(group["error"])
 
     def producer(self, options: ProducerOptions) -> PythonProducer:
         return PythonProducer(self._connection, options)

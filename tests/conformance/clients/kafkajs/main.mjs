@@ -6,6 +6,7 @@ import { readAcrossGaps, run } from './program.mjs'
 import { compression, headers, idempotent, keyed, largeMessages, roundRobin } from './records.mjs'
 import { commitAndResume, groupProtocol, rebalance, seekPauseOffsetsForTimes } from './groups.mjs'
 import { admin, leaderKilled, topicRecreated, transactions } from './cluster.mjs'
+import { rollingRestart } from './restart.mjs'
 import { schemas } from './schemas.mjs'
 
 await run({
@@ -26,6 +27,7 @@ await run({
   admin,
   gaps: readAcrossGaps(readBack),
   'leader-killed': leaderKilled,
+  'rolling-restart': rollingRestart,
   'topic-recreated': topicRecreated,
   'group-protocol-classic': groupProtocol,
   'schema-avro': schemas('AVRO'),

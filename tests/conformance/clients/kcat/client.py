@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import random
 import sys
@@ -23,6 +24,11 @@ from tests.conformance.clients.shared.python.driver import Record
 from tests.conformance.clients.shared.python.login import login_with_password
 from tests.conformance.clients.shared.python.plain_scenarios import MIB, WORDS
 from tests.conformance.clients.shared.python.reading import read_across_gaps
+from tests.conformance.clients.shared.python.restart_scenario import (
+    PARTITIONS,
+    keep_working,
+    report,
+)
 
 STABLE_SECONDS_MAX = 40.0
 READ_SECONDS_MAX = 30.0
@@ -310,6 +316,35 @@ def leader_killed(kcat: Kcat) -> Passed:
     return Passed(f"{sent + 100} messages, broker {killed} killed, gap {gap_ms:.0f} ms", numbers)
 
 
+def rolling_restart(kcat: Kcat) -> Passed:
+    """kcat cannot list groups. Each partition has a producer, since kcat prints no sent value."""
+    with contextlib.ExitStack() as stack:
+        settings = ["-X", "enable.idempotence=true", "-vvv"]
+        producers = [
+            stack.enter_context(Running(*kcat.producing(kcat.group, "-p", str(index), *settings)))
+            for index in range(PARTITIONS)
+        ]
+        consumer = stack.enter_context(Running(*kcat.member(kcat.group)))
+        numbers = itertools.count()
+        reported = [0] * PARTITIONS
+
+        def send() -> None:
+            number = next(numbers)
+            index = number % PARTITIONS
+            producers[index].check_running()
+            producers[index].write(f"{number}{PADDING}\n".encode())
+            while reported[index] < len(producers[index].delivered_at):
+                report(f"acknowledged {reported[index] * PARTITIONS + index}")
+                reported[index] += 1
+
+        def read() -> None:
+            consumer.check_running()
+            while consumer.records:
+                report(f"read {int(consumer.records.pop(0).value or b'')}")
+
+        return keep_working(send, read, None)
+
+
 def topic_recreated(kcat: Kcat) -> Passed:
     topic = kcat.create("again")
     with (
@@ -346,6 +381,7 @@ SCENARIOS: dict[str, Callable[[Kcat], Passed]] = {
     "idempotent": idempotent,
     "rebalance": rebalance,
     "commit-and-resume": commit_and_resume,
+    "rolling-restart": rolling_restart,
     "gaps": lambda kcat: read_across_gaps(lambda topic, _: kcat.read(topic)),
     "leader-killed": leader_killed,
     "topic-recreated": topic_recreated,

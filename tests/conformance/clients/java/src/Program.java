@@ -38,6 +38,7 @@ public final class Program {
             case "refused-group" -> new Access(clients).refusedGroup();
             case "gaps" -> new Faults(clients).gaps();
             case "leader-killed" -> new Faults(clients).leaderKilled();
+            case "rolling-restart" -> new RollingRestart(clients).run();
             case "streams-exactly-once" -> new Streams(clients).exactlyOnce();
             case "topic-recreated" -> new Faults(clients).topicRecreated();
             case "schema-avro" -> schemas(clients).call();

@@ -6,6 +6,7 @@ mod cluster;
 mod groups;
 mod harness;
 mod records;
+mod restart;
 
 use harness::{end, Env};
 
@@ -15,11 +16,14 @@ fn main() {
         eprintln!("usage: conformance-rdkafka SCENARIO BOOTSTRAP PREFIX");
         std::process::exit(2)
     };
+    let env = Env { bootstrap: bootstrap.clone(), prefix: prefix.clone(), login: None };
+    if scenario == "rolling-restart" {
+        restart::rolling_restart(&env)
+    }
     std::thread::spawn(|| {
         std::thread::sleep(std::time::Duration::from_secs(80));
         end(Err("not done within 80 s".into()))
     });
-    let env = Env { bootstrap: bootstrap.clone(), prefix: prefix.clone(), login: None };
     end(match scenario.as_str() {
         "keyed" => records::keyed(&env),
         "round-robin" => records::round_robin(&env),

@@ -159,6 +159,9 @@ class Driver(Protocol):
 
     def admin(self) -> Admin: ...
 
+    def describe_groups(self) -> None:
+        """List and describe all groups with a new admin client. Raises any error."""
+
     def producer(self, options: ProducerOptions) -> Producer: ...
 
     def consumer(self, topic: str, options: ConsumerOptions) -> Consumer: ...

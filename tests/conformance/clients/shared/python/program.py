@@ -10,6 +10,7 @@ from tests.conformance.clients.shared.python import (
     fault_scenarios,
     group_scenarios,
     plain_scenarios,
+    restart_scenario,
 )
 from tests.conformance.clients.shared.python.contract import Passed, give_verdict
 from tests.conformance.clients.shared.python.driver import Driver
@@ -30,6 +31,7 @@ SCENARIOS: dict[str, Scenario] = {
     "commit-and-resume": group_scenarios.commit_and_resume,
     "gaps": fault_scenarios.gaps,
     "leader-killed": fault_scenarios.leader_killed,
+    "rolling-restart": restart_scenario.rolling_restart,
     "topic-recreated": fault_scenarios.topic_recreated,
 }
 
