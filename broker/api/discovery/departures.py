@@ -1,13 +1,16 @@
 """Tracks brokers that left a moment ago, so that Metadata responses help clients fail over.
 
 The module does no I/O and reads no clock. To *fence* a broker means that the controller stops using
-it until it registers again. peer_check.py finds the brokers that refuse connections.
+it until it registers again. Here, a broker also counts as fenced once it has handed over its
+partitions to stop. peer_check.py finds the brokers that refuse connections.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
+
+from broker.api.discovery.endpoints import has_left
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
@@ -64,7 +67,7 @@ class DepartedBrokerTracker:
         """Update which of `broker_ids` are fenced, after a change of the metadata."""
         for broker_id in broker_ids:
             broker = state.brokers.get(broker_id)
-            if broker is not None and not broker.fenced:
+            if broker is not None and not has_left(broker):
                 self._alive.add(broker_id)
                 self._fenced_ms.pop(broker_id, None)
             elif broker_id in self._alive:

@@ -1,8 +1,8 @@
 """The brokers that responses report to a client, and their addresses.
 
-Responses report only live brokers, which are registered and not fenced (departures.py has the
-exceptions). Each broker's address is taken from the listener with the same name as the one that
-received the request, since the client may be unable to reach other listeners.
+Responses report only live brokers, which are registered, not fenced and not stopping (departures.py
+has the exceptions). Each broker's address is taken from the listener with the same name as the one
+that received the request, since the client may be unable to reach other listeners.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState, Endpoint
+    from controller.metadata.state import BrokerRegistration, ClusterState, Endpoint
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,13 +26,22 @@ class LeaderHint:
     rack: str | None
 
 
+def has_left(broker: BrokerRegistration) -> bool:
+    """Whether the broker is fenced, or has handed over its partitions in order to stop.
+
+    A stopping broker closes its port once all brokers know of the handover. It is fenced only
+    later, after an election if its node was the active controller.
+    """
+    return broker.fenced or broker.in_controlled_shutdown
+
+
 def live_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> Endpoint | None:
     """Return the endpoint of a live broker on the listener.
 
     Returns None if the broker is not alive or has no such listener.
     """
     broker = state.brokers.get(broker_id)
-    if broker is None or broker.fenced:
+    if broker is None or has_left(broker):
         return None
     return registered_endpoint(state, broker_id, listener_name)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from broker.api.discovery.endpoints import advertised_controller_id
+from broker.api.discovery.endpoints import advertised_controller_id, has_left
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import (
     CLUSTER_NAME,
@@ -49,7 +49,7 @@ def handle(
     brokers = []
     for broker_id in sorted(state.brokers):
         broker = state.brokers[broker_id]
-        if broker.fenced and not with_fenced:
+        if has_left(broker) and not with_fenced:
             continue
         for endpoint in broker.endpoints:
             if endpoint.name == context.session.listener_name:

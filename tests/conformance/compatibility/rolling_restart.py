@@ -34,6 +34,8 @@ DOWN_SECONDS = 3.0
 UP_SECONDS = 2.0
 """How long all brokers serve between two restarts."""
 WAIT_SECONDS_MAX = 90.0
+PROGRESS_SECONDS_MAX = 50.0
+"""Longer than a session time-out, for which a lost member can block its group."""
 CHANCE_ERRORS_MAX = len(NODE_IDS)
 """Each stop can interrupt a call on one system, and by chance none on the other."""
 WITHOUT_ADMIN = frozenset({"kcat"})
@@ -178,7 +180,7 @@ def _wait_working(tallies: Mapping[str, Tally], when: str) -> None:
         for tally in tallies.values()
         if tally.failure is None
     ]
-    deadline_s = time.monotonic() + WAIT_SECONDS_MAX
+    deadline_s = time.monotonic() + PROGRESS_SECONDS_MAX
     for tally, *counts in waiting:
         while missing := tally.missing_work(*counts):
             if time.monotonic() > deadline_s:

@@ -260,6 +260,7 @@ class FakeState:
             ),
             rack=f"rack{broker_id}",
             fenced=False,
+            in_controlled_shutdown=False,
         )
         return self.brokers[broker_id]
 

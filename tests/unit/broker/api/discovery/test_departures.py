@@ -18,7 +18,9 @@ def state(**fenced: bool) -> Any:
         Any,
         SimpleNamespace(
             brokers={
-                int(name[1:]): SimpleNamespace(fenced=is_fenced, broker_epoch=10 * int(name[1:]))
+                int(name[1:]): SimpleNamespace(
+                    fenced=is_fenced, in_controlled_shutdown=False, broker_epoch=10 * int(name[1:])
+                )
                 for name, is_fenced in fenced.items()
             }
         ),

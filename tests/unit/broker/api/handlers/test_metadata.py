@@ -7,9 +7,10 @@ from typing import Any, cast
 import pytest
 
 from broker.api.discovery.departures import FENCED_BROKER_LISTED_MS
-from broker.api.handlers import metadata
+from broker.api.handlers import describe_cluster, metadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_cluster_request import DescribeClusterRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse
 from tests.support.broker.fake_broker import FakeBroker
@@ -268,6 +269,19 @@ def test_only_librdkafka_still_sees_a_broker_that_has_just_left(
     for _ in range(2):  # the second responses come from the cache
         assert listed(fake_broker, asked, LIBRDKAFKA) == [1, 2, 3]
         assert listed(fake_broker, asked, software) == [1, 2]
+
+
+def test_a_stopping_broker_has_left_before_it_is_fenced(fake_broker: FakeBroker) -> None:
+    services = fake_broker.services
+    for is_stopping in (False, True):
+        fake_broker.state.brokers[3].in_controlled_shutdown = is_stopping
+        services.departures.note_metadata(services.metadata.state, [3], fake_broker.clock.now_ms())
+    fake_broker.add_topic("t")
+    assert listed(fake_broker, request("t"), "sarama/1.62.0") == [1, 2]
+    assert listed(fake_broker, request("t"), LIBRDKAFKA) == [1, 2, 3]
+    context = fake_broker.context(ApiKey.DESCRIBE_CLUSTER, 2)
+    described = describe_cluster.handle(services, context, DescribeClusterRequest())
+    assert [broker.broker_id for broker in described.brokers] == [1, 2]
 
 
 def test_librdkafkas_admin_client_does_not_see_a_broker_that_has_left(
