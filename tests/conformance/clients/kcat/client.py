@@ -319,12 +319,13 @@ def leader_killed(kcat: Kcat) -> Passed:
 def rolling_restart(kcat: Kcat) -> Passed:
     """kcat cannot list groups. Each partition has a producer, since kcat prints no sent value."""
     with contextlib.ExitStack() as stack:
-        settings = ["-X", "enable.idempotence=true", "-vvv"]
+        # Without -E, kcat ends once it has seen each broker stop (librdkafka's issue 3090).
+        settings = ["-E", "-X", "enable.idempotence=true", "-vvv"]
         producers = [
             stack.enter_context(Running(*kcat.producing(kcat.group, "-p", str(index), *settings)))
             for index in range(PARTITIONS)
         ]
-        consumer = stack.enter_context(Running(*kcat.member(kcat.group)))
+        consumer = stack.enter_context(Running(*kcat.member(kcat.group, "-E")))
         numbers = itertools.count()
         reported = [0] * PARTITIONS
 

@@ -45,6 +45,8 @@ fn describe_groups(env: &Env) -> Result<(), String> {
 }
 
 pub fn rolling_restart(env: &Env) -> ! {
+    // Printing panics once the harness is gone.
+    std::panic::set_hook(Box::new(|_| std::process::exit(1)));
     let name = env.name("group");
     let mut settings = config(env, &[("enable.idempotence", "true")]);
     settings.set("acks", "all");
