@@ -128,9 +128,12 @@ class _DiskSpaceAdvisor:
         lacking_inodes = 0 if inodes is None else max(0, FREE_INODES_TO_RESUME - inodes.free)
         cause = f"the disk of log directory {self._directory.path} is full"
         if not (space.lacking_bytes or lacking_inodes):
+            cause += ": it refused a write"
+            if space.capacity.size_bytes:  # otherwise the free space is unknown
+                cause += f", although it has {bytes_text(space.free)} free"
             return Problem.with_steps(
                 ProblemKind.DISK_FULL,
-                f"{cause}: it refused a write, although it has {bytes_text(space.free)} free",
+                cause,
                 manual_step(Action.WAIT, "wait a few seconds, until the broker tries again"),
                 manual_step(
                     Action.ENLARGE_DISK,
