@@ -17,6 +17,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from broker.api import resolved
+from broker.api.discovery.endpoints import has_left
 from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, preload_handlers
 from broker.api.handlers.services import BrokerServices
@@ -52,6 +53,13 @@ from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
 
+SERVE_AFTER_HANDOVER_SECONDS = 0.5
+"""How long a stopping broker still responds, so that its clients learn the new leaders from it.
+
+@platformatic/kafka looks for a new leader after NOT_LEADER_OR_FOLLOWER, but not after a refused
+connection. If the close interrupts librdkafka's search for the leaders, it retries at this broker.
+Its reconnect delay then grows to seconds, and still applies when the broker leads again.
+"""
 DRAIN_WITHOUT_QUORUM_MS_MAX = 300
 """How long a stopping broker waits for open requests if it could not hand over its leaderships."""
 
@@ -298,6 +306,9 @@ class BrokerRole:
             await broker.archive.flush()
         timeout_ms = self._parts.settings.control.shutdown_ms_max
         handed_over = await broker.client.controlled_shutdown(timeout_ms)
+        has_successor = not all(map(has_left, self._cache.state.brokers.values()))
+        if handed_over and has_successor and server.connection_count:
+            await asyncio.sleep(SERVE_AFTER_HANDOVER_SECONDS)
         # If the handover failed, the whole cluster is probably stopping. Waiting requests would
         # never be acknowledged, so the drain is short.
         await server.close(None if handed_over else DRAIN_WITHOUT_QUORUM_MS_MAX)

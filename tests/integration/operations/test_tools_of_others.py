@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import struct
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from broker.node.roles.broker import SERVE_AFTER_HANDOVER_SECONDS
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.errors import ErrorCode
@@ -40,6 +44,25 @@ def test_a_broker_that_has_stopped_is_not_listed() -> None:
             admin.create_topic("later", 1, 2)  # broker 1 then knows all earlier changes
         brokers = metadata(cluster.address(1), "later").brokers
         assert [broker.node_id for broker in brokers] == [1, 2]
+
+
+def test_a_stopping_broker_responds_for_a_while_after_its_handover() -> None:
+    """Clients that learn of the handover only from a closed connection stall for seconds."""
+    with Cluster(3) as cluster, ThreadPoolExecutor(1) as pool:
+        address = cluster.address(3)
+        host, port = address.rsplit(":", 1)
+        with socket.create_connection((host, int(port)), 30) as idle_client:
+            before_handover_s = time.monotonic()
+            stopped = pool.submit(cluster.stop, 3)
+            with contextlib.suppress(OSError, struct.error):  # the port has closed
+                while not stopped.done():
+                    sent_s = time.monotonic()
+                    if 3 not in [broker.node_id for broker in metadata(address).brokers]:
+                        break
+                    before_handover_s = sent_s
+            assert idle_client.recv(1) == b""
+            assert time.monotonic() - before_handover_s >= SERVE_AFTER_HANDOVER_SECONDS * 0.9
+        stopped.result()
 
 
 def test_metadata_creates_each_internal_topic_with_its_coordinators_settings() -> None:
