@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from heapq import merge
 from itertools import repeat
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.groups.offsets import OffsetStore
@@ -20,11 +20,9 @@ from broker.replication.partition import Partition
 from broker.replication.remote_ends import LogStartAndHighWatermark, RemoteOffsetCache
 from broker.replication.state.partition_machine import Role
 from controller.metadata.state import TopicMetadata
+from ottla.core.health.definitions import ACTIVE_MS
 from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
-
-ACTIVE_MS: Final = 600_000
-"""How long a group, topic or partition counts as active after its last use."""
 
 
 class GroupTopic(NamedTuple):

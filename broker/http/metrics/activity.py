@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Final
 
-from broker.coordinators.groups.positions import ACTIVE_MS
 from ottla.core.clock import Clock
+from ottla.core.health.definitions import ACTIVE_MS
 
 IDLE_RANK: Final = 64
 """The rank of everything that is not active. All other ranks are lower."""

@@ -16,6 +16,8 @@ from typing import Final, Protocol
 
 VOTER_SILENT_MS: Final = 5_000
 """A voter is absent if it has not responded to the active controller for longer than this."""
+ACTIVE_MS: Final = 600_000
+"""How long a group, topic or partition counts as active after its last use."""
 
 
 class Assignment(Protocol):

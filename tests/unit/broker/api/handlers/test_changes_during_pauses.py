@@ -25,7 +25,8 @@ def every_step_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def paused(handler: Any, cluster: LargeCluster, request: Any) -> Work[Any]:
-    context = SimpleNamespace(session=SimpleNamespace(listener_name=LISTENER))
+    session = SimpleNamespace(listener_name=LISTENER, client_software="")
+    context = SimpleNamespace(session=session)
     work = Work(lambda: handler.handle(cluster.services, context, request))
     assert not work.advance()
     return work
