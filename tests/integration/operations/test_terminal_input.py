@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 import termios
+import tty
 from collections.abc import Iterator
 
 import pytest
@@ -128,6 +129,19 @@ def test_long_lines_that_are_pasted_at_once_are_stored_whole(screen, cluster, to
     assert stored(cluster, topic) == lines
     assert EVENT in screen.shown
     assert screen.process.communicate()[0].startswith(b"5 records sent")
+
+
+def test_a_terminal_that_is_already_raw_passes_every_byte(screen, cluster, topic):
+    lines = [b"first\x7f!", b"second\x15\x17\x16!", b"\x04third", EVENT]
+    tty.setraw(screen.slave)
+    screen.first_mode = termios.tcgetattr(screen.slave)
+    screen.produce(cluster, topic)
+    screen.wait_for(b"Ctrl-D ends")
+    screen.paste(b"\n".join(lines) + b"\n")
+    screen.until(lambda: len(stored(cluster, topic)) == len(lines))
+    screen.process.send_signal(signal.SIGINT)
+    assert screen.exit_code() == 0
+    assert stored(cluster, topic) == lines
 
 
 def test_a_pasted_value_of_several_lines_is_stored_whole(screen, cluster, topic):

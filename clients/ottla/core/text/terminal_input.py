@@ -7,6 +7,9 @@ lines itself. The terminal still turns Ctrl-C and Ctrl-Z into signals.
 Text that arrived earlier (type-ahead) has passed through the line mode. If one of its lines reaches
 the limit, nobody can know whether it is complete, so it is refused.
 
+A terminal whose line mode is already off, such as a raw serial line, cuts no line. Its bytes are
+data and not keys, so it is read unchanged.
+
 Windows has no such mode to turn off. Its console is read unchanged.
 """
 
@@ -51,12 +54,12 @@ class TruncatedLineError(ConfigError):
 
 @contextlib.contextmanager
 def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.BufferedReader]:
-    """Yield a stream that reads long lines whole if `stream` is a terminal, or else `stream`.
+    """Yield a stream that reads long lines whole if `stream` is in line mode, or else `stream`.
 
     Reading raises TruncatedLineError for type-ahead that may be incomplete. A secret is not shown,
     and its type-ahead is discarded, since the terminal has shown it.
     """
-    if not (termios and stream.isatty()):
+    if not (termios and stream.isatty() and (is_secret or _is_in_line_mode(stream.fileno()))):
         yield cast(io.BufferedReader, stream)
         return
     terminal = _TerminalLineReader(stream.fileno(), is_secret=is_secret)
@@ -239,6 +242,15 @@ class _TerminalLineReader(io.RawIOBase):
                 if self._is_echo_blocked:
                     return
                 data = data[os.write(self._echo_descriptor, data) :]
+
+
+def _is_in_line_mode(descriptor: int) -> bool:
+    try:
+        # A background job waits here, so that it does not see the mode of the shell's line editor.
+        termios.tcflow(descriptor, termios.TCOON)
+        return bool(termios.tcgetattr(descriptor)[_LOCAL_FLAGS] & termios.ICANON)
+    except termios.error as error:
+        raise ConfigError(f"cannot read the terminal: {error.args[-1]}") from None
 
 
 def _line_limit_bytes(descriptor: int) -> int:
