@@ -63,6 +63,7 @@ CONSUMING = [
     "kcat -C -t NAME -e -q",
     "kcat -C -t NAME -p 0 -o beginning -c 2 -K:",
     r"kcat -C -t NAME -e -f '%o %k=%s\n'",
+    r"kcat -C -t NAME -e -f '{\"value\":%s}\a\033\65\x41\0x42 \\ \%o\n'",
 ]
 ALL = [*ADDING_RIGHTS, *REMOVING_RIGHTS, *CHANGING, *PREVIEWING, *CONSUMING]
 

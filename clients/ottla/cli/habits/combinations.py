@@ -25,6 +25,12 @@ _FORMAT_PLACEHOLDERS: Final = {
 """The --format placeholder for each field that the console consumer and kcat can print, in the
 order in which they print them.
 """
+_KCAT_FORMAT_DIFFERENCE_PATTERN: Final = re.compile(
+    r"\\x(?![0-9][0-9a-fA-F]?(?![0-9a-fA-F]))|\\(?:0?x)?0+(?![0-9a-fA-Fx])|%[tks]\{(?:hex|base64)\}"
+)
+"""Matches the parts of a format that kcat prints differently: a hex escape that begins with a
+letter or has more than two digits, a zero byte, and rpk's encodings.
+"""
 _ENTITY_OPTIONS: Final = {
     "topics": ("--topic", None),
     "brokers": ("--broker", "--all-brokers"),
@@ -54,7 +60,15 @@ def consume(line: CommandLine) -> None:
         # The fields "-K" and "key" are the key separator, and "line" is the line separator.
         separator = field_values.get("-K", field_values.get("key", "\\t")).replace("%", "%%")
         end = field_values.get("line", "\\n").replace("%", "%%")
-        line.options.append(("--format", separator.join(placeholders) + end))
+        text = separator.join(placeholders) + end
+        if not line.values("-K"):  # Kafka's scripts print the backslashes that --format drops.
+            text = re.sub(r"\\([nrtx\\]?)", lambda match: match[0] if match[1] else "\\\\", text)
+        line.options.append(("--format", text))
+    if line.tool == "kcat" and any(
+        option[0] == "--format" and _KCAT_FORMAT_DIFFERENCE_PATTERN.search(option[-1])
+        for option in line.options
+    ):
+        line.caveats.append("Ottla reads zero bytes, \\xNN, {hex} and {base64} unlike kcat.")
     if line.has("--group") and ("--from", "end") in line.options:
         line.options.remove(("--from", "end"))  # A group without offsets starts at the end anyway.
     if not line.arguments and not line.has("--pattern"):

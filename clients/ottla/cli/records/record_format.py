@@ -2,7 +2,8 @@
 I/O.
 
 As in both tools, only the format is printed, and no newline is added. Where the two tools differ,
-kcat's meaning applies: %T is the timestamp, and the length of a null key or value is -1.
+kcat's meaning applies: %T is the timestamp, and the length of a null key or value is -1. A
+backslash before an ordinary character is dropped, and a backslash before a number is that byte.
 """
 
 from __future__ import annotations
@@ -59,13 +60,13 @@ _ESCAPES: Final = {
     "\\n": "\n",
     "\\r": "\r",
     "\\t": "\t",
-    "\\\\": "\\",
     "%%": "%",
     "%{": "{",
     "%}": "}",
 }
 _TOKEN_PATTERN: Final = re.compile(
-    r"\\x(?P<byte>[0-9a-fA-F]{2})|\\[nrt\\]|%[%{}]|%(?P<letter>.?)(?:\{(?P<modifier>[^\"}]*)\})?|.",
+    r"\\0?x(?P<hex>[0-9a-fA-F]{1,2})|\\(?P<octal>0[0-7]*)|\\(?P<decimal>[0-9]{1,9})|\\[^%]"
+    r"|%[%{}]|%(?P<letter>.?)(?:\{(?P<modifier>[^\"}]*)\})?|.",
     re.DOTALL,
 )
 
@@ -79,8 +80,7 @@ class RecordFormat:
             if token["letter"] is not None:
                 self._parts.append(_parse_placeholder(token))
                 continue
-            literal = os.fsencode(_ESCAPES.get(token[0], token[0]))
-            literal = bytes.fromhex(token["byte"]) if token["byte"] else literal
+            literal = _parse_literal(token)
             if self._parts and isinstance(self._parts[-1], bytes):
                 self._parts[-1] += literal
             else:
@@ -93,6 +93,13 @@ class RecordFormat:
         return b"".join(
             part if isinstance(part, bytes) else escape(part(record)) for part in self._parts
         )
+
+
+def _parse_literal(token: re.Match[str]) -> bytes:
+    for group, base in (("hex", 16), ("octal", 8), ("decimal", 10)):
+        if token[group]:
+            return bytes([int(token[group], base) % 256])
+    return os.fsencode(_ESCAPES.get(token[0], token[0][-1]))
 
 
 def _parse_placeholder(token: re.Match[str]) -> _Field:

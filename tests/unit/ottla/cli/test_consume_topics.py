@@ -91,6 +91,7 @@ def test_a_mistake_is_explained_before_any_record(ottla, arguments, code, words)
         ("%s", b"%k\\n\r\n\xff"),
         (r"%t[%p]@%o %T %d\n", b"odd[0]@0 7 7\n"),
         (r"%k|%K|%S|%V|%R", b"|-1|7|7|\0\0\0\7"),
+        (r"{\"o\":%o}\q\033\65\%o", b'{"o":0}q\x1bA\\0'),
         (r"%H %h", b"2 a=1,b=NULL"),
         (r"%v{hex} %s{base64}", b"256b5c6e0d0aff JWtcbg0K/w=="),
         (r'{"o":%o}\t100%%s\x00\xff\\nä', b'{"o":0}\t100%s\0\xff\\n\xc3\xa4'),
