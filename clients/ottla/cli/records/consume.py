@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Callable
 from enum import StrEnum
 from functools import cache
 from itertools import pairwise
@@ -38,6 +37,7 @@ from ottla.core.text.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
 if TYPE_CHECKING:
+    from ottla.cli.records.schema_source import TopicDecoders
     from ottla.client.connections.cluster import Cluster
     from ottla.client.connections.leaders import TopicPartition
     from ottla.client.model import Isolation
@@ -355,15 +355,16 @@ def consume(
         # Compare several brokers' metadata, and use the newest. Stale metadata could point to a
         # replaced leader, which would report end offsets that are too low.
         cluster.confirm(None if compiled_patterns else topics, required=False)
-        decoder_for = (
-            _decoder_factory(cluster, target, schema, registry) if decode or has_filter else None
-        )
+        decoder_for = _decoders(cluster, target, schema, registry) if decode or has_filter else None
 
         @cache
+        def filter_of(decoder: Decoder) -> Filter:
+            return _build_filter(decoder, with_key, contains, where, filters)
+
         def filter_for(topic: str) -> Filter | None:
             if decoder_for is None or not has_filter:
                 return None
-            return _build_filter(decoder_for(topic), with_key, contains, where, filters)
+            return filter_of(decoder_for(topic))
 
         selection = TopicSelection(cluster, topics, compiled_patterns)
         if decoder_for is not None:  # report a wrong schema or filter before anything is read
@@ -429,20 +430,18 @@ def consume(
         else:
             follow_from(session, partition, from_beginning=from_beginning)
         if decoder_for is not None:
-            for name in selection.names:
-                printer.warn(decoder_for(name).warning)
+            for decoder in decoder_for.by_topic.values():
+                printer.warn(decoder.warning)
 
 
-def _decoder_factory(
+def _decoders(
     cluster: Cluster, target: Target, schema: Path | None, registry: str | None
-) -> Callable[[str], Decoder]:
-    """Return a function that returns the decoder of a topic."""
-    from ottla.cli.records.schema_source import CommandSchemas
-    from ottla.tools.search import Decoder
+) -> TopicDecoders:
+    from ottla.cli.records.schema_source import TopicDecoders
 
-    text = "" if schema is None else read_text_file(schema)
-    source = CommandSchemas(cluster, target, registry)
-    return cache(lambda topic: Decoder(topic, schema_text=text, source=source))
+    return TopicDecoders(
+        cluster, target, registry, "" if schema is None else read_text_file(schema)
+    )
 
 
 def _build_filter(

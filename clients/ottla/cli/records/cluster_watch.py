@@ -1,0 +1,38 @@
+"""Detects that a new cluster has taken over the address of a command that keeps schema ids.
+
+The same id means another schema in the new cluster, as after `ottla down --delete` and `ottla up`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from ottla.client.connections.cluster import Cluster
+
+_CHECK_INTERVAL_MS: Final = 1_000
+"""The shortest time between two requests. A new cluster needs longer than this to start."""
+
+
+class ClusterWatch:
+    """Compares the cluster's id with the one that it had before. An idle watch sends no request."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._cluster_id = self._fetch_cluster_id()
+        self._checked_ms = cluster.now_ms()
+
+    def was_replaced(self) -> bool:
+        """Return whether the cluster was replaced since the last call.
+
+        Waits while no broker responds, and raises OttlaError at the client's deadline.
+        """
+        if self._cluster.now_ms() - self._checked_ms < _CHECK_INTERVAL_MS:
+            return False
+        previous_id, self._cluster_id = self._cluster_id, self._fetch_cluster_id()
+        self._checked_ms = self._cluster.now_ms()
+        return self._cluster_id != previous_id
+
+    def _fetch_cluster_id(self) -> str | None:
+        cluster = self._cluster
+        return cluster.retry("identifying the cluster", lambda: cluster.metadata([])).cluster_id
