@@ -253,6 +253,27 @@ def test_the_right_to_a_subject_is_enough_to_decode_and_is_needed(cluster, ottla
     assert printed.json == {"id": 1, "open_field": 2}
 
 
+def test_only_a_user_who_may_read_the_subject_is_warned_of_plain_json(cluster, ottla, monkeypatch):
+    monkeypatch.setattr("ottla.cli.records.plain_json.LOOKUP_SECONDS", 60)
+    topic, writer = cluster.fresh_topic(), ("writer", "a long password")
+    ottla(f"schema register {topic}-value -", avro())
+
+    def allow(kind, name, operation):
+        right = ("User:writer", "*", operation, AclPermission.ALLOW)
+        admin.create_acls([Acl(kind, PatternType.LITERAL, name, *right)])
+
+    def produce():
+        return ottla(f"produce {topic}", '{"id": 1}', user=writer, code=None)
+
+    with Admin(cluster.bootstrap, security=cluster.security) as admin:
+        admin.set_password(*writer)
+        allow(ResourceType.TOPIC, topic, Operation.WRITE)
+        wait_until(lambda: produce().code == 0)
+        assert produce().errors == ""
+        allow(ResourceType.SUBJECT, f"{topic}-value", Operation.READ)
+        wait_until(lambda: "add --encode" in produce().errors)
+
+
 def test_the_commands_show_an_alias_and_delete_nothing_through_it(ottla, http):
     for subject in ("payroll", "shop-old"):
         ottla(f"schema register {subject} -", avro())

@@ -63,6 +63,7 @@ _DIFFERENCE_NOTES_BY_COMMAND: Final = {
     "consume": "The output and the client's settings are Ottla's.",
     "produce": (
         "Unlike kcat, Ottla drops a carriage return at the end of a line, and may send empty lines."
+        " It refuses a JSON array over several lines unless you add --array or --lines."
     ),
     "topic delete": "Ottla asks first on a terminal. It takes names, and no patterns.",
     "topic delete-records": "An offset needs --partition. Deleted records cannot be restored.",

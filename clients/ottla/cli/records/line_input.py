@@ -63,19 +63,22 @@ def read_lines(
         pieces.append(first)
         pending_bytes += len(first)
         if pending_bytes > LINE_BYTES_MAX:
-            raise OttlaError(f"a line has more than {LINE_BYTES_MAX} bytes; no broker accepts that")
+            raise OttlaError(
+                f"a line has more than {LINE_BYTES_MAX} bytes; no broker accepts that. If it is a "
+                "JSON array, --array sends each element as a record"
+            )
         if newline:
             yield b"".join(pieces)
             *lines, last = rest.split(b"\n")
             yield from lines
             pieces, pending_bytes = [last], len(last)
-        if not _is_readable(stream):
+        if not is_readable(stream):
             on_idle()
     if pending_bytes:
         yield b"".join(pieces)
 
 
-def _is_readable(stream: ByteStream) -> bool:
+def is_readable(stream: ByteStream) -> bool:
     """Return whether a read would return at once."""
     try:
         descriptor = stream.fileno()
@@ -210,14 +213,14 @@ def is_file(stream: ByteStream) -> bool:
 def examine(
     stream: BufferedReader,
     name: str,
-    separator: bytes | None,
     encoding: str | None,
-    check: Callable[[int, bytes], object] = lambda number, line: None,
+    check: Callable[[int, bytes], object],
+    guard: Callable[[Iterator[tuple[int, bytes]]], Iterator[tuple[int, bytes]]],
 ) -> Form:
     """Check every line of a file, rewind it, and return how its lines must be read.
 
     Raises ConfigError for the first line with a fault. `check` receives each line that is not
-    empty, and raises ConfigError for a fault.
+    empty, and raises ConfigError for a fault. `guard` passes all lines on, or refuses the file.
     """
     start = stream.tell()
     if encoding is None:
@@ -232,13 +235,11 @@ def examine(
     first_non_utf8_line: int | None = None
     is_text = True
     try:
-        for number, line in lines_of(stream, form):
+        for number, line in guard(lines_of(stream, form)):
             if not line:
                 continue
             last_filled_line = number
             try:
-                if separator is not None and separator not in line:
-                    raise ConfigError(f"has no key separator '{separator.decode()}'")
                 check(number, line)
             except ConfigError as error:
                 raise ConfigError(f"{name}, line {number} {error}; nothing was sent") from None

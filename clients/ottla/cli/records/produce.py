@@ -1,4 +1,4 @@
-"""`ottla produce TOPIC`: sends one record per line."""
+"""`ottla produce TOPIC`: sends one record per line, or per element of a JSON array."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-from ottla.cli.options import common
+from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, TopicArgument
 from ottla.cli.options.exclusive import exclude
 from ottla.cli.options.registry import RegistryOption, encoder_of, registry_of
+from ottla.cli.records.cluster_watch import ClusterWatch
 from ottla.cli.records.destination import Destination
+from ottla.cli.records.json_array import InvalidArrayError, elements_of
 from ottla.cli.records.line_input import BINARY, Form, examine, is_file, lines_of, whole_of
+from ottla.cli.records.plain_json import PlainJsonWarning
 from ottla.cli.records.record_input import RecordReader
 from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import Target, find_target
@@ -30,6 +33,7 @@ from ottla.core.text.terminal_input import TruncatedLineError, untruncated_input
 from ottla.core.text.text_files import MARKS
 
 if TYPE_CHECKING:
+    from ottla.cli.records.key_field import KeyField
     from ottla.client.producer import Acks, Producer
     from ottla.record.json_format import NewRecord
 
@@ -171,7 +175,8 @@ def produce(
         typer.Option(
             "--records/--lines",
             help='Whether each line is a record in JSON, such as {"key": "a", "value": "b"}, or a '
-            "plain value. Default: plain, but see --json.",
+            "plain value. --lines also accepts a JSON array over several lines. "
+            "Default: plain, but see --json.",
             show_default=False,
         ),
     ] = None,
@@ -220,6 +225,17 @@ def produce(
             "consistent_random as in kcat, confluent-kafka and other clients of librdkafka."
         ),
     ] = PartitionerChoice.JAVA,
+    array: Annotated[
+        bool,
+        typer.Option("--array", help="The input is one JSON array. Send each element as a record."),
+    ] = False,
+    key_field: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH",
+            help="Values are JSON. Use this field of each value as its key, such as customer.id.",
+        ),
+    ] = None,
 ) -> None:
     """Send each line of standard input or of a file as a record.
 
@@ -228,6 +244,8 @@ def produce(
       echo 'hello' | ottla produce orders --key alice --header source=shop
 
       ottla produce orders --file orders.txt --compression zstd
+
+      ottla produce orders --file orders.json --array --key-field id
 
       ottla produce orders --file order.json --whole
 
@@ -242,7 +260,7 @@ def produce(
       ottla produce transfers --file transfers.txt --transactional-id importer
     """
     texts = {"--key-separator": key_separator, "--subject": subject, "--key-subject": key_subject}
-    for option, text in texts.items():
+    for option, text in (texts | {"--key-field": key_field}).items():
         if text == "":
             raise typer.BadParameter("it cannot be empty", param_hint=option)
     if encode or schema_version is not None:
@@ -252,7 +270,12 @@ def produce(
     if transactional_id is not None and acks is not AcksChoice.ALL:
         raise typer.BadParameter("a transaction needs --acks all", param_hint="--acks")
     has_separator, deletes_one_key = key_separator is not None, tombstone and key is not None
-    exclude({"--key": key is not None, "--key-separator": has_separator})
+    exclude(
+        {"--key": key is not None, "--key-separator": has_separator, "--key-field": bool(key_field)}
+    )
+    exclude({"--key-field": bool(key_field), "--tombstone": tombstone})
+    exclude({"--array": array, "--whole": whole, "--key-separator": has_separator})
+    exclude({"--array": array, "--tombstone": tombstone})
     exclude({"--records": records, "--whole": whole, "--key-separator": has_separator})
     exclude({"--records": records, "--whole": whole, "--tombstone": tombstone})
     exclude({"--partition": partition is not None, "--repartition": repartition})
@@ -263,6 +286,8 @@ def produce(
         has_json_option=json_output,
         separator=os.fsencode(key_separator.replace("\\t", "\t")) if key_separator else None,
         key=None if key is None else os.fsencode(key),
+        key_field=_parse_key_field(key_field),
+        unit="element" if array else "line",
         headers=tuple(map(_parse_header, header or ())),
         partition=partition,
         repartition=repartition,
@@ -281,24 +306,36 @@ def produce(
         contextlib.nullcontext(source) if deletes_one_key else untruncated_input(source) as stream,
         common.admin(target) as admin,
     ):
+        checks: list[Callable[[NewRecord], None]] = []
+        if not subject:
+            checks.append(PlainJsonWarning(admin.cluster, target, topic).check)
+        if subject or key_subject:
+            watch = ClusterWatch(admin.cluster)
+            checks.append(lambda record: _require_same_cluster(watch))
         name = "standard input" if file is None else str(file)
         single_record: NewRecord | None = None
+        # --lines confirms that the lines of an array are meant. Typed lines are never held back.
+        guard = iter if records is False or stream.isatty() else reader.without_array
         if deletes_one_key:
             single_record = reader.record(None)
         elif whole:
             single_record = reader.record(
-                _read_whole_input(stream, name, form.encoding, is_json=bool(subject))
+                _read_whole_input(stream, name, form.encoding, is_json=bool(subject or key_field))
             )
+        elif is_file(stream) and array:
+            _examine_array(stream, name, form, reader)
         elif is_file(stream):
             # Check every line of the file before anything is sent.
-            form = examine(stream, name, None, form.encoding, reader.read)
+            form = examine(stream, name, form.encoding, reader.read, guard)
         try:
             single_record = single_record and reader.encoded(single_record)
         except ConfigError as error:
             raise ConfigError(f"the record {error}; nothing was sent") from None
         destination = Destination(admin, topic)
         destination.require(reader.partitions_needed)
-        if single_record is None and stream.isatty():
+        if single_record is None and stream.isatty() and array:
+            note("Type the array; Ctrl-D ends.")
+        elif single_record is None and stream.isatty():
             note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
         with (
             _progress_bar(f"to {topic}", size, is_typed=stream.isatty()) as progress,
@@ -308,11 +345,16 @@ def produce(
         ):
             skipped = form.trailing_empty_lines
             if single_record is not None:
-                _send(producer, topic, single_record)
+                _send(producer, topic, single_record, checks)
             else:
+                lines = (
+                    elements_of(stream, form, producer.flush, progress)
+                    if array
+                    else guard(lines_of(stream, form, producer.flush, progress))
+                )
                 # `decided` passes the lines on, and determines whether they are records in JSON.
-                lines = reader.decided(lines_of(stream, form, producer.flush, progress))
-                skipped += _send_lines(producer, destination, lines, reader, stream)
+                lines = reader.decided(lines)
+                skipped += _send_lines(producer, destination, lines, reader, stream, checks)
             _flush_and_commit(producer)
     if skipped:
         note(f"Skipped {skipped} empty line{'s' if skipped > 1 else ''}.")
@@ -326,14 +368,29 @@ def produce(
         say(f"{producer.delivered} {noun} sent to {topic} in {seconds:.1f} s.")
 
 
+def _examine_array(stream: BufferedReader, name: str, form: Form, reader: RecordReader) -> None:
+    """Check every element of a file, and rewind it. Raises ConfigError for the first fault."""
+    start = stream.tell()
+    try:
+        for number, element in elements_of(stream, form):
+            try:
+                reader.read(number, element)
+            except ConfigError as error:
+                raise ConfigError(f"element {number} {error}") from None
+    except ConfigError as error:
+        raise ConfigError(f"{name}, {error}; nothing was sent") from None
+    stream.seek(start)
+
+
 def _send_lines(
     producer: Producer,
     destination: Destination,
     lines: Iterable[tuple[int, bytes]],
     reader: RecordReader,
     stream: BufferedReader,
+    checks: Iterable[Callable[[NewRecord], None]],
 ) -> int:
-    """Send the lines, and return how many were skipped.
+    """Send the lines or the array's elements, and return how many were skipped.
 
     An empty line is skipped if keys or JSON are expected.
     """
@@ -342,40 +399,49 @@ def _send_lines(
     # Ctrl-C is the normal way to end typed input or an endless pipe. It is an error for a file,
     # which was not sent completely. It is also an error for piped input in a transaction, which
     # must not commit only a part of that input.
-    must_reach_end = is_checked or (producer.transactional_id is not None and not stream.isatty())
+    # An array is incomplete without its end.
+    must_reach_end = (
+        is_checked
+        or reader.unit == "element"
+        or (producer.transactional_id is not None and not stream.isatty())
+    )
+
+    def failure(problem: str) -> OttlaError:
+        return OttlaError(f"{problem}; {_flush_and_summarize(producer, reader.unit)}")
+
     try:
         for number, line in lines:
             try:
                 record = reader.read(number, line)
             except ConfigError as error:
-                raise OttlaError(
-                    f"line {number} {error}; {_flush_and_summarize(producer)}"
-                ) from None
+                raise failure(f"{reader.unit} {number} {error}") from None
             if record is None:
                 skipped += 1
                 continue
             if reader.reads_records:
                 destination.prepare(record, producer, is_checked=is_checked)
-            _send(producer, destination.topic, record)
+            _send(producer, destination.topic, record, checks)
             if producer.failed:
                 break  # The remaining records would fail too, each after waiting for its deadline.
-    except TruncatedLineError as error:
-        raise OttlaError(f"{error}; {_flush_and_summarize(producer)}") from None
+    except (TruncatedLineError, InvalidArrayError) as error:
+        raise failure(str(error)) from None
     except ConfigError as error:
-        raise OttlaError(f"line {number}: {error}; {_flush_and_summarize(producer)}") from None
+        raise failure(f"{reader.unit} {number}: {error}") from None
     except UnicodeError as error:
         raise OttlaError(
-            f"{_flush_and_summarize(producer)}; the rest cannot be decoded: {error}"
+            f"{_flush_and_summarize(producer, reader.unit)}; the rest cannot be decoded: {error}"
         ) from None
     except KeyboardInterrupt:
         if must_reach_end:
-            raise OttlaError(
-                f"Ctrl-C interrupted the input; {_flush_and_summarize(producer)}"
-            ) from None
+            raise failure("Ctrl-C interrupted the input") from None
     return skipped
 
 
-def _send(producer: Producer, topic: str, record: NewRecord) -> None:
+def _send(
+    producer: Producer, topic: str, record: NewRecord, checks: Iterable[Callable[[NewRecord], None]]
+) -> None:
+    for check in checks:
+        check(record)
     producer.send(
         topic,
         record.value,
@@ -384,6 +450,14 @@ def _send(producer: Producer, topic: str, record: NewRecord) -> None:
         headers=record.headers,
         timestamp_ms=record.timestamp_ms,
     )
+
+
+def _require_same_cluster(watch: ClusterWatch) -> None:
+    if watch.was_replaced():
+        raise OttlaError(
+            "a new cluster has replaced the one that this command started with, and its schemas "
+            "have other ids; the last record was not sent, so run the command again"
+        )
 
 
 def _flush_and_commit(producer: Producer) -> None:
@@ -402,6 +476,15 @@ def _parse_header(text: str) -> tuple[str, bytes]:
             f"{text!r} is not NAME=VALUE, for example source=shop", param_hint="--header"
         )
     return name, os.fsencode(value)
+
+
+def _parse_key_field(path: str | None) -> KeyField | None:
+    if path is None:
+        return None
+    from ottla.cli.records.key_field import KeyField
+
+    with units.usage_errors():
+        return KeyField(path)
 
 
 def _read_whole_input(
@@ -478,7 +561,7 @@ def _create_producer(
     return producer
 
 
-def _flush_and_summarize(producer: Producer) -> str:
+def _flush_and_summarize(producer: Producer, unit: str) -> str:
     """Flush the producer, and return a phrase for an error message on what was sent before the
     error.
     """
@@ -487,7 +570,7 @@ def _flush_and_summarize(producer: Producer) -> str:
         return "the transaction is aborted"
     if not producer.delivered:
         return "nothing was sent"
-    return f"the {producer.delivered} lines before it were sent"
+    return f"the {producer.delivered} {unit}s before it were sent"
 
 
 @contextlib.contextmanager

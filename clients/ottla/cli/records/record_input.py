@@ -2,7 +2,8 @@
 mistake.
 
 Depending on the options, a line is a value, a key and a value, a key to delete, or a *record in
-JSON*: an object with the record's fields, as `ottla consume --json` prints it.
+JSON*: an object with the record's fields, as `ottla consume --json` prints it. With --array, each
+element of the array is treated as a line.
 
 `--json` has two meanings. It reads records in JSON, and it prints the summary as JSON. Some scripts
 pass it only for the summary, while their values happen to be JSON. So `--json` treats the lines as
@@ -15,13 +16,15 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
-from ottla.core.errors import ConfigError
+from ottla.cli.records.json_array import json_state
+from ottla.core.errors import ConfigError, OttlaError
 from ottla.record.json_format import FIELDS, PLACE_FIELDS, VALUE_FIELDS, NewRecord, parse_record
 
 if TYPE_CHECKING:
+    from ottla.cli.records.key_field import KeyField
     from ottla.schemas.encoder import Encoder
 
 _WHITESPACE_PATTERN: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x80)+")
@@ -34,6 +37,7 @@ _RECORD_JSON_WARNING: Final = (
     "looks like a record in JSON, but the whole line is sent as a value; add --records to use its "
     "fields, or --lines to confirm"
 )
+_ARRAY_ADVICE: Final = "--array sends each element as a record"
 _LEADING_BLANK_LINES_MAX: Final = 100
 _RECORD_ONLY_FIELDS: Final = frozenset({"key_base64", "value_base64", "value_json", "headers"})
 
@@ -51,6 +55,9 @@ class RecordReader:
     has_json_option: bool = False
     separator: bytes | None = None
     key: bytes | None = None
+    key_field: KeyField | None = None
+    unit: str = "line"
+    """What messages call a part of the input: "line", or "element" with --array."""
     headers: tuple[tuple[str, bytes | None], ...] = ()
     partition: int | None = None
     repartition: bool = False
@@ -69,6 +76,41 @@ class RecordReader:
     def record(self, value: bytes | None) -> NewRecord:
         """Return a record with this value, and the key, headers and partition from the options."""
         return NewRecord(value, self.key, self.headers, self.partition)
+
+    def without_array(self, lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
+        """Yield `lines` unchanged, unless they are the fragments of a JSON array.
+
+        Blank lines at the start are held back, and so is a first line that leaves an array open. If
+        the next line continues that array, this raises OttlaError. An input that is one array on
+        one line causes a warning.
+        """
+        held_lines = []
+        start = b""
+        for number, line in islice(lines, _LEADING_BLANK_LINES_MAX):
+            held_lines.append((number, line))
+            if _is_blank(line):
+                continue
+            if start:
+                if json_state(start + b"\n" + line) == "invalid":
+                    break
+                raise OttlaError(
+                    "the input is a JSON array over several lines, and nothing was sent; "
+                    f"{_ARRAY_ADVICE}, --whole the array as one record, and --lines each line"
+                )
+            if not line.lstrip().startswith(b"[") or json_state(line) != "unfinished":
+                break
+            start = line
+        filled_lines = 0
+        first = (0, b"")
+        for numbered_line in chain(held_lines, lines):
+            yield numbered_line
+            if filled_lines < 2 and not _is_blank(numbered_line[1]):
+                filled_lines, first = filled_lines + 1, numbered_line
+        if filled_lines == 1 and self.value_encoder is None and _is_array(first[1]):
+            self._warn_once(
+                first[0],
+                f"is a JSON array, and is sent as one record; {_ARRAY_ADVICE}",
+            )
 
     def decided(self, lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
         """Yield `lines` unchanged, after deciding whether they are records in JSON.
@@ -92,17 +134,24 @@ class RecordReader:
         Raises ConfigError for an invalid line. The message has no subject, as in "has no key
         separator", because the caller puts the line number before it.
         """
-        if self.value_encoder is not None and _is_blank(line):
+        if (self.value_encoder or self.key_field) and _is_blank(line):
             return None
-        record = self._read(number, line)
-        return record and self.encoded(record)
+        try:
+            record = self._read(number, line)
+            return record and self.encoded(record)
+        except ConfigError as error:
+            if self.unit == "line" and _is_array(line):
+                raise ConfigError(f"{error} (the line is an array: {_ARRAY_ADVICE})") from None
+            raise
 
     def encoded(self, record: NewRecord) -> NewRecord:
-        """Encode a record's key and value with their schemas.
+        """Take a record's key from its key field, and encode key and value with their schemas.
 
         Raises ConfigError if that fails. The message has no subject, as in "has a value that …",
         because the caller puts the line number before it.
         """
+        if self.key_field is not None and record.value is not None:
+            record.key = self.key_field.key_of(record.value, as_json=self.key_encoder is not None)
         if self.key_encoder is not None and record.key is not None:
             record.key = _encode(self.key_encoder, record.key, "key")
             record.headers = tuple(
@@ -110,7 +159,7 @@ class RecordReader:
             )
         if self.value_encoder is not None and record.value is not None:
             if b"\n" not in record.value and _MULTILINE_JSON_START_PATTERN.fullmatch(record.value):
-                raise ConfigError("begins JSON that has several lines; send it with --whole")
+                raise ConfigError(f"begins JSON that has several lines; {_advice(record.value)}")
             record.value = _encode(self.value_encoder, record.value, "value")
             record.headers = tuple(
                 header for header in record.headers if header[0] != "__value_schema_id"
@@ -135,13 +184,13 @@ class RecordReader:
             return None if is_blank else NewRecord(None, line, self.headers, self.partition)
         if is_blank and line and (self.reads_records is not None or not self.has_json_option):
             self._warn_once(number, "has only spaces; such lines are sent as records too")
-        elif self.value_encoder is not None:
-            pass  # Skip the warnings below: encoding with the schema rejects such lines.
+        elif self.value_encoder or self.key_field:
+            pass  # Skip the warnings below: `encoded` rejects such lines.
         elif line.rstrip()[-1:] in b"{[," and _MULTILINE_JSON_START_PATTERN.fullmatch(line):
             self._warn_once(
                 number,
                 "begins JSON that has several lines, and each line becomes a record of its own; "
-                "send one document with --whole, or put each on one line with 'jq -c .'",
+                + _advice(line),
             )
         elif (
             self._warns_of_later_json_record
@@ -179,7 +228,18 @@ class RecordReader:
     def _warn_once(self, number: int, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
-            self.warn(f"warning: line {number} {text}")
+            self.warn(f"warning: {self.unit} {number} {text}")
+
+
+def _advice(first_line: bytes) -> str:
+    """Return how to send the JSON document that begins with this line."""
+    if first_line.lstrip().startswith(b"["):
+        return _ARRAY_ADVICE
+    return "send one document with --whole, or put each on one line with 'jq -c .'"
+
+
+def _is_array(line: bytes) -> bool:
+    return line.lstrip().startswith(b"[") and json_state(line) == "complete"
 
 
 def _encode(encoder: Encoder, text: bytes, part: str) -> bytes:

@@ -250,7 +250,9 @@ def test_a_whole_file_with_a_byte_order_mark_names_its_remedy(ottla):
     ("text", "warning"),
     [
         ('{\n  "a": {\n    "b": 1\n  }\n}\n', "line 1 begins JSON that has several lines"),
-        ('[{\r\n"a": 1}]\r\n', "line 1 begins JSON"),
+        ("[\nnot JSON\n]\n", "line 1 begins JSON"),
+        ('[{"a": 1}, {"a": 2}]\n', "line 1 is a JSON array, and is sent as one record; --array"),
+        ("[1, 2]\n[3]\n", None),
         ('{"a": 1}\n{"a": 1,\n "b": 2}\n', "line 2 begins JSON"),
         ("a\n \t\nb\n  \n", "line 2 has only spaces"),
         ("a\n\u00a0\n", "line 2 has only spaces"),
@@ -263,7 +265,7 @@ def test_lines_that_look_like_a_mistake_are_sent_with_one_warning(ottla, tmp_pat
         ottla("produce", "t", "--file", str(path)),
         ottla("produce", "t", stdin=text.encode()),
     ):
-        assert done.text.startswith(f"{len(text.splitlines())} records sent")
+        assert done.text.startswith(f"{len(text.splitlines())} record")
         assert done.errors.count("warning") == (warning is not None)
         assert (warning or "") in done.errors
 
@@ -276,6 +278,11 @@ def test_lines_that_look_like_a_mistake_are_sent_with_one_warning(ottla, tmp_pat
         ["--key", "a", "-k", ":"],
         ["--whole", "--tombstone"],
         ["--records", "-k", ":"],
+        ["--array", "--whole"],
+        ["--array", "--tombstone"],
+        ["--key-field", "id", "--key", "a"],
+        ["--key-field", "items[*].id"],
+        ["--key-field", ""],
     ],
 )
 def test_options_that_contradict_each_other_send_nothing(ottla, arguments):

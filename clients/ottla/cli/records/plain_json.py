@@ -1,0 +1,107 @@
+"""Warns if `ottla produce` sends plain JSON to a topic whose consumers expect a schema."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.options.registry import named_registry, registry_of
+from ottla.cli.records.json_array import json_state
+from ottla.cli.terminal.output import note
+from ottla.core.errors import ErrorCode, OttlaError
+
+if TYPE_CHECKING:
+    from ottla.client.connections.cluster import Cluster
+    from ottla.client.settings.target import Target
+    from ottla.record.json_format import NewRecord
+
+LOOKUP_SECONDS: Final = 1.5
+"""The longest time that the first JSON value waits for the lookup of its subject."""
+_SCHEMAS_TOPIC: Final = "_schemas"
+_SCHEMA_RECORDS_MAX: Final = 1_000
+"""If the registry's topic has more records than this, a request to the registry is cheaper."""
+_EXAMINED_VALUES_MAX: Final = 100
+
+
+class PlainJsonWarning:
+    """Warns once if JSON is sent without --encode to a topic whose subject has a schema.
+
+    The warning is only advice. A lookup that fails or is slow prints nothing.
+    """
+
+    def __init__(self, cluster: Cluster, target: Target, topic: str) -> None:
+        self._cluster = cluster
+        self._target = target
+        self._subject = f"{topic}-value"
+        self._values_left = _EXAMINED_VALUES_MAX
+        self._has_schema = False
+
+    def check(self, record: NewRecord) -> None:
+        """Look for the subject if this is the first record with a JSON object or array."""
+        if not self._values_left or not record.value:
+            return
+        self._values_left -= 1
+        if (
+            record.value.lstrip()[:1] not in (b"{", b"[")
+            or json_state(record.value) != "complete"
+            or any(name == "__value_schema_id" for name, _ in record.headers)
+        ):
+            return
+        self._values_left = 0
+        url = named_registry(None)
+        if url is None and not self._may_have_schemas():
+            return
+        # A thread bounds the whole lookup, including name resolution and a login.
+        lookup = threading.Thread(target=self._look_up, args=(url,), daemon=True)
+        lookup.start()
+        lookup.join(LOOKUP_SECONDS)
+        if self._has_schema:
+            note(
+                f"warning: subject '{self._subject}' has a schema, but the values are sent as "
+                "plain JSON, which consumers that expect the schema cannot read; add --encode"
+            )
+
+    def _may_have_schemas(self) -> bool:
+        try:
+            failure = self._cluster.refresh([_SCHEMAS_TOPIC]).get(_SCHEMAS_TOPIC)
+        except OttlaError:
+            return False
+        return failure is None or failure.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+    def _look_up(self, url: str | None) -> None:
+        """Set `_has_schema`.
+
+        The registry's topic comes first, because a request makes a broker start its web process.
+        """
+        from ottla.client.administration.registry_address import find_registry
+        from ottla.client.connections.cluster import Cluster
+        from ottla.client.options import ClientOptions
+
+        with contextlib.suppress(OttlaError, OSError):
+            if url is None:
+                options = ClientOptions.make(LOOKUP_SECONDS, security=self._target.security)
+                with Cluster(self._target.bootstrap, options) as cluster:
+                    if self._look_up_in_topic(cluster):
+                        return
+                    url = find_registry(cluster).url
+            registry_of(self._target, url).version(self._subject)
+            self._has_schema = True
+
+    def _look_up_in_topic(self, cluster: Cluster) -> bool:
+        """Set `_has_schema` from the registry's topic. Return False if that is not possible."""
+        from ottla.tools.search import Schemas, TopicLog
+        from ottla.tools.search.shown import FormatError
+
+        schemas = Schemas(_SCHEMAS_TOPIC)
+        try:
+            if len(TopicLog(cluster, _SCHEMAS_TOPIC).ranges([0])[0]) > _SCHEMA_RECORDS_MAX:
+                return False
+            schemas.refresh(cluster)
+        except (OttlaError, FormatError):
+            return False
+        self._has_schema = any(
+            version.subject == self._subject and not version.deleted
+            for version in schemas.all_versions()
+        )
+        return True
