@@ -2,7 +2,7 @@
 
 If the user passes no reader schema, a value is decoded with the writer's schema, and its fields are
 matched by name to the user's Python type. So the name and the namespace of the writer's Avro record
-do not matter.
+do not matter, except that the name chooses among the models of a union.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from fastavro import _read_py, parse_schema
 
 from ottla.app.codecs.avro_schema import derive_schema
-from ottla.app.codecs.models import model_of, to_builtins
+from ottla.app.codecs.avro_values import Values, with_names
+from ottla.app.codecs.models import to_builtins
 
 _WRITER_SCHEMAS_MAX: Final = 1_000
 _AVRO_NATIVE_TYPES: Final = (bytes, bytearray, datetime, date, time)
@@ -31,28 +32,40 @@ class AvroSerde:
         self._kind = kind
         self._schema = schema
         self._registry = registry
-        self._convert = model_of(kind).from_builtins
-        self._deserializer = AvroDeserializer(registry, schema)
-        self._recursive_schema = lru_cache(_WRITER_SCHEMAS_MAX)(self._writer_schema_if_recursive)
+        self._values = Values(kind)
+        self._deserializer = AvroDeserializer(
+            registry, schema, return_record_name=self._values.needs_names
+        )
+        self._writer_schema = lru_cache(_WRITER_SCHEMAS_MAX)(self._load_writer_schema)
+        self._reader_schema: tuple[Any, dict[str, Any]] | None = None
+        if schema and self._values.needs_names:
+            named: dict[str, Any] = {}
+            self._reader_schema = parse_schema(json.loads(schema), named), named
 
     def read(self, data: bytes, schema_id: int) -> Any:
         """Decode a value, which begins with a magic byte and a schema id of four bytes."""
-        if (schema := self._recursive_schema(schema_id)) is not None:
+        schema, named, is_recursive = self._writer_schema(schema_id)
+        if is_recursive:
             # A deeply nested value overflows the stack of the compiled reader, which kills the
             # process. So the pure Python reader, which raises RecursionError instead, tries the
             # value first.
             _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
-        return self._convert(self._deserializer(data))
+        value = self._deserializer(data)
+        if self._values.needs_names:
+            value = with_names(value, *(self._reader_schema or (schema, named)))
+        return self._values.from_avro(value)
 
     def serializer(self, settings: dict[str, Any]) -> Any:
-        native_types = (*_AVRO_NATIVE_TYPES, Decimal) if self._schema else _AVRO_NATIVE_TYPES
         schema = self._schema or json.dumps(derive_schema(self._kind))
-        return AvroSerializer(
-            self._registry, schema, lambda value, _: to_builtins(value, native_types), settings
-        )
+        return AvroSerializer(self._registry, schema, self._to_avro, settings)
 
-    def _writer_schema_if_recursive(self, schema_id: int) -> Any:
-        """Return the writer's schema if it is recursive, and None otherwise.
+    def _to_avro(self, value: Any, _: object) -> Any:
+        if self._schema:
+            return to_builtins(value, (*_AVRO_NATIVE_TYPES, Decimal))
+        return self._values.to_avro(value, to_builtins(value, _AVRO_NATIVE_TYPES))
+
+    def _load_writer_schema(self, schema_id: int) -> tuple[Any, dict[str, Any], bool]:
+        """Return the writer's schema, its named types, and whether it is recursive.
 
         Raises ValueError if the schema cannot be used.
         """
@@ -63,7 +76,7 @@ class AvroSerde:
         parsed = self._parse(schema, named)
         checker = _UnsafeSchemaFinder(named)
         checker.has_bytes(parsed)
-        return parsed if checker.is_recursive else None
+        return parsed, named, checker.is_recursive
 
     def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
         """Parse a schema and its references, and add their named types to `named`."""

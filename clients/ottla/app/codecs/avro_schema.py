@@ -9,13 +9,20 @@ In this file, `named` maps the Avro names that the schema has defined so far to 
 from __future__ import annotations
 
 import re
-from enum import Enum
+from datetime import date, datetime
+from enum import Enum, EnumMeta
 from typing import Any, Final
 
-from msgspec import NODEFAULT
 from msgspec import inspect as nodes
 
-from ottla.app.codecs.models import is_pydantic
+from ottla.app.codecs.type_nodes import (
+    WideUnion,
+    fields_of,
+    is_text,
+    item_of,
+    node_of,
+    record_class,
+)
 
 _AVRO_SCALAR_BY_NODE_TYPE: Final[dict[type, Any]] = {
     nodes.NoneType: "null",
@@ -31,6 +38,14 @@ _AVRO_SCALAR_BY_NODE_TYPE: Final[dict[type, Any]] = {
     nodes.DateType: {"type": "int", "logicalType": "date"},
     nodes.TimeType: {"type": "long", "logicalType": "time-micros"},
     nodes.DateTimeType: {"type": "long", "logicalType": "timestamp-micros"},
+}
+_PLAIN_TYPE_BY_PYDANTIC_NAME: Final = {
+    "AwareDatetime": datetime,
+    "PastDatetime": datetime,
+    "FutureDatetime": datetime,
+    "PastDate": date,
+    "FutureDate": date,
+    "ByteSize": int,
 }
 _AVRO_TYPES_OF_DEFAULT_VALUE: Final[dict[type, tuple[str, ...]]] = {
     type(None): ("null",),
@@ -51,7 +66,7 @@ def derive_schema(kind: Any) -> Any:
 
     Raises TypeError if a part of the type has no Avro form.
     """
-    return _schema_for_type_node(nodes.type_info(kind), {}, "the value")
+    return _schema_for_type_node(node_of(kind), {}, "the value")
 
 
 def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
@@ -62,13 +77,16 @@ def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -
         case nodes.Metadata():
             return _schema_for_type_node(node.type, named, place)
         case nodes.UnionType():
-            return [_schema_for_type_node(member, named, place) for member in node.types]
-        case nodes.CollectionType():
-            return {"type": "array", "items": _schema_for_type_node(node.item_type, named, place)}
+            schemas = [_schema_for_type_node(member, named, place) for member in node.types]
+            return _distinct(node, schemas, place) if isinstance(node, WideUnion) else schemas
+        case _ if (item := item_of(node)) is not None:
+            return {"type": "array", "items": _schema_for_type_node(item, named, place)}
         case nodes.DictType():
             return {"type": "map", "values": _schema_for_type_node(node.value_type, named, place)}
         case nodes.LiteralType():
-            return _schema_for_type_node(nodes.type_info(type(node.values[0])), named, place)
+            first: Any = node.values[0]
+            kind = type(first.value if isinstance(first, Enum) else first)
+            return _schema_for_type_node(node_of(kind), named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
             if not all(
@@ -76,20 +94,69 @@ def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -
                 for symbol in symbols
             ):
                 return _schema_for_type_node(nodes.type_info(type(symbols[0])), named, place)
-            enum = {"type": "enum", "name": _avro_name(node.cls), "symbols": symbols}
+            enum = {"type": "enum", "name": avro_name(node.cls), "symbols": symbols}
             return enum if _register_name(node.cls, named) else enum["name"]
         case nodes.StructType(array_like=False, tag_field=str(tag)):
             field = nodes.Field(tag, tag, nodes.type_info(type(node.tag)))
             return _record_schema(node.cls, (field, *node.fields), named)
-        case nodes.DataclassType() | nodes.TypedDictType() | nodes.StructType(array_like=False):
-            return _record_schema(node.cls, node.fields, named)
-        case nodes.CustomType() if is_pydantic(node.cls):
-            return _record_schema(node.cls, _pydantic_fields(node.cls), named)
-    raise TypeError(f"the type of {place} implies no Avro schema; {_PASS_SCHEMA_ADVICE}")
+        case _ if (cls := record_class(node)) is not None:
+            return _record_schema(cls, fields_of(node), named)
+        case nodes.CustomType() if is_text(node.cls):
+            return "string"
+        case nodes.CustomType() if getattr(node.cls, "__module__", "") == "pydantic.types":
+            name = node.cls.__name__
+            if name == "NaiveDatetime":
+                return {"type": "long", "logicalType": "local-timestamp-micros"}
+            if name in _PLAIN_TYPE_BY_PYDANTIC_NAME:
+                plain = node_of(_PLAIN_TYPE_BY_PYDANTIC_NAME[name])
+                return _schema_for_type_node(plain, named, place)
+            if name.startswith("Secret"):
+                raise TypeError(
+                    f"{place} is a secret, which every reader of the topic would see; remove the "
+                    "field, or declare it as str or bytes"
+                )
+    raise TypeError(
+        f"the type of {place} implies no Avro schema; declare it as a scalar, a model, or a list "
+        f"or dict of those, or {_PASS_SCHEMA_ADVICE}"
+    )
+
+
+def _distinct(union: WideUnion, schemas: list[Any], place: str) -> list[Any]:
+    """Return the schemas of a union's members without repetitions.
+
+    Raises TypeError if a value of one member could be read as another member.
+    """
+    result: list[Any] = []
+    owners: dict[str, object] = {}
+    for member, schema in zip(union.types, schemas, strict=True):
+        cls = getattr(member, "cls", None)
+        # Members of one family may share an Avro type, since the value determines the class.
+        family: object = id(member)
+        forms = {schema if isinstance(schema, str) else schema["type"]}
+        if record_class(member) and not isinstance(member, nodes.TypedDictType):
+            family, forms = "models", {"map"}
+        elif isinstance(member, nodes.TypedDictType):
+            forms = {"map"}
+        elif isinstance(member, nodes.LiteralType | nodes.StrType | nodes.IntType):
+            family = "plain"
+        elif getattr(cls, "__module__", "") == "ipaddress":
+            family = "addresses"
+        elif isinstance(member, nodes.EnumType) and schema != "long":
+            forms = {"string"}
+        elif isinstance(schema, dict) and schema.get("logicalType", "uuid") != "uuid":
+            forms = {"string", "long"}  # fastavro also takes text and numbers for dates and times
+        if any(owners.setdefault(form, family) != family for form in forms):
+            raise TypeError(
+                f"Avro cannot tell the members of the union in {place} apart; keep one of the "
+                "similar members, or wrap each in a model of its own"
+            )
+        if schema not in result:
+            result.append(schema)
+    return result
 
 
 def _record_schema(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
-    name = _avro_name(cls)
+    name = avro_name(cls)
     if not _register_name(cls, named):
         return name
     return {
@@ -107,13 +174,15 @@ def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict
     schema = _schema_for_type_node(field.type, named, f"{owner}.{field.name}")
     result = {"name": field.encode_name, "type": schema}
     default = field.default.value if isinstance(field.default, Enum) else field.default
+    if is_text(type(default)):
+        default = str(default)
     if field.default_factory in (list, set, dict) or default == ():
         default = {} if field.default_factory is dict else []
     for member in schema if isinstance(schema, list) else [schema]:
         if isinstance(member, dict):
             kind = member["type"]
         elif member in named:
-            kind = "enum"
+            kind = "enum" if isinstance(named[member], EnumMeta) else "record"
         else:
             kind = member
         if kind in _AVRO_TYPES_OF_DEFAULT_VALUE.get(type(default), ()):
@@ -124,20 +193,8 @@ def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict
     return result
 
 
-def _pydantic_fields(cls: Any) -> tuple[nodes.Field, ...]:
-    return tuple(
-        nodes.Field(
-            name,
-            field.serialization_alias or name,
-            nodes.type_info(field.annotation),
-            default=field.default,
-            default_factory=field.default_factory or NODEFAULT,
-        )
-        for name, field in cls.model_fields.items()
-    )
-
-
-def _avro_name(cls: Any) -> str:
+def avro_name(cls: Any) -> str:
+    """Return the name of a class in a derived schema."""
     return re.sub(r"[^A-Za-z0-9]", "_", cls.__name__)
 
 
@@ -146,7 +203,7 @@ def _register_name(cls: Any, named: dict[str, Any]) -> bool:
 
     An Avro schema defines a name once, and refers to it afterwards.
     """
-    name = _avro_name(cls)
+    name = avro_name(cls)
     is_new = name not in named
     if named.setdefault(name, cls) != cls:
         raise TypeError(f"two types have the name {name}; rename one, or {_PASS_SCHEMA_ADVICE}")

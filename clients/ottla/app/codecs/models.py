@@ -14,6 +14,7 @@ from typing import Any, get_args
 import msgspec
 from msgspec import inspect as nodes
 
+from ottla.app.codecs.type_nodes import is_text
 from ottla.app.errors import type_name
 from ottla.record.encoding import JSON_ENCODER
 from ottla.record.encoding import is_pydantic as is_pydantic
@@ -66,7 +67,7 @@ def json_writer(kind: Any) -> Callable[[Any], bytes]:
 
 def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
     """Convert a value to dicts, lists and scalars. Values of the `kept` types stay as they are."""
-    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_pydantic_to_dict)
+    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_to_builtin)
 
 
 def _contains_pydantic_model(kind: Any) -> bool:
@@ -99,8 +100,10 @@ def _pydantic_schema(kind: Any) -> dict[str, Any]:
     return schema
 
 
-def _pydantic_to_dict(value: Any) -> Any:
-    """Convert a nested pydantic model to builtin types. msgspec calls this hook."""
-    if not is_pydantic(type(value)):
-        raise TypeError(f"{type_name(type(value))} is not supported")
-    return value.__pydantic_serializer__.to_python(value, by_alias=True)
+def _to_builtin(value: Any) -> Any:
+    """Convert a nested pydantic model, a URL, an address or a path. msgspec calls this hook."""
+    if is_pydantic(type(value)):
+        return value.__pydantic_serializer__.to_python(value, by_alias=True)
+    if is_text(type(value)):
+        return str(value)
+    raise TypeError(f"{type_name(type(value))} is not supported")
