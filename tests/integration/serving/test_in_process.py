@@ -20,7 +20,7 @@ from starlette.routing import Route
 from starlette.testclient import TestClient
 
 from ottla.app import Answer, App, Avro, Record
-from ottla.app.testing import OutageWarning
+from ottla.app.testing import DifferenceWarning, OutageWarning
 from ottla.client import Producer
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
@@ -182,7 +182,8 @@ def test_a_run_uses_the_formats_of_the_listener(cluster):
             return Invoice(order.parts)
 
         with app.on(cluster) as run:
-            run.send("orders", Order(7))
+            with pytest.warns(DifferenceWarning, match="format=Avro"):
+                run.send("orders", Order(7))
             assert run.next("invoices", timeout=60).value == Invoice(7)
             with pytest.raises(OttlaError, match="topic orders, partition 0, offset 0"):
                 run.next("orders", dict, timeout=60)

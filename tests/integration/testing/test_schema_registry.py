@@ -48,7 +48,7 @@ def check_that_failures_name_their_cause(cluster: Cluster) -> None:
         for topic in ("bare", "batched"):
             run.send(topic, b"\2", headers={"__value_schema_id": b"\0\0\0\0\2"})
             assert "is in the header" in run.dead_letter(topic, timeout=60).failure.message
-        run.send("bare", Order(1))
+        run.send("bare", Order(1), format=Avro())
         assert hint in run.dead_letter("bare", timeout=60).failure.message
         with pytest.raises(SendError, match=hint):
             run.send("strict", Order(1))

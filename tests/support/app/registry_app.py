@@ -28,6 +28,6 @@ def checker() -> App:
 
 def subjects_after_a_run(app: App, cluster: Cluster) -> list[str]:
     with app.on(cluster) as run:
-        run.send("orders", Order(1))
+        run.send("orders", Order(1), format=Avro())
         assert run.next("checked", timeout=60).value == Order(1)
     return sorted(SchemaRegistryClient(cluster.schema_registry_config).get_subjects())

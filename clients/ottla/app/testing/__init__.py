@@ -2,6 +2,6 @@
 
 from ottla.app.testing.async_run import AsyncRun
 from ottla.app.testing.journal import OutageWarning
-from ottla.app.testing.run import DeadLetter, Run
+from ottla.app.testing.run import DeadLetter, DifferenceWarning, Run
 
-__all__ = ["AsyncRun", "DeadLetter", "OutageWarning", "Run"]
+__all__ = ["AsyncRun", "DeadLetter", "DifferenceWarning", "OutageWarning", "Run"]

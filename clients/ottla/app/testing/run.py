@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+import warnings
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, TypeVar, overload
 
 from ottla.app.codecs import (
@@ -22,8 +24,9 @@ from ottla.app.codecs import (
     codec_for,
     encode,
 )
-from ottla.app.errors import describe_key
-from ottla.app.listener import Listener
+from ottla.app.errors import SendError, describe_key
+from ottla.app.expected_formats import ExpectedFormats, format_argument, receivers
+from ottla.app.listener import Listener, is_topic_name
 from ottla.app.records import Headers, Key, Record, Sent, header_list, key_bytes
 from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Host, Hosted
@@ -37,6 +40,10 @@ T = TypeVar("T")
 
 TIMEOUT_SECONDS: Final = 10.0
 _READ_TIMEOUT_SECONDS: Final = 0.1
+
+
+class DifferenceWarning(UserWarning):
+    """A method of `Run` has another result than the call of the app that it stands for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +82,7 @@ class Run:
         self._journal = journal
         self._loop = loop
         self._sent: Counter[str] = Counter()
+        self._expected_formats = ExpectedFormats()
         self._host = host or Host()
         self._has_raised_exit = False
         self._has_ended = False
@@ -90,16 +98,20 @@ class Run:
         timestamp_ms: int | None = None,
         format: Format | None = None,
     ) -> Sent:
-        """Send a record, by default in the format of the topic's listener. Bytes stay unchanged."""
+        """Send a record as `App.send` does. Bytes stay unchanged.
+
+        If the topic's listener needs a format and `format` is missing, this method uses the
+        listener's format. It issues a DifferenceWarning whenever `App.send` would act differently.
+        """
         self._check_running()
-        if (
-            format is None
-            and not isinstance(value, bytes)
-            and (readers := self._listeners_of_topic(topic))
-        ):
-            format = codec_for(readers[0].parameter()[0], self._registry).format
+        if not is_topic_name(topic):
+            raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
+        if format is None and value is not None and not isinstance(value, bytes):
+            format = self._listener_format(topic, headers)
         data = _retry_until_schema_arrives(lambda: encode(value, topic, format, self._registry))
         pairs = header_list(headers)
+        if difference := self._send_difference(data, key, partition, timestamp_ms):
+            warnings.warn(f"run.send to {topic}: {difference}", DifferenceWarning, stacklevel=2)
         sent = self._sender.send(
             topic, data, key_bytes(key), pairs, partition, timestamp_ms
         ).result()
@@ -132,6 +144,8 @@ class Run:
                 f"topic {topic}, partition {raw.partition}, offset {raw.offset}, "
                 f"{describe_key(raw.key)}, value {raw.value!r:.200}: {error}"
             ) from None
+        if kind is None:
+            self._warn_if_unreadable(topic, raw)
         headers = dict(raw.headers)
         return Record(
             value, _decode_key(raw), headers, topic, raw.partition, raw.offset, raw.timestamp
@@ -176,6 +190,53 @@ class Run:
             if time.monotonic() >= deadline:
                 raise self._timeout_error(reason, timeout)
             time.sleep(POLL_SECONDS)
+
+    def _listener_format(self, topic: str, headers: Headers | None) -> Format | None:
+        """Return the format that a listener needs for the record, and warn if there is one."""
+        if expected := self._expected_formats.first(self._app.listeners, topic, headers):
+            handler, format = expected
+            warnings.warn(
+                f"run.send to {topic} uses the format of listener {handler.name}, which app.send "
+                f"does not; pass {format_argument(format)} here, and wherever the topic is written",
+                DifferenceWarning,
+                stacklevel=3,
+            )
+            return format
+        return None
+
+    def _send_difference(
+        self, data: bytes | None, key: Key, partition: int | None, timestamp_ms: int | None
+    ) -> str | None:
+        """Return what `App.send` would do differently with the record, or None."""
+        config = self._app.config
+        if partition is not None and (type(partition) is not int or partition < 0):
+            return f"app.send refuses partition={partition!r}; pass None or a partition's number"
+        if timestamp_ms is not None and (type(timestamp_ms) is not int or timestamp_ms <= 0):
+            return f"app.send refuses timestamp_ms={timestamp_ms!r}; pass None or a positive int"
+        if len(data or b"") > float(str(config.get("message.max.bytes", "inf"))):
+            return "app.send refuses the value, which exceeds the app's message.max.bytes"
+        partitioner = config.get("partitioner", self._sender._settings.get("partitioner"))
+        is_placed_by_key = key is not None and partition is None
+        if is_placed_by_key and partitioner != self._sender._settings.get("partitioner"):
+            return (
+                f"app.send uses the partitioner {partitioner}, and may choose another partition "
+                "for the key; pass partition=, or send with the app"
+            )
+        return None
+
+    def _warn_if_unreadable(self, topic: str, raw: ConsumerRecord) -> None:
+        """Warn if a listener of the app cannot decode a record that the test has decoded."""
+        for handler in receivers(self._app.listeners, topic, raw.headers, raw.value):
+            decode = codec_for(handler.parameter()[0], self._registry).decode
+            try:
+                _retry_until_schema_arrives(partial(decode, raw.value))
+            except UndecodableError as error:
+                warnings.warn(
+                    f"run.next returns a record of {topic} that listener {handler.name} makes a "
+                    f"dead letter: {error}",
+                    DifferenceWarning,
+                    stacklevel=3,
+                )
 
     def _why_busy(self) -> str | None:
         """Return why the app is not idle yet, or None if it is idle."""
