@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
@@ -87,6 +88,7 @@ class App(Router, Template):
         self._lifespan = lifespan
         self._background_runners: dict[str, Callable[[Services], Runner]] = {}
         self._pauses = Pauses()
+        self._has_run = False
         self._reset_run_state()
         # Have `_follow_redirect` called when a test's redirect begins or ends.
         redirects.watch(self)
@@ -134,7 +136,8 @@ class App(Router, Template):
         connection, sender = self._linked()
         self.tracer = self.tracer or configured_tracer(self.name)
         runners = self._runners = Runners()
-        self._has_halted = False
+        self._has_halted, self._has_run = False, True
+        self._registry.forget()  # the cluster may have been replaced while the app did not run
         halt = partial(
             self._stop_after_system_exit, runners, self._hosts[-1] if self._hosts else Host()
         )
@@ -324,6 +327,22 @@ class App(Router, Template):
         # test created.
         if self._runners is None:
             super()._check_caller()
+
+    def _has_consumers(self) -> bool:
+        return self._runners is not None and bool(self.listeners)
+
+    def _on_first_send(self) -> None:
+        """Warn if a route of FastAPI or Starlette sends, and nothing has started the listeners."""
+        if self._has_run or not self.listeners or "starlette.routing" not in sys.modules:
+            return
+        # A route runs on the event loop, or on one of anyio's threads.
+        if asyncio._get_running_loop() or threading.current_thread().name.startswith("AnyIO"):
+            logger.warning(
+                "the app %s sends, but its listeners (%s) do not run in this process; unless "
+                "another process runs them, start them with FastAPI(lifespan=app.lifespan)",
+                self.name,
+                ", ".join(listener.name for listener in self.listeners),
+            )
 
     def _is_run_by_test(self) -> bool:
         return bool(self._hosts) and isinstance(self._hosts[-1], TestHost)

@@ -30,7 +30,7 @@ from ottla.app.chain import Chain
 from ottla.app.codecs import SchemaPending, UndecodableError, codec_for
 from ottla.app.codecs.plain import bare_encoder
 from ottla.app.dispatch import Dispatch
-from ottla.app.errors import describe
+from ottla.app.errors import Reject, SchemaRefusedError, describe
 from ottla.app.interfaces import Services
 from ottla.app.isolation import Tasks
 from ottla.app.listener import Listener
@@ -47,6 +47,9 @@ _SCHEMA_ID_HEADER: Final = "__value_schema_id"
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
 _CALLS_PER_CLOCK_READING: Final = 32
+_START_CHECK_SECONDS_MAX: Final = 10.0
+"""How long the start waits for a registry that neither responds nor fails."""
+_CAUSES_MAX: Final = 50
 
 
 class Work:
@@ -72,6 +75,8 @@ class Work:
         Listeners with several handlers need this, since each handler has its own circuit breaker.
         """
         self.awaits_schema = False
+        self.refusal: str | None = None
+        """The text of the registry's refusal, while the work waits for it to accept a schema."""
         self.is_revoked = False
         """Setting this flag ends a wait for the schema registry, with SchemaPending as the error.
         """
@@ -109,6 +114,24 @@ class Caller:
             self._handlers[0].chain.is_bare and self._dispatch is None and self._tracer is None
         )
 
+    async def register_answer_schemas(self) -> None:
+        """Register the schemas of the answers, unless the registry is unavailable.
+
+        Raises ConfigError if the registry refuses a schema.
+        """
+        deadline = monotonic() + _START_CHECK_SECONDS_MAX
+        for handler, options in zip(self._handlers, self._listener.handlers, strict=True):
+            while options.to is not None:
+                try:
+                    handler.register_answer_schema(options.to)
+                    break
+                except SchemaRefusedError as error:
+                    raise ConfigError(f"listener {options.name} cannot start: {error}") from None
+                except SchemaPending as pending:
+                    if pending.has_failed or monotonic() > deadline:
+                        return
+                    await pending.wait()
+
     def handler_of(self, message: Message) -> int | None:
         """Return the index of the record's handler, or None if no handler accepts the record."""
         with suppress(UndecodableError):
@@ -117,6 +140,8 @@ class Caller:
 
     def hanging(self, work: Work, message: Message, now: float) -> str | None:
         """Describe the problem if the call in progress has lasted too long, or return None."""
+        if (refusal := work.refusal) is not None:
+            return f"its records wait until the registry accepts a schema: {refusal}"
         if work.awaits_schema and now - work.started_at > STALL_SECONDS:
             return f"the call for {describe(message)} waits for the schema registry"
         if work.awaits_schema or now - work.started_at <= self._max_poll_interval_seconds:
@@ -183,12 +208,20 @@ class Caller:
         try:
             if self._listener.batch is not None:
                 if messages := list(work.unstarted):
-                    await self._call(work, messages)
+                    try:
+                        await self._call(work, messages)
+                    except Exception as error:
+                        if not await self._repeat_after_refusal(work, messages, error):
+                            raise
             elif self._uses_fast_path:
                 await self._call_handler_fast_path(work, context, base, cancelling, ends_at)
             else:
                 for message in work.unstarted:
-                    await self._call(work, message)
+                    try:
+                        await self._call(work, message)
+                    except Exception as error:
+                        if not await self._repeat_after_refusal(work, message, error):
+                            raise
                     if _contexts_differ(context, base) or cancelling() or monotonic() > ends_at:
                         break
         except (KeyboardInterrupt, GeneratorExit):
@@ -222,15 +255,20 @@ class Caller:
                     value = await self._retry_until_schema_arrives(work, handler.value, message)
                 if wants_record:
                     value = _make_record(message, value, work.attempt, dict(headers_of(message)))
-                if exactly_once:
-                    token = current_stage.set(stage := Stage(listener, message))
-                    try:
+                try:
+                    if exactly_once:
+                        token = current_stage.set(stage := Stage(listener, message))
+                        try:
+                            result = await function(value) if is_async else function(value)
+                        finally:
+                            staged = stage.end()
+                        current_stage.reset(token)
+                    else:
                         result = await function(value) if is_async else function(value)
-                    finally:
-                        staged = stage.end()
-                    current_stage.reset(token)
-                else:
-                    result = await function(value) if is_async else function(value)
+                except Exception as error:
+                    if await self._repeat_after_refusal(work, message, error):
+                        return
+                    raise
                 # The answer has the same type as the last one, so the cached encoder applies.
                 if type(result) is answer_type and not staged:
                     try:
@@ -294,16 +332,37 @@ class Caller:
         work.outputs.add(outputs)
         work.succeeded.add(index)
 
+    async def _repeat_after_refusal(self, work: Work, source: Source, error: Exception) -> bool:
+        """Repeat a call whose send had a refused schema, once the registry accepts the schema.
+
+        The repetition uses up no attempt. Returns False at once if `error` has another cause.
+        """
+        refusal = _find_refusal(error)
+        if refusal is None:
+            return False
+        while True:
+            await self._retry_until_schema_arrives(work, refusal.register)
+            try:
+                await self._call(work, source)
+                return True
+            except Exception as next_error:
+                if (refusal := _find_refusal(next_error)) is None:
+                    raise
+
     async def _retry_until_schema_arrives(
         self, work: Work, function: Callable[..., Any], *arguments: Any
     ) -> Any:
-        """Call `function`, and repeat it while it waits for the schema registry (SchemaPending)."""
+        """Call `function`, and repeat it while the registry is unavailable or refuses a schema."""
         while True:
             try:
                 result = function(*arguments)
-            except SchemaPending as pending:
+            except (SchemaPending, SchemaRefusedError) as error:
+                if isinstance(error, SchemaPending):
+                    pending = error
+                else:
+                    work.refusal, pending = str(error), SchemaPending(str(error))
                 if work.is_revoked:
-                    raise
+                    raise pending from None
                 work.awaits_schema = True
                 if self.is_async:
                     await pending.wait()
@@ -311,7 +370,7 @@ class Caller:
                     pending.wait_sync()
             else:
                 if work.awaits_schema:
-                    work.started_at, work.awaits_schema = monotonic(), False
+                    work.started_at, work.awaits_schema, work.refusal = monotonic(), False, None
                 return result
 
 
@@ -324,6 +383,7 @@ class _Handler:
         value_codec = codec_for(listener.parameter()[0], services.registry)
         answer_codec = codec_for(listener.answer(), services.registry)
         self._decode, self._encode = value_codec.decode, answer_codec.encode
+        self.register_answer_schema = answer_codec.register
         self._reads_schemas = value_codec.format is not None
         self.parse = value_codec.parse or value_codec.decode
         self.has_plain_answers = listener.to is not None and answer_codec.format is None
@@ -425,6 +485,19 @@ def _contexts_differ(first: Context, second: Context) -> bool:
         return first != second
     except Exception:  # values such as arrays cannot be compared
         return True
+
+
+def _find_refusal(error: BaseException | None) -> SchemaRefusedError | None:
+    """Return the SchemaRefusedError that the error is, contains or was raised from, or None."""
+    for _ in range(_CAUSES_MAX):  # causes can form a cycle
+        if error is None or isinstance(error, Reject):
+            break
+        if isinstance(error, SchemaRefusedError):
+            return error
+        if isinstance(error, BaseExceptionGroup):
+            return next(filter(None, map(_find_refusal, error.exceptions)), None)
+        error = error.__cause__
+    return None
 
 
 def _find_system_exit(error: BaseException) -> SystemExit | None:

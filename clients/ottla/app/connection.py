@@ -10,6 +10,8 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ottla.app.cluster_watch import ClusterWatch
+from ottla.app.codecs import SchemaRegistry
 from ottla.app.log import RepeatFilter
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
 from ottla.client.settings import redirects, target
@@ -107,6 +109,12 @@ class Connection:
             **config,
             "bootstrap.servers": self.bootstrap,
         }
+
+    def watch(self, registry: SchemaRegistry) -> ClusterWatch:
+        """Make `registry` forget its ids when a client with these settings loses the cluster."""
+        watch = ClusterWatch(registry, self._settings)
+        self._settings |= {"logger": watch, "error_cb": watch.on_error}
+        return watch
 
     def common(self) -> dict[str, Any]:
         """Return the settings that all clients share, which suffice for an admin client.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from ottla.core.errors import ErrorCode, OttlaError
@@ -64,6 +65,18 @@ class UndecodableError(OttlaError, ValueError):
 
 class EncodeError(OttlaError, TypeError):
     """A value cannot be written in the chosen format."""
+
+
+class SchemaRefusedError(EncodeError):
+    """The registry refuses the writer's schema. The deployment is at fault, and not the value."""
+
+    def __init__(self, text: str, register: Callable[[], None]) -> None:
+        super().__init__(text)
+        self.register = register
+        """Offers the schema to the registry again. Raises SchemaRefusedError or SchemaPending."""
+
+    def __reduce__(self) -> tuple[type[EncodeError], tuple[object, ...]]:
+        return EncodeError, self.args  # `register` cannot be pickled
 
 
 def reason(error: BaseException) -> str:

@@ -149,6 +149,14 @@ class Sender:
         await reported.wait()
         return sent.result()
 
+    def connect(self) -> bool:
+        """Create the producer before the first send. Returns False if it exists already."""
+        with self._lock:
+            if self._producer is not None or sys.is_finalizing():
+                return False
+            self._ensure_producer()
+            return True
+
     def check_can_wait(self) -> None:
         """Raise SendError if the caller runs on the thread that delivers the producer's reports.
 

@@ -8,6 +8,7 @@ producer, which is created on first use.
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 import threading
 import time
@@ -15,8 +16,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from typing import Any, Final
 
+from confluent_kafka import KafkaError
+
 from ottla.app import propagation
+from ottla.app.cluster_watch import ClusterWatch
 from ottla.app.codecs import Format, SchemaPending, encode
+from ottla.app.codecs.deferred import Requests, complete, requests_for
 from ottla.app.connection import Connection
 from ottla.app.destination import Destination
 from ottla.app.environment import check_can_import, keep_clocks_running, running_loop, watch_forks
@@ -25,13 +30,14 @@ from ottla.app.listener import Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
 from ottla.app.outputs import ANY_PARTITION, TimedHeaders
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
-from ottla.app.sender import Sender
-from ottla.app.staging import Send, Stage, stage_at, stage_of
+from ottla.app.sender import Sender, delivery_seconds
+from ottla.app.staging import Block, Send, Stage, stage_at, stage_of
 from ottla.app.telemetry import configured_tracer
 from ottla.app.transactions import Committer, Transaction
 from ottla.client.settings import redirects
 
 _SCHEMA_WAIT_SECONDS_MAX: Final = 30.0
+_SCHEMA_PREFIX_BYTES: Final = 5
 
 
 class Template:
@@ -59,6 +65,8 @@ class Template:
         self._lock = threading.RLock()  # a signal handler may send
         self._link: tuple[Connection, Sender] | None = None
         self._committer: Committer | None = None
+        self._watch: ClusterWatch | None = None
+        self._has_sent = False
         watch_forks(self)
 
     async def send(
@@ -78,7 +86,7 @@ class Template:
         `format`. Inside `transaction`, or a handler with `exactly_once=True`, the record joins the
         transaction.
         """
-        began_at = time.monotonic()
+        began_at, replacements = time.monotonic(), self._replacements()
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             running_loop()
             await data.wait()
@@ -88,14 +96,19 @@ class Template:
             topic, data, key, headers, partition, timestamp_ms, stage
         ) as record:
             if record is None:
+                self._check_id_at_commit(stage, value, topic, format, data)
                 return Sent(topic, None, None)
             running_loop()
             sender = self._linked()[1]
             try:
                 async with asyncio.timeout(sender.wait_seconds_max):
-                    return await sender.deliver(*record)
+                    sent = await sender.deliver(*record)
             except TimeoutError:
                 raise _no_delivery_report_error(topic) from None
+            if format and data and replacements != self._replacements():
+                requests = requests_for(value, topic, format)
+                await asyncio.to_thread(self._check_stored_id, sent, data, requests)
+            return sent
 
     def send_sync(
         self,
@@ -112,7 +125,7 @@ class Template:
 
         Use this in plain functions.
         """
-        began_at = time.monotonic()
+        began_at, replacements = time.monotonic(), self._replacements()
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             data.wait_sync()
         # The caller's frame shows whether a signal handler or finalizer interrupts the transaction.
@@ -121,16 +134,20 @@ class Template:
             topic, data, key, headers, partition, timestamp_ms, stage
         ) as record:
             if record is None:
+                self._check_id_at_commit(stage, value, topic, format, data)
                 return Sent(topic, None, None)
             sender = self._linked()[1]
             sender.check_can_wait()
             # The lock serves as an event: the delivery report releases it.
             pending = threading.Lock()
             pending.acquire()
-            sent = sender.send(*record, on_done=lambda _: pending.release())
+            report = sender.send(*record, on_done=lambda _: pending.release())
             if not pending.acquire(timeout=sender.wait_seconds_max or -1):
                 raise _no_delivery_report_error(topic)
-            return sent.result()
+            sent = report.result()
+            if format and data and replacements != self._replacements():
+                self._check_stored_id(sent, data, requests_for(value, topic, format))
+            return sent
 
     def transaction(self) -> Transaction:
         """Commit the sends of a ``with`` or ``async with`` block together, when the block ends.
@@ -154,6 +171,7 @@ class Template:
             if self._link is None:
                 check_can_import()
                 connection = self._destination.connection()
+                self._watch = connection.watch(self._registry)
                 self._link = connection, Sender(connection, owner=self)
                 self._destination.on_connected(connection)
             return self._link
@@ -200,12 +218,70 @@ class Template:
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
         if format is not None:  # encoding may register a schema
             self._check_caller()
+            # A client must be connected to notice a new cluster. Earlier ids had no such client.
+            if not self._has_consumers() and self._linked()[1].connect():
+                self._registry.forget()
         try:
             return encode(value, topic, format, self._registry)
         except SchemaPending as pending:
-            if time.monotonic() - began_at > _SCHEMA_WAIT_SECONDS_MAX:
-                raise SendError(f"cannot send to topic {topic}: {pending}") from None
+            seconds_max = _SCHEMA_WAIT_SECONDS_MAX
+            # During an outage of the cluster, the send waits here instead of in the producer.
+            if self._registry.has_forgotten:
+                seconds_max = delivery_seconds(self.config) or math.inf
+            if time.monotonic() - began_at > seconds_max:
+                text = f"cannot send to topic {topic}: {pending}"
+                raise SendError(text, KafkaError._MSG_TIMED_OUT) from None
             return pending
+
+    def _has_consumers(self) -> bool:
+        """Return whether listeners run."""
+        return False
+
+    def _on_first_send(self) -> None:
+        """Let a subclass check how the program uses the app."""
+
+    def _replacements(self) -> int:
+        """Return a number that changes when another cluster replaces the app's cluster."""
+        return 0 if self._watch is None else self._watch.replacements
+
+    def _has_valid_id(self, data: bytes, requests: Requests) -> bool:
+        """Return whether the registry confirms the schema id of an encoded value. This blocks."""
+        deadline = time.monotonic() + _SCHEMA_WAIT_SECONDS_MAX
+        while time.monotonic() < deadline:
+            try:
+                return complete(data, requests, self._registry) == data
+            except SchemaPending as pending:
+                pending.wait_sync()
+            except LookupError:
+                break
+        return False
+
+    def _check_stored_id(self, sent: Sent, data: bytes, requests: Requests) -> None:
+        """Raise SendError if a new cluster has stored a record with the id of the earlier one."""
+        if not self._has_valid_id(data, requests):
+            raise SendError(
+                f"another cluster replaced the app's cluster during the send, so topic "
+                f"{sent.topic}, partition {sent.partition}, offset {sent.offset} has a schema id "
+                "of the earlier cluster; delete or skip that record, and send it again"
+            )
+
+    def _check_id_at_commit(
+        self,
+        stage: Stage | None,
+        value: object,
+        topic: str,
+        format: Format | None,
+        data: bytes | None,
+    ) -> None:
+        """Make the enclosing transaction block confirm the value's schema id before it commits."""
+        if format and data and isinstance(block := stage_of(stage, self, self.listeners), Block):
+            prefix = data[:_SCHEMA_PREFIX_BYTES]
+            if (topic, prefix) not in block.id_checks:
+                requests = requests_for(value, topic, format)
+                generation = self._registry.generation
+                block.id_checks[topic, prefix] = lambda: (
+                    self._registry.generation == generation or self._has_valid_id(prefix, requests)
+                )
 
     @contextmanager
     def _prepare_send(
@@ -221,6 +297,9 @@ class Template:
         """Surround a send, and yield the record to write, or None if it joined a transaction."""
         if partition is not None and not (type(partition) is int and 0 <= partition < 2**31):
             raise SendError(f"the topic {topic} has no partition {partition!r}")
+        if not self._has_sent:
+            self._has_sent = True
+            self._on_first_send()
         raw_key, pairs = key_bytes(key), header_list(headers)
         if timestamp_ms is not None:
             if type(timestamp_ms) is not int or not 0 < timestamp_ms < 2**63:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from types import FrameType
@@ -81,6 +81,8 @@ class Block(Stage):
         self.outer = outer
         # The frames in which the block began. The search for a signal handler ends at them.
         self.origin = frozenset(callers(sys._getframe().f_back))
+        self.id_checks: dict[tuple[str, bytes], Callable[[], bool]] = {}
+        """For each topic and schema id of the sends, returns whether the id is still valid."""
         self._bytes = 0
 
     def add(self, sends: Sequence[Send]) -> None:

@@ -17,7 +17,7 @@ import time
 import uuid
 import weakref
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, Protocol
 
@@ -109,10 +109,14 @@ class Transaction:
         if self._outer is None:
             return outputs
         self._outer.add([output[1:] for output in outputs])
+        if isinstance(self._outer, Block):
+            self._outer.id_checks = self._block.id_checks | self._outer.id_checks
         return []
 
     def _commit(self, committer: Committer, outputs: list[Output], began_at: float) -> None:
-        committer.commit(outputs, began_at)
+        assert self._block is not None
+        checks = self._block.id_checks.values()
+        committer.commit(outputs, began_at, lambda: all(check() for check in checks))
         for topic, count in Counter(output[1] for output in outputs).items():
             for observer in self._app.observers:
                 observer.sent(topic, count)
@@ -136,8 +140,13 @@ class Committer:
         watch_forks(self)
         self._finalizer = weakref.finalize(self, _close_idle, self._idle)  # also runs at exit
 
-    def commit(self, outputs: Sequence[Output], began_at: float) -> None:
-        """Write the records in one transaction.
+    def commit(
+        self,
+        outputs: Sequence[Output],
+        began_at: float,
+        has_valid_ids: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Write the records in one transaction, if `has_valid_ids` confirms their schema ids.
 
         If this raises SendError, nothing is committed, unless the error is a CommitUnknown.
         """
@@ -147,7 +156,7 @@ class Committer:
             raise self._not_committed_error("earlier transactions still wait for the cluster")
         errors: list[SendError | None] = []
         try:
-            call_blocking(lambda: errors.append(self._write(outputs, ends_at)))
+            call_blocking(lambda: errors.append(self._write(outputs, ends_at, has_valid_ids)))
         finally:
             self._slots.release()
             if self._is_closed:
@@ -164,10 +173,12 @@ class Committer:
         self._finalizer.detach()
         self._idle = []
 
-    def _write(self, outputs: Sequence[Output], ends_at: float) -> SendError | None:
+    def _write(
+        self, outputs: Sequence[Output], ends_at: float, has_valid_ids: Callable[[], bool]
+    ) -> SendError | None:
         # The cluster may have expired the id of an idle producer, so a new producer tries again.
         if (idle := _pop_idle_producer(self._idle)) is not None:
-            error = self._try_transaction(*idle, outputs, ends_at, is_new=False)
+            error = self._try_transaction(*idle, outputs, ends_at, has_valid_ids, is_new=False)
             if error is None or isinstance(error, CommitUnknown) or time.monotonic() > ends_at:
                 return error
         deadline, transactional_id = _Deadline(), f"{self._name}-{uuid.uuid4().hex}"
@@ -175,7 +186,9 @@ class Committer:
             producer = BatchProducer(self._connection.producer(), deadline, transactional_id)
         except KafkaException as config_error:
             return self._not_committed_error(f"config is wrong: {config_error.args[0].str()}")
-        return self._try_transaction(producer, deadline, outputs, ends_at, is_new=True)
+        return self._try_transaction(
+            producer, deadline, outputs, ends_at, has_valid_ids, is_new=True
+        )
 
     def _try_transaction(
         self,
@@ -183,6 +196,7 @@ class Committer:
         deadline: _Deadline,
         outputs: Sequence[Output],
         ends_at: float,
+        has_valid_ids: Callable[[], bool],
         is_new: bool,
     ) -> SendError | None:
         deadline.ends_at = ends_at
@@ -191,6 +205,11 @@ class Committer:
             producer.serve_callbacks()
             if is_new:
                 producer.init_transactions(self._timeout_seconds)
+            if not has_valid_ids():
+                return self._not_committed_error(
+                    "the registry does not confirm the schema ids of its records, which may belong "
+                    "to an earlier cluster; repeat the transaction"
+                )
             producer.begin()
             has_begun = True
             producer.write(outputs)

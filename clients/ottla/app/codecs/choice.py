@@ -37,6 +37,8 @@ class Codec:
 
     If it raises, the caller must fall back to `decode`.
     """
+    register: Callable[[str], None] = lambda topic: None
+    """Obtains the schema id for a topic. Raises SchemaPending or SchemaRefusedError."""
 
 
 def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
@@ -65,7 +67,7 @@ def _build_codec(annotation: Any, registry: SchemaRegistry, is_written: bool = F
         framed = Framed(kind, is_optional, format, registry)
         if is_written:
             framed.check_writing()
-        return Codec(framed.decode, framed.encode, format)
+        return Codec(framed.decode, framed.encode, format, register=framed.register)
     except ConfigError:
         raise
     except Exception as error:

@@ -1,19 +1,19 @@
 """Encodes a value while the schema registry is unavailable, and adds its schema id later.
 
-The outbox uses this to store an event in the database during an outage of the registry. Only the
-schema id in the value's prefix depends on the registry. `encode_deferred` writes the id 0, and
-records as JSON the registry requests that the serializer tried to make. Any process can later send
-these requests with `complete`, without knowing the Python type of the value.
+The outbox uses this to store an event in the database during an outage of the registry, and to
+publish the event with the ids of the cluster that receives it. Only the schema id in the value's
+prefix depends on the registry. `encode_deferred` writes the id 0, and records as JSON the registry
+requests that the serializer tried to make. Any process can later send these requests with
+`complete`, without knowing the Python type of the value.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import lru_cache, partialmethod
 from types import SimpleNamespace
 from typing import Annotated, Any, Final, TypeAlias
 
-from ottla.app.codecs.choice import codec_for
+from ottla.app.codecs.choice import Codec, codec_for
 from ottla.app.codecs.registry import Format, SchemaRegistry
 
 Requests: TypeAlias = list[dict[str, Any]]
@@ -53,8 +53,14 @@ def encode_deferred(value: object, topic: str, format: Format) -> tuple[bytes | 
     Raises EncodeError if the value does not fit its schema.
     """
     kind: Any = type(value)
-    encode, requests = _encoder_and_request_log(kind, topic, format)
-    return encode(value, topic), requests
+    codec, requests = _codec_and_request_log(kind, topic, format)
+    return codec.encode(value, topic), requests
+
+
+def requests_for(value: object, topic: str, format: Format) -> Requests:
+    """Return the requests that find the schema id of a value."""
+    kind: Any = type(value)
+    return _codec_and_request_log(kind, topic, format)[1]
 
 
 def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes:
@@ -80,13 +86,13 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
 
 
 @lru_cache(maxsize=1024)
-def _encoder_and_request_log(
-    kind: Any, topic: str, format: Format
-) -> tuple[Callable[[Any, str], bytes | None], Requests]:
-    """Return an encoder, and the list in which its requests are recorded.
+def _codec_and_request_log(kind: Any, topic: str, format: Format) -> tuple[Codec, Requests]:
+    """Return a codec, and the list in which its requests are recorded.
 
     The two are cached together, since a serializer makes its requests only for the first value of a
     topic.
     """
     recorder = _RecordingRegistry()
-    return codec_for(Annotated[kind, format], recorder).encode, recorder.requests
+    codec = codec_for(Annotated[kind, format], recorder)
+    codec.register(topic)
+    return codec, recorder.requests

@@ -11,12 +11,20 @@ is first used.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final, Protocol
 
+from ottla.app.codecs.models import is_protobuf
 from ottla.app.codecs.plain import unencodable, unexpected_tombstone
-from ottla.app.codecs.registry import Avro, Format, JsonSchema, SchemaPending, SchemaRegistry
-from ottla.app.errors import UndecodableError, reason, type_name
+from ottla.app.codecs.registry import (
+    Avro,
+    Format,
+    JsonSchema,
+    RequestRefused,
+    SchemaPending,
+    SchemaRegistry,
+)
+from ottla.app.errors import EncodeError, SchemaRefusedError, UndecodableError, reason, type_name
 from ottla.core.errors import ConfigError
 from ottla.core.system.installation import install_command
 
@@ -46,9 +54,16 @@ class Framed:
         self._kind = kind
         self._is_optional = is_optional
         self._format = format
-        self._serde = _create_serde(kind, format, registry)
+        self._registry = registry
+        self._reset_caches()
+
+    def _reset_caches(self) -> None:
+        """Create the readers and writers, which cache the ids of one generation of the registry."""
+        generation = self._registry.generation
+        self._serde = _create_serde(self._kind, self._format, self._registry)
         # A serializer remembers only one schema id, so each topic needs its own.
         self._writer = lru_cache(_CACHED_WRITERS_MAX)(self._new_writer)
+        self._generation = generation
 
     def check_writing(self) -> None:
         """Raise ConfigError if there is no schema to write with."""
@@ -67,6 +82,8 @@ class Framed:
             raise UndecodableError(
                 "the value does not begin with a schema id; its producer must use a schema registry"
             )
+        if self._generation != self._registry.generation:
+            self._reset_caches()
         try:
             return self._serde.read(data, schema_id)
         except SchemaPending:
@@ -78,12 +95,40 @@ class Framed:
             ) from error
 
     def encode(self, value: Any, topic: str) -> bytes | None:
+        if self._generation != self._registry.generation:
+            self._reset_caches()
         try:
             return self._writer(topic)(value)
         except SchemaPending:
             raise
+        except RequestRefused as error:
+            raise SchemaRefusedError(
+                f"cannot encode the {type_name(self._kind)} for topic {topic}: {error}; "
+                + self._refusal_advice(str(error)),
+                partial(self.register, topic),
+            ) from None
         except Exception as error:
             raise unencodable(value, topic, error) from error
+
+    def register(self, topic: str) -> None:
+        """Obtain the id of the writer's schema. Raises SchemaPending or SchemaRefusedError."""
+        # A serializer asks the registry before it looks at the value, so any value serves.
+        try:
+            self.encode(self._kind() if is_protobuf(self._kind) else object(), topic)
+        except SchemaRefusedError:
+            raise
+        except EncodeError:
+            pass
+
+    def _refusal_advice(self, refusal: str) -> str:
+        if not self._format.register:
+            return "register the schema with 'ottla schema register', or remove register=False"
+        if self._format == Avro(subject=self._format.subject) and "default" in refusal.lower():
+            return (
+                "in Python, a new field needs a constant default such as None, and not a "
+                "default_factory that computes one"
+            )
+        return "correct the type, or change the subject's settings in the registry"
 
     def _new_writer(self, topic: str) -> Callable[[Any], bytes | None]:
         from confluent_kafka.serialization import MessageField, SerializationContext

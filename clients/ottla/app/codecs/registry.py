@@ -4,9 +4,9 @@ confluent-kafka's serializers receive a `SchemaRegistry` in place of their block
 returns a response that has arrived earlier, or starts the request and raises `SchemaPending`.
 
 A *refusal* is the registry's rejection of a request, because the schema is missing, invalid or
-incompatible. A *denial* is HTTP 401 or 403: the app lacks a login or a permission. A refusal fails
-the record, but after a denial or during an outage the caller waits and retries. The *cluster's own
-registry* is the one that Ottla's brokers serve.
+incompatible. A *denial* is HTTP 401 or 403: the app lacks a login or a permission. A refusal raises
+`RequestRefused`, but after a denial or during an outage the caller waits and retries. The
+*cluster's own registry* is the one that Ottla's brokers serve.
 """
 
 from __future__ import annotations
@@ -94,9 +94,17 @@ class Protobuf(Format):
 class SchemaPending(OttlaError):
     """The schema registry has not responded yet. The record is not at fault: wait and retry."""
 
-    def __init__(self, text: str, done: concurrent.futures.Future[None]) -> None:
+    def __init__(
+        self,
+        text: str,
+        done: concurrent.futures.Future[None] | None = None,
+        *,
+        has_failed: bool = False,
+    ) -> None:
         super().__init__(text)
-        self._done = done
+        self._done = done or concurrent.futures.Future()
+        self.has_failed = has_failed
+        """Whether the latest request has failed. Otherwise the registry may only be slow."""
 
     async def wait(self) -> None:
         """Wait until a retry may succeed, but at most half a second."""
@@ -105,6 +113,10 @@ class SchemaPending(OttlaError):
     def wait_sync(self) -> None:
         """Block the thread until a retry may succeed, but at most half a second."""
         concurrent.futures.wait([self._done], _SCHEMA_WAIT_SECONDS)
+
+
+class RequestRefused(LookupError):
+    """The registry rejects a request, because the schema is missing, invalid or incompatible."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +162,27 @@ class SchemaRegistry:
         self._last_error: str | None = None
         self._next_warning = 0.0
         self._unanswered_since = math.inf
+        self._cluster_id: str | None = None
+        self.generation = 0
+        """Grows at each `forget`. A cache of schema ids is valid only for one generation."""
+        self.has_forgotten = False
+        """Whether `forget` has dropped responses, and the registry has not responded since."""
+
+    def forget(self) -> None:
+        """Drop all responses, because the cluster may have been replaced by one with other ids.
+
+        This takes no lock, since librdkafka's callbacks call it.
+        """
+        self.has_forgotten = self.has_forgotten or bool(self._responses)
+        self._responses = {}
+        self.generation += 1
+
+    def forget_if_other_cluster(self, cluster_id: str | None) -> None:
+        """Call `forget` if the previous call of this method named another cluster."""
+        if cluster_id is not None:
+            if self._cluster_id not in (None, cluster_id):
+                self.forget()
+            self._cluster_id = cluster_id
 
     def open(self) -> None:
         """Create the client without connecting.
@@ -223,16 +256,16 @@ class SchemaRegistry:
     ) -> Any:
         """Return a cached response, or start the request and raise SchemaPending.
 
-        Raises LookupError if the registry rejects the request.
+        Raises RequestRefused if the registry rejects the request.
         """
         key = (method, arguments, *options.items())
         with self._lock:
             response = self._responses.get(key)
             if response is not None and time.monotonic() < response.expiry:
                 if response.refusal is not None:
-                    raise LookupError(f"the schema registry reports: {response.refusal}")
+                    raise RequestRefused(f"the schema registry reports: {response.refusal}")
                 if response.denial is not None:
-                    raise SchemaPending(response.denial, concurrent.futures.Future())
+                    raise SchemaPending(response.denial, has_failed=True)
                 return response.value
             if key not in self._requests and len(self._requests) < _CONCURRENT_REQUESTS_MAX:
                 self._unanswered_since = min(self._unanswered_since, time.monotonic())
@@ -245,7 +278,8 @@ class SchemaRegistry:
                 self._requests[key] = concurrent.futures.Future()
             # If too many requests are running to start this one, wait for the oldest of them.
             done = self._requests.get(key) or next(iter(self._requests.values()))
-        raise SchemaPending((response and response.denial) or self._describe_outage(), done)
+        text = (response and response.denial) or self._describe_outage()
+        raise SchemaPending(text, done, has_failed=self._last_error is not None)
 
     get_schema = partialmethod(_cached_or_start_request, "get_schema")
     get_version = partialmethod(_cached_or_start_request, "get_version")
@@ -257,6 +291,7 @@ class SchemaRegistry:
 
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
         """Send a request on this background thread, cache the response, and wake the waiters."""
+        responses = self._responses  # a response that `forget` overtakes is dropped with these
         response = self._try_request(send)
         if response is None or response.refusal is not None:
             # A refusal is believed only if the request is refused twice, since a replica of the
@@ -267,15 +302,15 @@ class SchemaRegistry:
         with self._lock:
             if response is not None:
                 if response.denial is not None:
-                    backoff = self._responses.get(key, response).backoff
+                    backoff = responses.get(key, response).backoff
                     backoff = backoff or Backoff(_RETRY_MS, _REFUSAL_CACHE_MS)
                     expiry = time.monotonic() + backoff.next_delay_seconds()
                     response = replace(response, expiry=expiry, backoff=backoff)
                 else:
-                    self._unanswered_since = math.inf
-                if len(self._responses) >= _CACHED_RESPONSES_MAX:
-                    del self._responses[next(iter(self._responses))]
-                self._responses[key] = response
+                    self._unanswered_since, self.has_forgotten = math.inf, False
+                if len(responses) >= _CACHED_RESPONSES_MAX:
+                    del responses[next(iter(responses))]
+                responses[key] = response
             done = self._requests.pop(key)
         done.set_result(None)
 
@@ -284,6 +319,8 @@ class SchemaRegistry:
         client = None
         try:
             client = self._client or self._discover_client()
+            # The client's own caches may contain an incomplete response, or another cluster's ids.
+            client.clear_caches()
             response = _Response(_require_schema(send(client)))
         except Exception as error:
             if not _is_refusal(error):
@@ -291,8 +328,6 @@ class SchemaRegistry:
                 if getattr(error, "http_status_code", None) in _AUTH_ERROR_STATUSES:
                     denial = f"{self._name()} refuses the app: {reason(error)}"
                 self._last_error = None if denial else reason(error)
-                if client is not None:
-                    client.clear_caches()  # they may contain an incomplete response
                 if self.is_of_cluster and self._client is client:
                     self._client = None  # the next request may choose another broker
                 if time.monotonic() >= self._next_warning:

@@ -88,6 +88,7 @@ class GroupRunner:
 
         Raises OttlaError if it fails.
         """
+        await self._caller.register_answer_schemas()
         session = await self._open()
         opened_at = prepared_at = time.monotonic()
         while (

@@ -116,9 +116,10 @@ class Delivery:
         return self._loop.time() > self._arrived_at + 0.8 * self._limits.lock_seconds
 
     def hanging(self) -> str | None:
-        """Describe the oldest call if it has lasted too long. Any thread may call this method."""
+        """Describe the oldest call that makes no progress. Any thread may call this method."""
         for work, job in self._active_work.copy().items():
-            return self._context.caller.hanging(work, job.original, time.monotonic())
+            if problem := self._context.caller.hanging(work, job.original, time.monotonic()):
+                return problem
         return None
 
     def close(self) -> None:

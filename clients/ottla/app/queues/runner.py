@@ -75,6 +75,7 @@ class QueueRunner:
 
     async def start(self) -> None:
         listener = self._listener
+        await self._context.caller.register_answer_schemas()
         try:
             main_group, retry_group = await asyncio.to_thread(prepare, listener, self._connection)
         except (OttlaError, KafkaException) as error:

@@ -61,7 +61,7 @@ class Candidate:
         self._binds_to_cluster = binds
         self._guest_name = uuid.uuid4().hex
         self._owner_name = _LEASE_OWNER_PREFIX + self._guest_name[1:]
-        self._cluster_id: str | None = None
+        self.cluster_id: str | None = None
         self._may_be_guest: bool | None = None
         self._last_seen_lease = Lease("", "", -1)
         # When the lease was last seen to change, and when the next renewal is due.
@@ -99,7 +99,7 @@ class Candidate:
 
         Another cluster may have taken over the address.
         """
-        self._cluster_id = self._may_be_guest = None
+        self.cluster_id = self._may_be_guest = None
         self.force_renewal()
 
     def release(self) -> None:
@@ -119,15 +119,15 @@ class Candidate:
         if lease != self._last_seen_lease:
             self._last_seen_lease, self._changed_at = lease, time.monotonic()
         is_free = not lease.owner or time.monotonic() - self._changed_at > lease_seconds
-        if self._cluster_id is None or is_free:
-            self._cluster_id = cluster_id(self._connection, self._abandoned)
+        if self.cluster_id is None or is_free:
+            self.cluster_id = cluster_id(self._connection, self._abandoned)
         # A lease's `beat` is a renewal counter whose high bits, the *binding*, hash the cluster's
         # id.
-        binding = first_beat(self._cluster_id)
+        binding = first_beat(self.cluster_id)
         if lease.cluster_id_hash not in (0, binding):
             self.release()
             raise OtherCluster(
-                f"the outbox {self._name!r} belongs to another cluster than {self._cluster_id} at "
+                f"the outbox {self._name!r} belongs to another cluster than {self.cluster_id} at "
                 f"{self._connection.bootstrap}, so its events wait; check the addresses of the "
                 "cluster and the database, or move the outbox and its events to this cluster with: "
                 f"UPDATE {LEASE} SET beat = {binding} WHERE id = {lease.id}"

@@ -171,6 +171,7 @@ class Relay:
             connection = self._services.connection
             self._publisher = Publisher(connection, name, self._tables, self._abandoned)
             self._publisher.open()
+            self._services.registry.forget_if_other_cluster(self._candidate.cluster_id)
         self._publisher.serve_callbacks()
         if events := self._selection.next_events(self._candidate.scope, time.monotonic()):
             self._publish(self._publisher, events)
@@ -215,7 +216,7 @@ class Relay:
             raise Refused(f"the row is damaged: {event.damage}")
         if fault := publisher.why_topic_unusable(event.topic, needs_leaders=needs_leaders):
             raise Refused(f"the topic is unusable: {fault}", is_of_topic=True)
-        # `requests` is set if the event was stored without its schema id.
+        # `requests` finds the schema id. The stored id is 0 if the registry was unavailable.
         if event.requests is None or event.value is None:
             return event
         registry, began_at = self._services.registry, time.monotonic()
@@ -224,6 +225,8 @@ class Relay:
                 return replace(event, value=complete(event.value, event.requests, registry))
             except SchemaPending as pending:
                 if self._abandoned.is_set() or not registry.is_worth_waiting(began_at):
+                    if any(event.value[1:5]) and not registry.is_of_cluster:
+                        return event  # a separate registry keeps its ids if the cluster changes
                     raise Refused(str(pending), is_of_topic=True) from None
                 pending.wait_sync()
             except Exception as error:

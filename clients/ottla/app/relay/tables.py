@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import quote, unquote
 
 from ottla.app.codecs import Format, SchemaPending, encode
-from ottla.app.codecs.deferred import Requests, encode_deferred
+from ottla.app.codecs.deferred import Requests, encode_deferred, requests_for
 from ottla.app.errors import SendError, reason
 from ottla.app.listener import is_topic_name
 from ottla.app.outputs import TimedHeaders
@@ -127,12 +127,19 @@ class NewEvent:
                 f"{_quote_outbox_name(self.outbox or app.name)} {int(time.time() * 1000)}",
             )
         ]
+        registry = app._registry
         try:
-            value = encode(self.value, topic, self.format, app._registry)
+            value = encode(self.value, topic, self.format, registry)
         except SchemaPending as pending:
-            if self.format is None or app._registry.is_worth_waiting(began_at):
+            # If the app has lost the cluster, a send continues at once.
+            if self.format is None or (
+                registry.is_worth_waiting(began_at) and not registry.has_forgotten
+            ):
                 return pending
-            value, requests = encode_deferred(self.value, topic, self.format)
+            value, _ = encode_deferred(self.value, topic, self.format)
+        if self.format is not None and value is not None:
+            # The row can outlive the cluster that gave the id, so the relay finds the id again.
+            requests = requests_for(self.value, topic, self.format)
             internal_headers.append((_SCHEMA_REQUESTS_HEADER, requests))
         pairs = [pair for pair in header_list(self.headers) if pair[0] != ID_HEADER]
         app.tracer = app.tracer or configured_tracer(app.name)

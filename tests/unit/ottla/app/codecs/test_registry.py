@@ -239,6 +239,31 @@ def test_an_incompatible_schema_is_an_encode_error(server):
         settled(encode, Order(1), "orders", Avro(), SchemaRegistry())
 
 
+@pytest.mark.parametrize(
+    ("format", "value"), [(Avro(), Order(1)), (JsonSchema(), Order(1)), (Protobuf(), Duration())]
+)
+def test_a_codec_registers_without_a_value_and_again_after_the_ids_are_forgotten(
+    server, format, value
+):
+    registry = SchemaRegistry()
+    codec = codec_for(Annotated[type(value), format], registry)
+    settled(codec.register, "orders")
+    assert codec.encode(value, "orders").startswith(FIRST)
+    assert settled(codec.decode, codec.encode(value, "orders")) == value
+    server.schemas.insert(0, {"schema": record("Refund", cents="long")})
+    registry.forget()
+    assert settled(codec.encode, value, "orders").startswith(b"\0\0\0\0\2")
+
+
+def test_an_id_is_read_with_its_new_schema_after_the_ids_are_forgotten(server):
+    registry = SchemaRegistry()
+    codec = codec_for(Annotated[dict, Avro()], registry)
+    for name in ("id", "cents"):
+        server.schemas[:] = [{"schema": record("Any", **{name: "long"})}]
+        assert settled(codec.decode, FIRST + b"\x0e") == {name: 7}
+        registry.forget()
+
+
 def test_a_wrong_declaration_says_what_to_do(server, monkeypatch):
     def refusal(format):
         with pytest.raises(ConfigError) as raised:

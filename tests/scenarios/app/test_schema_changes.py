@@ -1,0 +1,168 @@
+"""Apps whose schema the registry refuses, and apps whose cluster is replaced."""
+
+import asyncio
+import json
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, field, make_dataclass
+from functools import partial
+from typing import Annotated
+
+import pytest
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
+
+from ottla.app import App, Avro, SendError
+from ottla.core.errors import ConfigError
+from ottla.testing import Cluster
+from tests.support.app.outbox_shop import Shop
+from tests.support.http.schema_registry import local_registry
+from tests.support.in_loop import in_loop
+from tests.support.waiting import async_wait_until
+
+wait_for = partial(async_wait_until, pause_seconds=0.05)
+REFUND = {"type": "record", "name": "Refund", "fields": [{"name": "cents", "type": "long"}]}
+NewOrder = make_dataclass("Order", [("id", int), ("total", int, field(default_factory=int))])
+
+
+@dataclass
+class Order:
+    id: int
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(1) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("queue", [False, True])
+@in_loop
+async def test_a_refused_answer_schema_fails_the_start_and_names_the_field(cluster, queue):
+    source, target = cluster.fresh_topic(), cluster.fresh_topic()
+    app = App(source, bootstrap=cluster.bootstrap)
+
+    @app.listener(source, to=target, queue=queue)
+    async def bill(_: bytes) -> Annotated[NewOrder, Avro()]: ...
+
+    await app.send(target, Order(1), format=Avro())
+    with pytest.raises(ConfigError, match=r"listener .*bill .*Order\.total.*constant default"):
+        await app.start()
+
+
+@pytest.mark.parametrize(
+    ("sends", "options"),
+    [
+        (False, {}),
+        (False, {"queue": True}),
+        (True, {}),
+        (True, {"queue": True}),
+        (True, {"batch": 2}),
+        (True, {"exactly_once": True}),
+        (True, {"timeout": 30, "pause_on_outage": False}),
+    ],
+    ids=str,
+)
+@in_loop
+async def test_records_wait_until_the_registry_accepts_a_schema(
+    cluster, monkeypatch, sends, options
+):
+    monkeypatch.setattr("ottla.app.codecs.registry._REFUSAL_CACHE_MS", 1_000)
+    source, target = cluster.fresh_topic(), cluster.fresh_topic()
+    with local_registry() as registry:
+        app = App(source, bootstrap=cluster.bootstrap, schema_registry=registry.url)
+
+        @app.listener(source, to=target, retry=[], **options)
+        async def bill(value) -> Annotated[Order, Avro()] | None:
+            if not sends:
+                return Order(1)
+            for _ in value if "batch" in options else [value]:
+                await app.send(target, Order(1), format=Avro())
+            return None
+
+        registry.failure = (503, {})
+        async with app:
+            registry.failure = (409, {"error_code": 409, "message": "Order.id is new"})
+            for key in "abc":
+                await app.send(source, b"", key=key)
+            await wait_for(lambda: "Order.id is new" in str(app.problems()))
+            assert app.alive()
+            registry.failure = None
+            await cluster.aio.wait_for_records(target, 3, timeout=60)
+            await wait_for(app.healthy)
+    assert len(cluster.records(target)) == 3
+
+
+class Replaceable:
+    """A cluster, and its successor at the same address, whose first id means another schema."""
+
+    def __init__(self, stack):
+        self._stack = stack
+        self.cluster = stack.enter_context(Cluster(1, topics=["in", "orders"]))
+        self._port = int(self.cluster.bootstrap.rpartition(":")[2])
+
+    def replace(self):
+        self.cluster.close()
+        successor = Cluster(1, topics=["in", "orders"], port=self._port)
+        self.cluster = self._stack.enter_context(successor)
+        self.registry().register_schema("refunds-value", Schema(json.dumps(REFUND)))
+
+    def registry(self):
+        return SchemaRegistryClient(self.cluster.schema_registry_config)
+
+    def values(self, topic):
+        """Return the values of a topic, each decoded with the schema that its id names."""
+        return [record.value for record in self.cluster.records(topic)]
+
+
+@pytest.fixture
+def place():
+    with ExitStack() as stack:
+        yield Replaceable(stack)
+
+
+@in_loop
+async def test_running_and_stopped_apps_use_the_schema_ids_of_a_new_cluster(place):
+    sender, stopped, service = (App(name, bootstrap=place.cluster.bootstrap) for name in "abc")
+    seen = []
+
+    @service.listener("in", to="orders")
+    async def copy(order: Annotated[Order, Avro()]) -> Annotated[Order, Avro()]:
+        seen.append(order)
+        return order
+
+    async with stopped:
+        await stopped.send("orders", Order(0), format=Avro())
+    async with service:
+        await sender.send("in", Order(1), format=Avro())
+        await wait_for(lambda: len(place.cluster.records("orders")) == 2)
+        with pytest.raises(SendError, match="not committed.*schema ids"):  # noqa: PT012
+            async with sender.transaction():
+                await sender.send("orders", Order(2), format=Avro())
+                await asyncio.to_thread(place.replace)
+        await sender.send("in", Order(3), format=Avro())
+        await stopped.send("orders", Order(4), format=Avro())
+        await place.cluster.aio.wait_for_records("orders", 2, timeout=90)
+    assert seen == [Order(1), Order(3)]
+    assert sorted(place.values("orders"), key=str) == [{"id": 3}, {"id": 4}]
+
+
+@in_loop
+async def test_a_send_that_carries_an_old_id_into_a_new_cluster_fails(place):
+    app = App("shop", bootstrap=place.cluster.bootstrap, config={"message.timeout.ms": 120_000})
+    await app.send("orders", Order(1), format=Avro())
+    place.cluster.pause(1)
+    send = asyncio.create_task(app.send("orders", Order(2), format=Avro()))
+    await asyncio.sleep(0)
+    place.cluster.kill(1)
+    await asyncio.to_thread(place.replace)
+    with pytest.raises(SendError, match="schema id of the earlier cluster"):
+        await send
+    await app.stop()
+
+
+def test_an_event_in_an_outbox_gets_the_schema_id_of_the_cluster_that_receives_it(place, tmp_path):
+    with closing(Shop(place.cluster, tmp_path / "shop.db")) as shop:
+        shop.add(Order(1), topic="orders", format=Avro())
+    place.replace()
+    with closing(Shop(place.cluster, tmp_path / "shop.db")) as shop:
+        shop.drain()
+    assert place.values("orders") == [{"id": 1}]
