@@ -47,6 +47,7 @@ FOLDERS_NAMED_MAX: Final = 8
 FREE_INODES_TO_RESUME: Final = 16
 """A disk with fewer free inodes may refuse a new segment or log, since each has several files."""
 SHORT_RETENTION_MS: Final = 1_000
+_WAIT_FOR_MOVES: Final = "wait for the moves to the broker's other disks ('ottla reassign status')"
 
 
 def space_problems(
@@ -224,7 +225,7 @@ class _DiskSpaceAdvisor:
             if not self._directory.free_space.full:
                 text += ", which it does at the latest when the disk is full"
         elif (self._deleted_space + self._leaving_space).covers(lacking):
-            text = "wait for the moves to the broker's other disks ('ottla reassign status')"
+            text = _WAIT_FOR_MOVES
         else:
             return [enlarge]
         return [manual_step(Action.WAIT, text), enlarge.only_if("if the problem stays")]
@@ -244,8 +245,8 @@ class _DiskSpaceAdvisor:
             yield from _as_alternative_remedy("otherwise", self._remove_redundant_steps())
         if self._incoming_move_space.covers(lacking):
             yield from _as_alternative_remedy("otherwise", self._cancel_move_steps())
-        if self._arriving_space.covers(lacking):
-            yield cancel_disk_moves_step(self._broker_id, self._directory.path).only_if("otherwise")
+        if self._arriving_space.size_bytes and self._settled_space.covers(lacking):
+            yield from _as_alternative_remedy("otherwise", self._settle_disk_moves_steps())
         yield from _as_alternative_remedy("otherwise", self._disk_move_steps(lacking, below_limit))
         yield from _as_alternative_remedy("otherwise", self._shorten_local_retention_steps(lacking))
         if self._can_drain() and (
@@ -266,6 +267,8 @@ class _DiskSpaceAdvisor:
             ).only_if("otherwise")
 
     def _lossy_steps(self, lacking: DiskSpace, margin: DiskSpace) -> Iterator[Step]:
+        if self._settled_space.covers(lacking):
+            return
         lacking -= (
             self._incoming_move_space
             + space_freed_by_removing(self._abandoned)
@@ -274,11 +277,18 @@ class _DiskSpaceAdvisor:
         redundant = _size_of_folders(self._redundant_folders)
         if lacking == DiskSpace() or redundant.covers(lacking):
             return
-        lacking -= redundant
-        if steps := record_deletion_remedy_steps(
-            self._logs, self._replicas, self._state, lacking, margin
+        lacking -= redundant + self._arriving_space + self._leaving_space
+        harmless = [
+            *self._remove_redundant_steps(),
+            *self._cancel_move_steps(),
+            *self._settle_disk_moves_steps(),
+        ]
+        staying = [log for log in self._replicas if not self._disk_moves.is_leaving(log)]
+        if lacking == DiskSpace():
+            yield from _as_alternative_remedy("otherwise", harmless)
+        elif steps := record_deletion_remedy_steps(
+            self._logs, staying, self._state, lacking, margin
         ):
-            harmless = [*self._remove_redundant_steps(), *self._cancel_move_steps()]
             yield from _as_alternative_remedy("as a last resort", [*harmless, *steps])
 
     def _disk_move_steps(self, lacking: DiskSpace, below_limit: DiskSpace) -> list[Step]:
@@ -287,9 +297,29 @@ class _DiskSpaceAdvisor:
         if freed.covers(lacking):
             return []
         is_full = self._directory.free_space.full
-        return planner.steps(
+        steps = planner.steps(
             self._replicas, below_limit - freed, may_leave_low=False
         ) or planner.steps(self._replicas, lacking - freed, may_leave_low=is_full)
+        if steps or not self._arriving_space.size_bytes:
+            return steps
+        steps = planner.steps(self._replicas, lacking - self._settled_space, may_leave_low=is_full)
+        return [*self._settle_disk_moves_steps(), *steps] if steps else []
+
+    def _settle_disk_moves_steps(self) -> list[Step]:
+        """Return steps that cancel the moves from the broker's other disks to this one, and that
+        wait for the moves in the other direction.
+        """
+        steps = []
+        if self._arriving_space.size_bytes:
+            steps.append(cancel_disk_moves_step(self._broker_id, self._directory.path))
+        if self._leaving_space != DiskSpace():
+            steps.append(manual_step(Action.WAIT, _WAIT_FOR_MOVES))
+        return steps
+
+    @property
+    def _settled_space(self) -> DiskSpace:
+        """The space that `_settle_disk_moves_steps` frees, with that of the deleted records."""
+        return self._arriving_space + self._leaving_space + self._deleted_space
 
     @property
     def _arriving_space(self) -> DiskSpace:

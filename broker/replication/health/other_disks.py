@@ -44,12 +44,12 @@ class DiskMovePlanner:
 
     def leaving_space(self, replicas: Sequence[Log]) -> DiskSpace:
         """Return the space that the requested moves of these replicas will free."""
-        return space_freed_by_removing(
-            log
-            for log in replicas
-            if (move := self._logs.moving.pending.get((log.topic_id, log.partition))) is not None
-            and move.target in self._targets
-        )
+        return space_freed_by_removing(filter(self.is_leaving, replicas))
+
+    def is_leaving(self, log: Log) -> bool:
+        """Return whether the log is moving to another disk that can receive it."""
+        move = self._logs.moving.pending.get((log.topic_id, log.partition))
+        return move is not None and move.target in self._targets
 
     def steps(
         self, replicas: Sequence[Log], lacking: DiskSpace, *, may_leave_low: bool

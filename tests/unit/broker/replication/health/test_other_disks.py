@@ -115,3 +115,34 @@ def test_a_disk_that_a_move_will_make_low_is_offered_its_cancellation():
     disks.leave(disks.second, 1_500_000)
     disks.request_move("large")
     assert " ".join(disks.steps(disks.second)[1].command[2:]) == f"disks 1 --cancel --to {TWO}"
+
+
+@pytest.mark.parametrize(
+    ("lacking_bytes", "leaving", "second", "remedy"),
+    [
+        (200_000, "small", 9_000_000, ["cancel wait"]),
+        (1_000_000, "large", 9_000_000, ["cancel wait move", "cancel wait delete"]),
+        (600_000, "small", 400_000, ["cancel wait delete"]),
+    ],
+)
+def test_moves_in_both_directions_are_settled_before_a_deletion(
+    lacking_bytes, leaving, second, remedy
+):
+    disks = TwoDisks()
+    disks.cluster.add("arriving", [1])
+    topic_id = disks.cluster.partition("arriving").topic_id
+    disks.logs.opener.prefer("arriving", 0, disks.second)
+    fill(disks.logs.open_log("arriving", 0, topic_id, LogConfig()), 20, 100_000)
+    disks.logs.moving.pending.put(PendingMove("arriving", topic_id, 0, disks.second, disks.first))
+    disks.request_move(leaving)
+    disks.fill_first(lacking_bytes)
+    disks.leave(disks.second, second)
+
+    def kind(step):
+        if step.loses_records:
+            assert leaving not in step.command
+            return "delete"
+        return "cancel" if "--cancel" in step.command else "move" if step.command else "wait"
+
+    _, *alternatives = split_alternatives(disks.steps())
+    assert [" ".join(map(kind, steps)) for steps in alternatives] == remedy
