@@ -66,6 +66,7 @@ from ottla.protocol.extensions.hidden import Listing
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
 from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.diagnosis.facts import FENCED_BROKERS_LABEL
 from ottla.tools.local.doctor import (
     HIDDEN_TOPICS_LABEL,
     AddressFacts,
@@ -460,7 +461,7 @@ def _with_fenced_brokers(
     Also add the problems of those that still run and report that they are isolated.
     """
     unseen, fenced = [*facts.unseen], {}
-    with _record_failure_as_unchecked("the fenced brokers", unseen):
+    with _record_failure_as_unchecked(FENCED_BROKERS_LABEL, unseen):
         brokers = _describe_with_fenced(admin).brokers
         fenced = {
             broker.broker_id: str(Address(broker.host, broker.port))

@@ -24,6 +24,7 @@ from ottla.tools.local.reachability import DialFailure, is_loopback
 
 HIDDEN_TOPICS_LABEL: Final = "some topics"
 """The entry of `ClusterFacts.unread` for a user who may not see every topic."""
+FENCED_BROKERS_LABEL: Final = "the fenced brokers"
 NOT_REGISTERED_PROBLEMS: Final = (
     ProblemKind.UNKNOWN_QUORUM,
     ProblemKind.NO_QUORUM,
@@ -141,6 +142,15 @@ class ClusterFacts:
     def stopped_nodes(self) -> frozenset[int]:
         """The nodes of a local cluster whose processes do not run."""
         return frozenset(node.node_id for node in self.nodes if not node.process_alive)
+
+    @property
+    def removed_nodes(self) -> frozenset[int]:
+        """The stopped local nodes that are known to be neither registered brokers nor voters."""
+        if self.active_controller_id is None or not self.voters:
+            return frozenset()
+        if any(part.subject == FENCED_BROKERS_LABEL for part in self.unseen):
+            return frozenset()
+        return self.stopped_nodes.difference(self.voters, self.members, self.fenced_brokers)
 
     @property
     def unreachable_brokers(self) -> frozenset[int]:

@@ -48,13 +48,15 @@ _SILENT_VOTER_CAUSES: Final = {
 
 
 def stopped_node_findings(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report the stopped nodes of a local cluster."""
+    """Report the stopped nodes of a local cluster, except those that were removed from it."""
     stopped = [node for node in facts.nodes if not node.process_alive]
     if stopped and len(stopped) == len(facts.nodes):
         start = command_step("start it with {}", "up", "--detach", node_ids=facts.stopped_nodes)
         yield Finding.with_steps(FindingKind.CLUSTER_STOPPED, "the cluster is stopped", start)
         return
     for node in stopped:
+        if node.node_id in facts.removed_nodes:
+            continue
         problem = node.why_ended or f"node {node.node_id} does not run"
         yield Finding.with_steps(
             FindingKind.NODE_STOPPED, problem, _start_local_node_step(facts, node)
@@ -65,7 +67,7 @@ def _start_local_node_step(facts: ClusterFacts, node: NodeFacts) -> Step:
     if node.has_lost_metadata:
         text = "rebuild it from the other nodes with {}"
         return command_step(text, "up", "--detach", node_ids=[node.node_id])
-    if len(facts.stopped_nodes) > 1:
+    if len(facts.stopped_nodes - facts.removed_nodes) > 1:
         # `ottla restart` waits until its node is ready, which may need another stopped node.
         text = "start the stopped nodes with {}; their data is kept"
         return command_step(text, "up", "--detach", node_ids=facts.stopped_nodes)

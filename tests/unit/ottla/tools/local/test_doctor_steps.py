@@ -233,3 +233,19 @@ def test_no_finding_offers_an_election_that_would_discard_a_rescued_log():
     for kind in ("no_leader", "log_damaged"):
         assert commands(kind, replace(LEADERLESS, problems=[lost]))
         assert not commands(kind, replace(LEADERLESS, problems=[lost, rescued]))
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_fault"),
+    [
+        ({}, False),
+        ({"voters": {1: "A", 2: "B", 3: "C"}}, True),
+        ({"fenced_brokers": {3: "b3:1"}}, True),
+        ({"voters": {}}, True),
+        ({"unseen": [UncheckedPart("the fenced brokers", next(iter(UncheckedReason)))]}, True),
+    ],
+)
+def test_a_stopped_local_node_is_no_fault_once_it_is_known_to_be_removed(changes, is_fault):
+    nodes = [NodeFacts(i, f"b{i}:1", i != 3) for i in (1, 2, 3)]
+    facts = replace(cluster(1, 2, nodes=nodes, voters={1: "A", 2: "B"}), **changes)
+    assert any(found.kind == "node_stopped" for found in diagnose(facts).findings) == is_fault
