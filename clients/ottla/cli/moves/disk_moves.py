@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from ottla.cli.moves.cluster_layout import ANSWER_MS_MAX
 from ottla.cli.terminal.output import note, print_table, say, suggest
 from ottla.core.errors import ConfigError, OttlaError, ProtocolError
-from ottla.core.health.problems import named
+from ottla.core.health.problems import PROBLEMS_SETTING, ProblemKind, decode_problems, named
 from ottla.core.health.remedies import broker_list_text
 from ottla.core.text.units import bytes_text
 
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 UNRESPONSIVE_BROKERS_MAX: Final = 2
 """After this many brokers have not responded, the remaining ones are not asked."""
+_RESERVE_SETTING: Final = "ottla.log.min.free.bytes"
 _HOW_TO_CANCEL: Final = (
     "'ottla reassign disks BROKER --cancel' cancels the moves between its disks."
 )
@@ -91,6 +92,39 @@ def read_broker_logs(admin: Admin) -> BrokerLogs:
     return logs
 
 
+@dataclass(frozen=True, slots=True)
+class DiskLimits:
+    """What a broker's disks accept, beyond the free space that DescribeLogDirs reports."""
+
+    reserve_bytes: int = 0
+    """The free space below which a disk becomes full."""
+    full_paths: frozenset[str] = frozenset()
+    """The full log directories. A directory stays full until it is well above its reserve."""
+
+
+def read_disk_limits(admin: Admin, broker_id: int) -> DiskLimits:
+    """Return a broker's limits. There are none if the user may not read its settings."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+
+    resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
+
+    def read(name: str) -> str | None:
+        entries = admin.describe_configs(resource, [name])
+        return next((entry.value for entry in entries if entry.name == name), None)
+
+    try:
+        reserve, problems = read(_RESERVE_SETTING), read(PROBLEMS_SETTING)
+    except ProtocolError:
+        return DiskLimits()
+    full_paths = frozenset(
+        step.path
+        for problem in decode_problems(problems or "[]")
+        if problem.kind == ProblemKind.DISK_FULL.value
+        for step in problem.steps
+    )
+    return DiskLimits(int(reserve or 0), full_paths)
+
+
 def select_disk_moves(
     broker_id: int,
     directories: Sequence[LogDirectoryDescription],
@@ -100,6 +134,7 @@ def select_disk_moves(
     topics: Collection[str],
     indexes: Collection[int],
     cancel: bool,
+    limits: DiskLimits,
 ) -> dict[tuple[str, int], str]:
     """Return the directory to request for each selected replica of a broker.
 
@@ -127,7 +162,9 @@ def select_disk_moves(
         moving = {key for directory in receiving for key in directory.future_sizes}
         return {key: home.path for key, home in selected.items() if key in moving}
     sizes = {key: home.sizes[key] for key, home in selected.items() if home is not to_directory}
-    _check_can_receive(to_directory, sizes)
+    if sizes:
+        arriving = {key: homes[key].sizes[key] for key in to_directory.future_sizes if key in homes}
+        _check_can_receive(to_directory, arriving | sizes, limits)
     return dict.fromkeys(sizes, to_directory.path)
 
 
@@ -145,16 +182,22 @@ def _find_directory(
 
 
 def _check_can_receive(
-    directory: LogDirectoryDescription, sizes: Mapping[tuple[str, int], int]
+    directory: LogDirectoryDescription, sizes: Mapping[tuple[str, int], int], limits: DiskLimits
 ) -> None:
-    """Raise ConfigError if the directory is cordoned, or too small for logs of these sizes."""
-    if sizes and directory.is_cordoned:
+    """Raise ConfigError if the directory is cordoned or full, or if these logs would fill it."""
+    if directory.is_cordoned:
         raise ConfigError(f"{directory.path} is cordoned: remove it from cordoned.log.dirs first")
+    if directory.path in limits.full_paths:
+        raise ConfigError(f"{directory.path} is full: 'ottla doctor' shows how to free space there")
+    reserve_bytes = limits.reserve_bytes
     needed = sum(size - directory.future_sizes.get(key, 0) for key, size in sizes.items())
-    if directory.total_bytes > 0 and 0 <= directory.usable_bytes < needed:
+    if directory.total_bytes > 0 and 0 <= directory.usable_bytes < needed + reserve_bytes:
+        free = f"{bytes_text(max(directory.usable_bytes - reserve_bytes, 0))} free"
+        if reserve_bytes:
+            free += f" above its reserve of {bytes_text(reserve_bytes)} ({_RESERVE_SETTING})"
         raise ConfigError(
-            f"the replicas need {bytes_text(needed)}, but {directory.path} has only "
-            f"{bytes_text(directory.usable_bytes)} free: select fewer with --topic or --partition"
+            f"the moves to that disk need {bytes_text(needed)}, but {directory.path} has only "
+            f"{free}: free space there, or select fewer replicas with --topic or --partition"
         )
 
 

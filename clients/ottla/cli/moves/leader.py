@@ -7,6 +7,7 @@ that the archive has. The command's output mentions this.
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
@@ -18,7 +19,7 @@ from ottla.cli.moves.reassign import TopicsOption
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.terminal.output import print_json, print_table, say
+from ottla.cli.terminal.output import print_json, print_table, say, suggest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.problems import named
 
@@ -99,9 +100,12 @@ def elect(
             if unclean and elected_topics and not json_output
             else ""
         )
+        next_steps = _give_up_advice(admin, results) if unclean and not json_output else []
     _show_results(results, json_output=json_output)
     if archive_note:
         say(archive_note)
+    for step in next_steps:
+        suggest(step)
     if failed := [
         f"{topic}-{index}"
         for (topic, index), error in results.items()
@@ -130,6 +134,30 @@ def _elect_empty_replicas(
         key: None if error is None or error.code is ErrorCode.ELECTION_NOT_NEEDED else error
         for key, error in admin.elect_leaders([*targets], unclean=True).items()
     }
+
+
+def _give_up_advice(
+    admin: Admin, results: dict[tuple[str, int], ProtocolError | None]
+) -> list[str]:
+    """Return the next step for each dead broker that an uncleanly elected partition is leaving.
+
+    Such a move waits for a second consent, because the broker may return with the lost records.
+    """
+    elected = {key for key, error in results.items() if error is None}
+    topics_by_broker: dict[int, set[str]] = {}
+    with contextlib.suppress(OttlaError):  # the election has succeeded in any case
+        if elected and admin.has_goals():
+            live_ids = {b.broker_id for b in admin.describe_cluster().brokers if not b.fenced}
+            for move in admin.list_reassignments():
+                if (move.topic, move.index) in elected:
+                    for broker_id in set(move.removing) - live_ids:
+                        topics_by_broker.setdefault(broker_id, set()).add(move.topic)
+    return [
+        f"The move waits for broker {broker_id}, which may return with the lost records. If it is "
+        f"gone for good, run 'ottla reassign give-up {broker_id} --execute "
+        f"{' '.join(f'--topic {topic}' for topic in sorted(topics))}'."
+        for broker_id, topics in sorted(topics_by_broker.items())
+    ]
 
 
 def _show_results(

@@ -533,7 +533,7 @@ def disks(
 
       ottla reassign disks 1 --cancel
     """
-    from ottla.cli.moves.disk_moves import select_disk_moves
+    from ottla.cli.moves.disk_moves import DiskLimits, read_disk_limits, select_disk_moves
     from ottla.core.health.problems import named
 
     if indexes and len(topics or ()) != 1:
@@ -556,6 +556,7 @@ def disks(
             topics=topics or (),
             indexes=indexes or (),
             cancel=cancel,
+            limits=DiskLimits() if cancel else read_disk_limits(admin, broker_id),
         )
         refused = admin.move_between_disks(broker_id, paths) if paths and execute else {}
     accepted = [key for key in paths if key not in refused]
@@ -620,7 +621,7 @@ def give_up(
         kind = "replicas" if len(replicas) == len(losses) else "records"
         result = f"These {kind} are given up." if execute else "Add --execute to accept that."
         say("\n".join([*lines, result]))
-        if execute and replicas:
+        if execute and any(loss.records.startswith("the damaged ") for loss in losses):
             suggest(
                 "Consumers still wait at damaged offsets: 'ottla doctor' shows how to skip them."
             )

@@ -131,3 +131,17 @@ def test_an_unclean_election_adds_an_empty_replica_only_for_a_broker_that_is_emp
     assert (ottla(*words, "--dry-run").code, cluster.ongoing) == (int(not is_elected), {})
     assert ottla(*words).json[0]["elected"] == is_elected
     assert cluster.replicas["only", 0] == ((1, 4) if is_elected else (4,))
+
+
+@pytest.mark.parametrize("is_dead", [True, False])
+def test_an_unclean_election_names_the_consent_that_a_move_from_a_dead_broker_needs(
+    ottla, cluster, is_dead
+):
+    cluster.add("only", 0, (4,))
+    cluster.alter_reassignments({("only", 0): (1,)})
+    cluster.dead, cluster.elected = {4} if is_dead else set(), {("only", 0): None}
+    cluster.has_goals = lambda: True
+    cluster.describe_configs = lambda *_: []
+    cluster.backup_status = lambda: SimpleNamespace(refusal="")
+    done = ottla("leader", "elect", "--unclean", "--topic", "only")
+    assert (done.code, "give-up 4 --execute --topic only" in done.text) == (0, is_dead)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -12,10 +13,14 @@ from ottla.cli.moves import moving
 from ottla.cli.moves.move_throttle import MoveThrottle
 from ottla.cli.moves.reassign import ids_text, plan_json, show_plan
 from ottla.cli.options import common
+from ottla.client.configs import ResourceKind
 from ottla.client.reassignments import LogDirectoryDescription
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import PROBLEMS_SETTING, Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.reassignment.planner import Change
 from ottla.core.reassignment.progress import Copying
+from ottla.protocol.calls.moves import Loss
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 
@@ -301,6 +306,7 @@ def disk_requests(cluster):
         LogDirectoryDescription("/c", "KAFKA_STORAGE_ERROR", {}, -1, -1),
     ]
     cluster.describe_log_directories = lambda _: {1: directories}
+    cluster.describe_configs = lambda resource, _: MovingCluster.describe_configs(cluster, resource)
     cluster.move_between_disks = lambda _, paths: requests.append(paths) or {}
     return requests
 
@@ -345,3 +351,43 @@ def test_disks_fails_if_the_broker_refuses_a_replica(ottla, cluster):
     cluster.move_between_disks = lambda *_: {("t", 0): ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR)}
     done = ottla("reassign", "disks", "1", "--to", "/b", "--topic", "t", "--json")
     assert (done.code, done.json) == (1, [{"topic": "t", "partition": 1, "directory": "/b"}])
+
+
+@pytest.mark.parametrize(("reserve", "is_refused"), [(11, False), (12, True), (64, True)])
+def test_disks_counts_the_reserve_and_the_running_moves(
+    ottla, cluster, disk_requests, reserve, is_refused
+):
+    cluster.configs[ResourceKind.BROKER, "1"] = {"ottla.log.min.free.bytes": str(reserve)}
+    done = ottla("reassign", "disks", "1", "--to", "/b", "--topic", "t", "--partition", "1")
+    assert bool(done.code) == ("above its reserve" in done.errors) == is_refused
+    assert bool(disk_requests) != is_refused
+
+
+@pytest.mark.parametrize(
+    ("records", "consumers_wait"),
+    [
+        ("the damaged offsets 5 to 7", True),
+        ("the missing offsets 5 to 7", False),
+        ("records from before an unclean election", False),
+    ],
+)
+def test_give_up_mentions_waiting_consumers_only_for_damage(
+    ottla, cluster, records, consumers_wait
+):
+    cluster.has_goals = lambda: True
+    cluster.move_losses = lambda _: [Loss("t", 0, records)]
+    cluster.give_up_replicas = lambda *_, validate_only: None
+    cluster.broker_holdings = lambda _: SimpleNamespace(partitions=[])
+    done = ottla("reassign", "give-up", "3", "--execute", "--yes")
+    assert (done.code, "Consumers still wait" in done.text) == (0, consumers_wait)
+
+
+@pytest.mark.parametrize(("full_path", "is_refused"), [("/a", False), ("/b", True)])
+def test_disks_refuses_a_target_that_the_broker_reports_as_full(
+    ottla, cluster, disk_requests, full_path, is_refused
+):
+    enlarge = manual_step(Action.ENLARGE_DISK, "enlarge the disk", path=full_path)
+    report = json.dumps([Problem.with_steps(ProblemKind.DISK_FULL, "full", enlarge).as_json()])
+    cluster.configs[ResourceKind.BROKER, "1"] = {PROBLEMS_SETTING: report}
+    done = ottla("reassign", "disks", "1", "--to", "/b", "--topic", "t")
+    assert ("/b is full" in done.errors, not disk_requests) == (is_refused, is_refused)
