@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, make_dataclass
 from functools import partial
 from typing import Annotated
@@ -145,8 +145,7 @@ async def test_running_and_stopped_apps_use_the_schema_ids_of_a_new_cluster(plac
     assert sorted(place.values("orders"), key=str) == [{"id": 3}, {"id": 4}]
 
 
-@in_loop
-async def test_a_send_that_carries_an_old_id_into_a_new_cluster_fails(place):
+async def send_during_replacement(place):
     app = App("shop", bootstrap=place.cluster.bootstrap, config={"message.timeout.ms": 120_000})
     await app.send("orders", Order(1), format=Avro())
     place.cluster.pause(1)
@@ -154,9 +153,27 @@ async def test_a_send_that_carries_an_old_id_into_a_new_cluster_fails(place):
     await asyncio.sleep(0)
     place.cluster.kill(1)
     await asyncio.to_thread(place.replace)
-    with pytest.raises(SendError, match="schema id of the earlier cluster"):
+    try:
         await send
-    await app.stop()
+    finally:
+        await app.stop()
+
+
+def test_a_send_that_carries_an_old_id_into_a_new_cluster_fails(place):
+    with pytest.raises(SendError, match="schema id of the earlier cluster"):
+        asyncio.run(send_during_replacement(place))
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A record that waits in an app's producer while a new cluster replaces the old one is "
+    "stored with the old cluster's schema id.",
+)
+def test_a_new_cluster_stores_no_record_with_an_old_id(place):
+    with suppress(SendError):
+        asyncio.run(send_during_replacement(place))
+    assert place.values("orders") in ([], [{"id": 2}])
 
 
 def test_an_event_in_an_outbox_gets_the_schema_id_of_the_cluster_that_receives_it(place, tmp_path):

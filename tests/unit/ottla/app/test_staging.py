@@ -419,6 +419,35 @@ def test_the_record_of_other_clean_up_code_survives_the_transaction(app, wire, i
     assert wire.plain == ["outside"]
 
 
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A record from a signal handler that assigns to its parameters, or defers the send with "
+    "call_soon, is lost if the signal interrupts a transaction that aborts.",
+)
+@pytest.mark.parametrize("defers", [False, True])
+def test_the_record_of_any_signal_handler_survives_the_transaction(app, wire, defers):
+    def assign_and_send(number, frame):
+        number = frame = None  # noqa: F841
+        app.send_sync("t", "outside")
+
+    def defer_send(number, frame):
+        asyncio.get_running_loop().call_soon(app.send_sync, "t", "outside")
+
+    async def abort():
+        with contextlib.suppress(LookupError), app.transaction():
+            signal.raise_signal(signal.SIGTERM)
+            await asyncio.sleep(0)
+            raise LookupError
+
+    previous = signal.signal(signal.SIGTERM, defer_send if defers else assign_and_send)
+    try:
+        asyncio.run(abort())
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert wire.plain == ["outside"]
+
+
 def test_a_send_does_not_change_the_locals_of_its_caller(app, wire):
     def send_arguments(first, second):
         for name in locals():
