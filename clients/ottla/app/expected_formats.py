@@ -9,7 +9,7 @@ from typing import Final
 from ottla.app.codecs import Format
 from ottla.app.codecs.choice import _split_annotation
 from ottla.app.dispatch import Dispatch
-from ottla.app.errors import UndecodableError
+from ottla.app.errors import SendError, UndecodableError
 from ottla.app.listener import Listener
 from ottla.app.records import Headers, header_list
 from ottla.core.errors import ConfigError
@@ -22,6 +22,23 @@ class ExpectedFormats:
 
     def __init__(self) -> None:
         self._formats: dict[Listener, Format | None] = {}
+
+    def check_plain(
+        self, listeners: Sequence[Listener], topic: str, value: object, headers: Headers | None
+    ) -> None:
+        """Raise SendError if a listener could not read the value, which is sent without a format.
+
+        Bytes pass, since the caller may have encoded them.
+        """
+        if value is None or isinstance(value, bytes | bytearray | memoryview):
+            return
+        if expected := self.first(listeners, topic, headers):
+            handler, format = expected
+            raise SendError(
+                f"cannot send to topic {topic} without a format: listener {handler.name} reads "
+                f"{type(format).__name__}, and would make a dead letter; pass "
+                f"{format_argument(format)}"
+            )
 
     def first(
         self, listeners: Sequence[Listener], topic: str, headers: Headers | None

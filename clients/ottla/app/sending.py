@@ -26,6 +26,7 @@ from ottla.app.connection import Connection
 from ottla.app.destination import Destination
 from ottla.app.environment import check_can_import, keep_clocks_running, running_loop, watch_forks
 from ottla.app.errors import SendError
+from ottla.app.expected_formats import ExpectedFormats
 from ottla.app.listener import Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
 from ottla.app.outputs import ANY_PARTITION, TimedHeaders
@@ -62,6 +63,7 @@ class Template:
         self.tracer: Tracer | None = None
         self._destination = Destination(self, schema_registry)
         self._registry = self._destination.registry()
+        self._expected_formats = ExpectedFormats()
         self._lock = threading.RLock()  # a signal handler may send
         self._link: tuple[Connection, Sender] | None = None
         self._committer: Committer | None = None
@@ -87,7 +89,9 @@ class Template:
         transaction.
         """
         began_at, replacements = time.monotonic(), self._replacements()
-        while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
+        while isinstance(
+            data := self._encode(value, topic, headers, format, began_at), SchemaPending
+        ):
             running_loop()
             await data.wait()
         # The stage of the current transaction, or None outside transactions.
@@ -126,7 +130,9 @@ class Template:
         Use this in plain functions.
         """
         began_at, replacements = time.monotonic(), self._replacements()
-        while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
+        while isinstance(
+            data := self._encode(value, topic, headers, format, began_at), SchemaPending
+        ):
             data.wait_sync()
         # The caller's frame shows whether a signal handler or finalizer interrupts the transaction.
         stage = stage_at(sys._getframe().f_back)
@@ -211,12 +217,19 @@ class Template:
         self._registry = self._registry.renewed()
 
     def _encode(
-        self, value: object, topic: str, format: Format | None, began_at: float
+        self,
+        value: object,
+        topic: str,
+        headers: Headers | None,
+        format: Format | None,
+        began_at: float,
     ) -> bytes | SchemaPending | None:
         """Return the encoded value, or a SchemaPending on which to wait before the next try."""
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
-        if format is not None:  # encoding may register a schema
+        if format is None:
+            self._expected_formats.check_plain(self.listeners, topic, value, headers)
+        else:  # encoding may register a schema
             self._check_caller()
             # A client must be connected to notice a new cluster. Earlier ids had no such client.
             if not self._has_consumers() and self._linked()[1].connect():

@@ -121,6 +121,8 @@ class NewEvent:
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
         if (time_ms := self.timestamp_ms) is not None and (type(time_ms) is not int or time_ms < 1):
             raise SendError(f"timestamp_ms is a positive int of milliseconds, not {time_ms!r}")
+        if self.format is None:
+            app._expected_formats.check_plain(app.listeners, topic, self.value, self.headers)
         internal_headers: list[tuple[str, object]] = [
             (
                 _OUTBOX_HEADER,
