@@ -150,6 +150,8 @@ def test_what_is_set_outlives_every_process(cluster: Cluster, admin: AdminClient
     alter(admin, BROKER, "2", {"max.connections": "321"})
     alter_all_brokers(cluster, {"max.connections": "654"})
     cluster.restart(2)
+    # As with Kafka, librdkafka's admin client forgets a stopped broker until its next Metadata.
+    wait_until(lambda: 2 in admin.list_topics(timeout=SECONDS_MAX).brokers)
     found = describe(admin, BROKER, "2", "max.connections")
     assert (found.value, found.is_read_only) == ("321", False)
     assert describe(admin, BROKER, "1", "max.connections").value == "654"

@@ -20,7 +20,7 @@ from msgspec import inspect as nodes
 from ottla.record.encoding import is_pydantic
 
 _TEXT_CLASSES: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
-_PYDANTIC_TEXT_MODULES: Final = ("pydantic.networks", "pydantic_core._pydantic_core")
+_PYDANTIC_TEXT_MODULES: Final = ("pydantic.networks", "pydantic_core")
 _PYDANTIC_TEXT_SUFFIXES: Final = ("Url", "Email", "EmailStr", "Address", "Interface", "Network")
 _ARRAY_ORIGINS: Final = (list, set, frozenset, abc.Sequence, abc.MutableSequence, abc.Set)
 _MAP_ORIGINS: Final = (dict, abc.Mapping, abc.MutableMapping)
@@ -103,7 +103,7 @@ def is_text(kind: Any) -> bool:
     return isinstance(kind, type) and any(
         base in _TEXT_CLASSES
         or (
-            base.__module__ in _PYDANTIC_TEXT_MODULES
+            base.__module__.startswith(_PYDANTIC_TEXT_MODULES)
             and base.__name__.endswith(_PYDANTIC_TEXT_SUFFIXES)
         )
         for base in kind.__mro__

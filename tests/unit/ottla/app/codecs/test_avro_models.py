@@ -20,8 +20,8 @@ from ottla.app.codecs import Avro, UndecodableError, check_annotation, codec_for
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.core.errors import ConfigError
 from ottla.schemas.avro import parse
-from tests.unit.ottla.app.codecs.test_registry import server as server
-from tests.unit.ottla.app.codecs.test_registry import settled
+from tests.support.app.codec_registry import server as server
+from tests.support.app.codec_registry import settled
 
 T = TypeVar("T")
 NOW = datetime(2020, 1, 2, 3, 4, 5, 6, UTC)

@@ -29,8 +29,8 @@ from ottla.app.codecs import (
 )
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.core.errors import ConfigError
-from tests.support.http.schema_registry import local_registry
-from tests.support.waiting import attempts
+from tests.support.app.codec_registry import server as server
+from tests.support.app.codec_registry import settled
 
 
 class Size(enum.Enum):
@@ -81,24 +81,6 @@ FIRST = b"\0\0\0\0\1"
 def record(name, **fields):
     listed = [{"name": name, "type": kind} for name, kind in fields.items()]
     return json.dumps({"type": "record", "name": name, "fields": listed})
-
-
-@pytest.fixture
-def server(monkeypatch):
-    monkeypatch.setattr("ottla.app.codecs.registry._RETRY_MS", 1)
-    with local_registry() as server:
-        monkeypatch.setenv("OTTLA_SCHEMA_REGISTRY", server.url)
-        yield server
-
-
-def settled(function, *arguments):
-    for _ in attempts("the schema", pause_seconds=0):
-        try:
-            result = function(*arguments)
-            break
-        except SchemaPending as pending:
-            pending.wait_sync()
-    return result
 
 
 @pytest.mark.parametrize(
