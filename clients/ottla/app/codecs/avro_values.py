@@ -13,7 +13,7 @@ For most types, msgspec or pydantic does all the work. The others need a walk ov
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
@@ -43,6 +43,8 @@ class NamedRecord(dict[str, Any]):
     """The fields of a decoded record, with the record's name without its namespace."""
 
     name = ""
+    union: Sequence[Any] = ()
+    """The members of the writer's union, if the record is one of them."""
 
 
 class Values:
@@ -79,6 +81,7 @@ def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
 
     `schema` is the parsed schema of `data`, and `named` has its named types.
     """
+    union = schema if isinstance(schema, list) else ()
     if isinstance(data, tuple):
         schema, data = data
     if not isinstance(data, list | dict):
@@ -96,8 +99,14 @@ def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
         (field["name"], with_names(data[field["name"]], field["type"], named))
         for field in schema["fields"]
     )
-    record.name = schema["name"].rpartition(".")[2]
+    record.name, record.union = _short_name(schema), union
     return record
+
+
+def _short_name(schema: Any) -> str:
+    """Return the name of a parsed schema, or of a reference to one, without its namespace."""
+    name: str = schema if isinstance(schema, str) else schema.get("name", "")
+    return name.rpartition(".")[2]
 
 
 def _walk(node: nodes.Type, seen: set[Any], place: str) -> Iterator[tuple[nodes.Type, str]]:
@@ -188,7 +197,10 @@ def _from_avro(node: nodes.Type, data: Any) -> Any:
         for cls, member in models.items():
             if avro_name(cls) == data.name:
                 return _validated(_validator(cls), _record_from_avro(member, data))
-        return data  # no class has the writer's name, so pydantic chooses by the fields
+        # The writer distinguishes this record from our classes, so it is none of them.
+        if {*map(avro_name, models)} <= {*map(_short_name, data.union)}:
+            raise ValueError(f"the union lacks {data.name}; add a class of that name to it")
+        return data  # the writer has other names, so pydantic chooses by the fields
     for member in members:
         if isinstance(data, list) and (item := item_of(member)) is not None:
             return [_from_avro(item, part) for part in data]

@@ -80,7 +80,8 @@ class Framed:
         schema_id = int.from_bytes(data[1:_PREFIX_BYTES], signed=True)
         if len(data) < _PREFIX_BYTES or data[0] != 0 or schema_id < 0:
             raise UndecodableError(
-                "the value does not begin with a schema id; its producer must use a schema registry"
+                "the value does not begin with a schema id; its producer must use a schema "
+                "registry, for example with format= in app.send"
             )
         if self._generation != self._registry.generation:
             self._reset_caches()

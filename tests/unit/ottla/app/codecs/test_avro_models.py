@@ -211,6 +211,12 @@ def test_the_fields_choose_the_model_if_none_has_the_name_of_the_record(server):
     assert read(Tags | Paid, write(Left, Left(1))) == Paid(id=1)
 
 
+def test_a_new_member_of_the_writers_union_is_not_read_as_another_class(server):
+    data = write(Page[Paid | Refunded | Left], Page[Paid | Refunded | Left](items=[Left(1)]))
+    with pytest.raises(UndecodableError, match="the union lacks Left"):
+        read(Page[Paid | Refunded], data)
+
+
 def test_a_root_model_reads_its_own_record_and_a_bare_value(server):
     assert read(Tags, write(Tags, Tags(["a"]))) == Tags(["a"])
     assert read(Tags, write(list[str], ["a"], "bare")) == Tags(["a"])
