@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import random
 import uuid
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -422,8 +422,8 @@ class GroupCoordinator:
     def topics_view(self) -> TopicsView:
         """Return the topics in this broker's current metadata.
 
-        The view is cached until the metadata changes. Building it may let the event loop run. If
-        the metadata changes meanwhile, the view is returned but not cached.
+        The view is cached until topics, ACLs or mirrors change. Building it may let the event loop
+        run. If they change meanwhile, the view is returned but not cached.
         """
         if self._view is not None:
             return self._view
@@ -459,8 +459,8 @@ class GroupCoordinator:
             )
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
-        topics_changed = delta.topics or delta.deleted or delta.purged or delta.snapshot
-        if topics_changed or delta.acls or delta.mirrors:
+        topics_changed = delta.deleted or delta.purged or delta.undeleted or delta.snapshot
+        if topics_changed or delta.acls or delta.mirrors or not self._is_in_view(delta.topics):
             self._view = None
             self._view_version += 1
         if gone_for_good := {
@@ -476,6 +476,18 @@ class GroupCoordinator:
             or delta.snapshot
         ):
             self._move_offsets_of_renamed_topics(delta)
+
+    def _is_in_view(self, topic_ids: Iterable[Uuid]) -> bool:
+        """Whether the cached view has these topics with their current ids and partition counts.
+
+        A new leader or ISR must keep the view, because each new view makes every group check its
+        subscriptions again.
+        """
+        known = {} if self._view is None else self._view.topics
+        return all(
+            topic is not None and known.get(topic.name) == (topic.topic_id, len(topic.partitions))
+            for topic in map(self._metadata.state.topics.get, topic_ids)
+        )
 
     def _exists_or_can_be_undeleted(self, topic_id: Uuid) -> bool:
         """Whether a topic exists or can be undeleted."""

@@ -16,6 +16,7 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.stored import CommittedOffset
+from controller.metadata.state import PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.memory import budget
 from tests.support.coordinators.group_cluster import PARTITIONS, GroupCluster, code_of, index_of
@@ -201,3 +202,15 @@ async def test_only_new_groups_wait_while_memory_is_short(monkeypatch) -> None:
         assert commit(cluster).result() == [ErrorCode.NONE]
         for refused in (commit(cluster, "new"), cluster.groups.join(join_request())):
             assert code_of(refused) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+
+
+@in_loop
+async def test_a_new_leader_keeps_the_view_of_topics_and_a_new_partition_replaces_it() -> None:
+    async with GroupCluster() as cluster:
+        cluster.create_topic("t", ID_1, partitions=1)
+        view = cluster.groups.topics_view()
+        cluster.apply(PartitionsChanged(ID_1, (PartitionMetadata(ID_1, 0, (1, 2), (2,), 2, 2, 1),)))
+        assert cluster.groups.topics_view() is view
+        cluster.apply(PartitionsChanged(ID_1, (PartitionMetadata(ID_1, 1, (1, 2), (2,), 2, 0, 0),)))
+        assert cluster.groups.topics_view().topics["t"] == (ID_1, 2)
+        assert cluster.groups.topics_view().version != view.version
