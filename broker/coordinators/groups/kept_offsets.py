@@ -99,7 +99,15 @@ def plan_offset_moves(
 def _offsets_that_may_move(
     store: OffsetStore, names: Container[str] | None
 ) -> Iterator[tuple[str, str, int, CommittedOffset]]:
-    for group_id in store.group_ids:
+    group_ids = store.group_ids
+    if names is not None:
+        group_ids = {
+            group_id: None
+            for name, ids in paced(store.group_ids_by_topic.items())
+            if name in names or is_deleted_name(name)
+            for group_id in paced(ids)
+        }
+    for group_id in group_ids:
         for name, partitions in paced(store.of_group(group_id).items()):
             if names is None or name in names or is_deleted_name(name):
                 for index, committed in paced(partitions.items()):

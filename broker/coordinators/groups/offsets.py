@@ -37,10 +37,21 @@ _OFFSET_METADATA_LENGTH_MAX = RECORD_STRING_BYTES_MAX // 4
 class OffsetStore:
     """Maps group → topic → partition → offset. Only `replay` changes it."""
 
-    __slots__ = ("_groups", "count", "first_commits_ms", "pair_count", "repeated_commits_ms")
+    __slots__ = (
+        "_group_ids_by_topic",
+        "_groups",
+        "change_counts",
+        "count",
+        "first_commits_ms",
+        "pair_count",
+        "repeated_commits_ms",
+    )
 
     def __init__(self) -> None:
         self._groups: dict[str, dict[str, dict[int, CommittedOffset]]] = {}
+        self._group_ids_by_topic: dict[str, dict[str, None]] = {}
+        self.change_counts: dict[str, int] = {}
+        """For each group with offsets, a number that grows whenever one of them changes."""
         self.count = 0
         self.pair_count = 0
         """The number of (group, topic) pairs that have offsets."""
@@ -55,10 +66,14 @@ class OffsetStore:
             if (topics := self._groups.get(group_id)) is None:
                 topics = self._groups[group_id] = {}
                 self.first_commits_ms[group_id] = commit_ms
+                self.change_counts[group_id] = 0
+            self.change_counts[group_id] += 1
             partitions = topics.setdefault(record.topic, {})
             if record.partition not in partitions:
                 self.count += 1
-                self.pair_count += not partitions
+                if not partitions:
+                    self.pair_count += 1
+                    self._group_ids_by_topic.setdefault(record.topic, {})[group_id] = None
             elif self.repeated_commits_ms.get(group_id) != commit_ms:
                 self._forget_commit_time(group_id)
                 self.repeated_commits_ms[group_id] = commit_ms
@@ -69,11 +84,16 @@ class OffsetStore:
         if partitions.pop(record.partition, None) is None:
             return
         self.count -= 1
+        self.change_counts[record.group_id] += 1
         if not partitions:
             del topics[record.topic]
             self.pair_count -= 1
+            group_ids = self._group_ids_by_topic[record.topic]
+            del group_ids[record.group_id]
+            if not group_ids:
+                del self._group_ids_by_topic[record.topic]
             if not topics:
-                del self._groups[record.group_id]
+                del self._groups[record.group_id], self.change_counts[record.group_id]
                 self._forget_commit_time(record.group_id)
 
     def _forget_commit_time(self, group_id: str) -> None:
@@ -84,6 +104,11 @@ class OffsetStore:
     def group_ids(self) -> Iterable[str]:
         return self._groups.keys()
 
+    @property
+    def group_ids_by_topic(self) -> Mapping[str, Iterable[str]]:
+        """The groups that have offsets for each topic, by the topic's name."""
+        return self._group_ids_by_topic
+
     def has(self, group_id: str) -> bool:
         return group_id in self._groups
 
@@ -92,8 +117,8 @@ class OffsetStore:
 
     def of_topic(self, topic: str) -> Iterator[tuple[str, int, CommittedOffset]]:
         """Yield (group, partition, offset) for each offset that is committed for `topic`."""
-        for group_id, topics in self._groups.items():
-            for partition, committed in topics.get(topic, {}).items():
+        for group_id in self._group_ids_by_topic.get(topic, ()):
+            for partition, committed in self._groups[group_id][topic].items():
                 yield group_id, partition, committed
 
     def topic_ids(self) -> set[tuple[str, Uuid]]:
@@ -188,7 +213,7 @@ def forget_topics(
     for topic_id, topic in deleted.items():  # a name may have been deleted more than once
         ids.setdefault(topic, {NIL_UUID} if just_now else set()).add(topic_id)
     for topic, topic_ids in ids.items():
-        pause(1 + store.count)  # the search for a topic visits every group
+        pause(1 + len(pending.groups))  # the search for a topic visits every open transaction
         is_gone: dict[tuple[str, int], bool] = {}
         offsets = chain(store.of_topic(topic), pending.of_topic(topic))
         for group_id, partition, committed in paced(offsets):

@@ -1,4 +1,4 @@
-"""Computes the lag of the groups that a broker coordinates, for ottla/core/health/lag.py.
+"""Reads the offsets of a broker's groups and the bounds of logs, for lag_cache.py.
 
 The lag needs the bounds of each partition's log. They come from this broker's replica if it is in
 sync, and otherwise from the leader's last report, which `RemoteOffsetCache` stores.
@@ -17,11 +17,10 @@ from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.stored import CommittedOffset
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.remote_ends import LogStartAndHighWatermark, RemoteOffsetCache
+from broker.replication.remote_ends import LogStartAndHighWatermark, OffsetReport, RemoteOffsetCache
 from broker.replication.state.partition_machine import Role
 from controller.metadata.state import TopicMetadata
 from ottla.core.health.definitions import ACTIVE_MS
-from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
 
 
@@ -33,6 +32,17 @@ class GroupTopic(NamedTuple):
     committed: Mapping[int, CommittedOffset]
     owned_indexes: Collection[int]
     is_active: bool
+    change_count: int
+    """The group's entry in `OffsetStore.change_counts`."""
+
+    def has_same_offsets(self, earlier: GroupTopic) -> bool:
+        """Whether the offsets and the owned partitions are unchanged since `earlier` was made."""
+        # A group that was deleted or loaded again restarts its count, but in a new mapping.
+        return (
+            self.committed is earlier.committed
+            and self.change_count == earlier.change_count
+            and self.owned_indexes == earlier.owned_indexes
+        )
 
     def offsets(self) -> list[tuple[int, int | None]]:
         """Return (partition, offset) for each partition with a commit or an owner.
@@ -73,7 +83,8 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
         for name, indexes in owned.items():
             if (topic := groups.topic_named(name)) is not None:
                 committed = store.of_group(group_id).get(name, {})
-                yield GroupTopic(group_id, topic, committed, indexes, is_active)
+                change_count = store.change_counts.get(group_id, 0)
+                yield GroupTopic(group_id, topic, committed, indexes, is_active, change_count)
 
     def unconsumed_topics() -> Iterator[GroupTopic]:
         while unconsumed:
@@ -116,23 +127,14 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
     yield from unconsumed_topics()
 
 
-def partition_lag(
-    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int, offset: int | None
-) -> int | None:
-    """Return the lag of an offset, or None if the leader has not reported its log yet.
-
-    If `offset` is None, the lag is that of a consumer that has read nothing.
-    """
-    offset = offset or 0
-    if (replica := _local_in_sync_replica(replicas, topic, index)) is not None:
-        return lag_of(
-            offset,
-            replica.consumer_view.start_offset,
-            replica.high_watermark,
-            replica.consumer_view.skipped_offsets,
-        )
-    report = remote.report(topic, index)
-    return None if report is None else lag_of(offset, *report)
+def read_log(
+    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int
+) -> OffsetReport | None:
+    """Return what the lag needs of a partition's log, or None if its leader has not reported it."""
+    if (replica := _local_in_sync_replica(replicas, topic, index)) is None:
+        return remote.report(topic, index)
+    view = replica.consumer_view
+    return view.start_offset, replica.high_watermark, view.skipped_offsets
 
 
 def start_offset_and_watermark(

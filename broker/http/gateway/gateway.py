@@ -100,6 +100,7 @@ class Gateway:
         """When each throttle ends, in monotonic seconds, by (principal, broker id, API key)."""
         self.on_session: Callable[[ConsoleSession], ConsoleSession] | None = None
         """The handler for console sessions that other brokers send with `share_session`."""
+        self._lags = reports.LagReporter(broker)
         self._schemas: _SchemaStoreAndFollower | None = None
         services.schemas = lambda: self._load_schemas().follower
 
@@ -278,7 +279,7 @@ class Gateway:
                 response = Forwarded(frame=bytes(frame), throttle_ms=throttle_ms)
             case "pulse":
                 response = await run_coroutine(
-                    reports.build_broker_stats_report(self.broker, server.dispatcher)
+                    reports.build_broker_stats_report(self.broker, server.dispatcher, self._lags)
                 )
             case "logs":
                 if not await self.is_current():  # the caller may not know of a new leader yet

@@ -10,30 +10,64 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import Counter
 from collections.abc import Iterator
 from functools import partial
-from itertools import islice
+from itertools import chain
 from typing import Final
 
 from broker.api.network.dispatch import Dispatcher
+from broker.coordinators.groups.lag_cache import PARTITIONS_PER_PAUSE, LagCache, LagPass
 from broker.coordinators.groups.positions import (
     group_topics,
-    partition_lag,
+    read_log,
     start_offset_and_watermark,
 )
-from broker.generated.gateway_pb2 import Logs, LogsRequest, Pulse
+from broker.generated.gateway_pb2 import GroupLag, Logs, LogsRequest, Pulse
 from broker.server.broker import Broker
 from ottla.core.health.problems import encode_problems
 from ottla.protocol.api import ApiKey
-from storage.process.slicing import pause
+from storage.process.slicing import Work, pause
 
 REPORTED_LAGS_MAX: Final = 20_000
 """The most pairs of group and topic in one pulse."""
+LAG_CACHE_SECONDS: Final = 30.0
+"""How long the lags are remembered after the last pulse."""
 DISK_QUERY_TIMEOUT_SECONDS: Final = 0.3
 
 
-async def build_broker_stats_report(broker: Broker, dispatcher: Dispatcher) -> Pulse:
+class LagReporter:
+    """Computes the lags for this broker's pulses. Pulses that overlap share one computation."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._cache = LagCache()
+        self._task: asyncio.Task[Pulse] | None = None
+        self._expiry: asyncio.TimerHandle | None = None
+
+    async def report(self) -> Pulse:
+        """Return a pulse that has only the lags.
+
+        The computation continues if the caller times out. Otherwise a first computation that takes
+        too long would never fill the cache, and every later one would take as long.
+        """
+        if self._task is None:
+            self._task = asyncio.create_task(self._compute())
+        return await asyncio.shield(self._task)
+
+    async def _compute(self) -> Pulse:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        try:
+            return await Work(partial(build_lag_report, self._broker, self._cache))
+        finally:
+            self._task = None
+            loop = asyncio.get_running_loop()
+            self._expiry = loop.call_later(LAG_CACHE_SECONDS, self._cache.clear)
+
+
+async def build_broker_stats_report(
+    broker: Broker, dispatcher: Dispatcher, lags: LagReporter
+) -> Pulse:
     state = broker.services.metadata.state
     report = Pulse(
         broker_epoch=broker.client.broker_epoch or 0,
@@ -61,58 +95,64 @@ async def build_broker_stats_report(broker: Broker, dispatcher: Dispatcher) -> P
             report.bytes_in += traffic.bytes_in
             report.bytes_out += traffic.bytes_out
         pause()
-    lags: Counter[tuple[str, str]] = Counter()
-    unknown_lag_counts: Counter[tuple[str, str]] = Counter()
-    for group_and_topic, lag in _partition_lags(broker):
-        if group_and_topic is not None:
-            lags[group_and_topic] += lag or 0
-            unknown_lag_counts[group_and_topic] += lag is None
-        pause()
-    # `remote_ends` caches the offsets of partitions on other brokers. This call requests the
-    # offsets that were missing.
-    broker.remote_ends.on_scrape_finished()
-    report.has_more_lags = len(lags) > REPORTED_LAGS_MAX
-    for group_and_topic, lag in islice(lags.items(), REPORTED_LAGS_MAX):
-        group_id, topic_name = group_and_topic
-        report.lags.add(
-            group_id=group_id,
-            topic=topic_name,
-            lag=lag,
-            unknown_partitions=unknown_lag_counts[group_and_topic],
-        )
-        pause()
+    report.MergeFrom(await lags.report())
     await _add_disks(broker, report)
     return report
 
 
-def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, int | None]]:
-    """Yield ((group, topic), lag) for each partition of each group.
+def build_lag_report(broker: Broker, lag_cache: LagCache) -> Pulse:
+    """Return a pulse with the lags of up to REPORTED_LAGS_MAX pairs, active groups first."""
+    report = Pulse()
+    lag_pass = LagPass(lag_cache, partial(read_log, broker.replicas, broker.remote_ends))
+    for _ in chain(_add_group_lags(broker, lag_pass, report), _add_share_lags(broker, report)):
+        pause(PARTITIONS_PER_PAUSE)
+    lag_pass.finish()
+    # `remote_ends` caches the offsets of partitions on other brokers. This call requests the
+    # offsets that were missing.
+    broker.remote_ends.on_scrape_finished()
+    return report
 
-    The lag is None if it is unknown. An item (None, None) only lets the caller pause.
-    """
-    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
+
+def _add_group_lags(broker: Broker, lag_pass: LagPass, report: Pulse) -> Iterator[None]:
+    """Add the lags of groups that commit offsets. Yields where the caller may pause."""
+    lags = report.lags
     for pair in group_topics(broker.groups, broker.services.clock.timestamp_ms()):
-        if pair is None:
-            yield None, None
-            continue
-        group_id, topic_name = pair.group_id, pair.topic.name
-        for index, offset in pair.offsets():
-            lag = partition_lag(broker.replicas, broker.remote_ends, topic_name, index, offset)
-            yield (group_id, topic_name), lag
+        if pair is not None:
+            found = yield from lag_pass.lag(pair)
+            if found.indexes:
+                if len(lags) >= REPORTED_LAGS_MAX:
+                    report.has_more_lags = True
+                    return
+                lags.add(
+                    group_id=pair.group_id,
+                    topic=pair.topic.name,
+                    lag=found.lag,
+                    unknown_partitions=found.unknown_count,
+                )
+        yield None
+
+
+def _add_share_lags(broker: Broker, report: Pulse) -> Iterator[None]:
+    """Add the lags of share groups. Yields where the caller may pause."""
+    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
+    entries: dict[tuple[str, str], GroupLag] = {}
     for machine in broker.share_coordinator.runtime.machines():
         for key in [*machine.states]:
+            yield None
             share_state = machine.states.get(key)
             topic = broker.services.metadata.state.topics.get(key.topic_id)
-            if (
-                share_state is not None
-                and topic is not None
-                and share_state.start_offset is not None
-            ):
-                bounds = bounds_of(topic.name, key.index)
-                yield (
-                    (key.group_id, topic.name),
-                    None if bounds is None else share_state.lag(*bounds),
-                )
+            if share_state is None or topic is None or share_state.start_offset is None:
+                continue
+            if (entry := entries.get((key.group_id, topic.name))) is None:
+                if len(report.lags) >= REPORTED_LAGS_MAX:
+                    report.has_more_lags = True
+                    continue
+                entry = report.lags.add(group_id=key.group_id, topic=topic.name)
+                entries[key.group_id, topic.name] = entry
+            if (bounds := bounds_of(topic.name, key.index)) is None:
+                entry.unknown_partitions += 1
+            else:
+                entry.lag += share_state.lag(*bounds)
 
 
 async def _add_disks(broker: Broker, report: Pulse) -> None:

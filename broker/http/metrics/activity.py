@@ -7,10 +7,13 @@ log segments and committed offsets.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ottla.core.clock import Clock
 from ottla.core.health.definitions import ACTIVE_MS
+
+if TYPE_CHECKING:
+    from broker.coordinators.groups.lag_cache import LagCache
 
 IDLE_RANK: Final = 64
 """The rank of everything that is not active. All other ranks are lower."""
@@ -52,6 +55,8 @@ class ScrapeHistory:
 
     def __init__(self, clock: Clock) -> None:
         self.changes = ValueChanges()
+        self.lag_cache: LagCache | None = None
+        """The first scrape creates this, so that a node does not import it at its start."""
         self._clock = clock
         self._active_kinds: list[str] = []
         self._scraped_ms = 0

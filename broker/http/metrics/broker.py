@@ -11,6 +11,7 @@ from functools import partial
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.api.network.listener import Server
+from broker.coordinators.groups.lag_cache import LagCache
 from broker.coordinators.groups.positions import start_offset_and_watermark
 from broker.http.metrics.activity import IDLE_RANK, ScrapeHistory, rank_of
 from broker.http.metrics.archive import archive_families
@@ -110,8 +111,14 @@ def broker_families(
         changes=changes,
         timestamp_ms=timestamp_ms,
     )
+    history.lag_cache = history.lag_cache or LagCache()
     yield from group_families(
-        broker.groups, broker.replicas, broker.remote_ends, left_out, timestamp_ms
+        broker.groups,
+        broker.replicas,
+        broker.remote_ends,
+        left_out,
+        timestamp_ms,
+        history.lag_cache,
     )
     yield from transaction_families(broker.transactions, clock)
     yield from open_transaction_families(broker.replicas, clock)

@@ -8,17 +8,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
-from broker.coordinators.groups.positions import (
-    group_topics,
-    partition_lag,
-    start_offset_and_watermark,
-)
+from broker.coordinators.groups.lag_cache import LagCache, LagPass
+from broker.coordinators.groups.positions import group_topics, read_log
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
@@ -94,6 +92,7 @@ def group_families(
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
     timestamp_ms: int,
+    lag_cache: LagCache,
 ) -> Iterator[Family | None]:
     group_counts: Counter[tuple[str, str]] = Counter()
     member_count = offset_count = 0
@@ -132,7 +131,7 @@ def group_families(
         ),
         [([kind], counts["offset_commits", kind]) for kind in ("plain", "transactional")],
     )
-    yield from _lag_families(groups, replicas, remote, left_out, timestamp_ms)
+    yield from _lag_families(groups, replicas, remote, left_out, timestamp_ms, lag_cache)
 
 
 def _lag_families(
@@ -141,6 +140,7 @@ def _lag_families(
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
     timestamp_ms: int,
+    lag_cache: LagCache,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
 
@@ -157,7 +157,8 @@ def _lag_families(
     lags: list[tuple[str, int, int]] = []
     offset_lags: list[tuple[str, int]] = []
     partition_lags: list[tuple[str, int]] = []
-    partitions_visited = partitions_left_out = 0
+    partitions_left_out = 0
+    lag_pass = LagPass(lag_cache, partial(read_log, replicas, remote))
     # The idle pairs beyond the cap are not visited, so their number comes from the stores.
     unvisited_pair_count = sum(machine.offsets.pair_count for machine in groups.runtime.machines())
     active_pairs_left_out = idle_pairs_left_out = 0
@@ -176,41 +177,32 @@ def _lag_families(
                 yield None
             continue
         group_id, topic, metadata = pair.group_id, pair.topic.name, pair.topic
-        if not (offsets := pair.offsets()):
+        found = yield from lag_pass.lag(pair)
+        yield None
+        if not found.indexes:
             continue
-        lag = unknown_count = 0
-        offset_lag_by_index: dict[int, int | None] = {}
-        for index, offset in offsets:
-            known_lag = partition_lag(replicas, remote, topic, index, offset)
-            lag += known_lag or 0
-            unknown_count += known_lag is None
-            if offset is not None:
-                # The bounds are (log start offset, high watermark), or None if they are unknown.
-                bounds = start_offset_and_watermark(replicas, remote, topic, index)
-                # The known high watermark may be older than the commit, which would make the lag
-                # negative.
-                offset_lag_by_index[index] = None if bounds is None else max(0, bounds[1] - offset)
-            partitions_visited += 1
-            if partitions_visited % ENTRIES_PER_PAUSE == 0:
-                yield None
         pair_labels = ("group", group_id), ("topic", topic)
-        lags.append((label_text(*pair_labels), lag, unknown_count))
-        if not offset_lag_by_index:
+        labels = label_text(*pair_labels)
+        lags.append((labels, found.lag, found.unknown_count))
+        if found.offset_lag is None:
             continue
-        offset_lags.append(
-            (label_text(*pair_labels), sum(filter(None, offset_lag_by_index.values())))
-        )
+        offset_lags.append((labels, found.offset_lag))
         if len(partition_lags) + len(metadata.partitions) > GROUP_PARTITIONS_MAX:
             partitions_left_out += len(metadata.partitions)
             lacks_active_partitions |= pair.is_active
             continue
+        offsets = dict(pair.offsets())
         for index in range(len(metadata.partitions)):
-            if (offset_lag := offset_lag_by_index.get(index, LAG_WITHOUT_COMMIT)) is not None:
-                partition_lags.append(
-                    (label_text(*pair_labels, ("partition", str(index))), offset_lag)
-                )
-                if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
-                    yield None
+            if (offset := offsets.get(index)) is None:
+                offset_lag = LAG_WITHOUT_COMMIT
+            elif (high_watermark := lag_pass.high_watermark(pair, index)) is None:
+                continue
+            else:
+                offset_lag = max(0, high_watermark - offset)
+            partition_lags.append((label_text(*pair_labels, ("partition", str(index))), offset_lag))
+            if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
+                yield None
+    lag_pass.finish()
     # Request the offsets that were missing from the cache, for the next scrape.
     remote.on_scrape_finished()
     left_out.note("group_partitions", partitions_left_out, has_active=lacks_active_partitions)

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
+from typing import Any
 from unittest import mock
 
 from broker.coordinators.groups.consumer.mixed_subscriptions import assign_mixed
-from broker.coordinators.groups.offsets import OffsetStore
+from broker.coordinators.groups.kept_offsets import plan_offset_moves
+from broker.coordinators.groups.kind import TopicsView
+from broker.coordinators.groups.offsets import OffsetStore, forget_topics
+from broker.coordinators.groups.pending import PendingTransactionalOffsets
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from storage.process.slicing import Work
 from tests.support.coordinators.group_driver import GroupDriver, offset
@@ -28,6 +32,25 @@ def test_heartbeats_commits_and_fetches_of_offsets_walk_no_other_groups() -> Non
         return steps.count
 
     assert measure(200) < measure(2) + 100
+
+
+def test_the_deletion_of_a_topic_walks_no_offsets_of_other_topics() -> None:
+    deleted = {bytes([1] * 16): "deleted"}
+
+    def measure(groups: int) -> int:
+        store, pending = OffsetStore(), PendingTransactionalOffsets()
+        for number in range(groups):
+            store.replay(OffsetRecord(f"other-{number}", "t", 0, CommittedOffset(1, -1, "", 0)))
+        store.replay(OffsetRecord("g", "deleted", 0, CommittedOffset(1, -1, "", 0)))
+        turn: Any = []
+        with Steps() as steps:
+            moves = plan_offset_moves(store, pending, TopicsView({}, 0, deleted), deleted)
+            forget_topics(store, pending, deleted, turn, just_now=True)
+        assert len(moves.records) == 2
+        assert turn == [OffsetRecord("g", "deleted", 0, None)]
+        return steps.count
+
+    assert measure(200) < measure(2) + 20
 
 
 def test_a_streams_heartbeat_does_not_rebuild_the_table_of_endpoints() -> None:

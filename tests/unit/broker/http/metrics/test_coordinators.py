@@ -8,6 +8,7 @@ import pytest
 
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.consumer.group import ConsumerGroupState
+from broker.coordinators.groups.lag_cache import LagCache
 from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.http.metrics import coordinators as module
@@ -92,7 +93,12 @@ def page(
 ) -> dict[tuple[str, ...], float]:
     return values(
         group_families(
-            made, here, cast(Any, remote or Remote()), left_out or OmittedSeriesCounts(), NOW_MS
+            made,
+            here,
+            cast(Any, remote or Remote()),
+            left_out or OmittedSeriesCounts(),
+            NOW_MS,
+            LagCache(),
         )
     )
 
@@ -289,10 +295,15 @@ def test_others_have_turns_while_many_groups_are_counted(monkeypatch: pytest.Mon
     made = groups(machine(*committed))
     families = list(
         group_families(
-            made, replicas({("orders", 0): 3}), cast(Any, Remote()), OmittedSeriesCounts(), NOW_MS
+            made,
+            replicas({("orders", 0): 3}),
+            cast(Any, Remote()),
+            OmittedSeriesCounts(),
+            NOW_MS,
+            LagCache(),
         )
     )
-    assert families.count(None) == 3 + 4 + 16  # for the lists, the commits and the series
+    assert families.count(None) == 3 + 40 + 16  # for the lists, the groups and the series
 
 
 def test_runtimes_tell_what_they_load() -> None:

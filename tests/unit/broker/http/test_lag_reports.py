@@ -1,0 +1,202 @@
+"""The lags in pulses and scrapes are exact, and their work follows what has changed."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from broker.coordinators.groups.classic.states import GroupState
+from broker.coordinators.groups.lag_cache import LagCache
+from broker.coordinators.groups.offsets import OffsetStore
+from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
+from broker.generated.gateway_pb2 import Pulse
+from broker.http.gateway import reports
+from broker.http.gateway.reports import LagReporter, build_lag_report
+from broker.http.metrics import coordinators
+from broker.http.metrics.families import OmittedSeriesCounts
+from broker.replication.remote_ends import OffsetReport
+from broker.shares.state.interfaces import SharePartitionKey
+from ottla.core.health.lag import EXACT_OFFSETS
+from storage.process.slicing import wait
+from tests.support.broker.metrics_page import values
+from tests.support.in_loop import in_loop, turns
+from tests.support.steps import Steps
+
+Logs = dict[int, OffsetReport | None]
+
+
+class Coordinator:
+    """Stands in for a broker with one topic, `t`, whose partitions are on other brokers."""
+
+    def __init__(self, partitions: int, groups: int = 0) -> None:
+        self.topic = SimpleNamespace(name="t", topic_id=b"1" * 16, partitions=[None] * partitions)
+        self.logs: Logs = dict.fromkeys(range(partitions), (0, 10, 0))
+        self.owned: list[tuple[str, int]] = []
+        self.machine = SimpleNamespace(offsets=OffsetStore(), groups={})
+        self.share_states: dict[Any, Any] = {}
+        runtime = SimpleNamespace(machines=lambda: [self.machine], counts=Counter())
+        share_machine = SimpleNamespace(states=self.share_states)
+        self.broker: Any = SimpleNamespace(
+            groups=SimpleNamespace(
+                runtime=runtime, topic_named=lambda _: self.topic, topic_name=None
+            ),
+            replicas=SimpleNamespace(maybe_partition=lambda *_: None),
+            remote_ends=SimpleNamespace(
+                report=lambda _, index: self.logs.get(index),
+                bounds=lambda _, index: (report := self.logs.get(index)) and report[:2],
+                on_scrape_finished=lambda: None,
+            ),
+            share_coordinator=SimpleNamespace(
+                runtime=SimpleNamespace(machines=lambda: [share_machine])
+            ),
+            services=SimpleNamespace(
+                clock=SimpleNamespace(timestamp_ms=lambda: 10**12),
+                metadata=SimpleNamespace(state=SimpleNamespace(topics={b"1" * 16: self.topic})),
+            ),
+        )
+        for number in range(groups):
+            for index in range(partitions):
+                self.commit(f"g{number}", index, 4)
+
+    def commit(self, group_id: str, index: int, offset: int | None) -> None:
+        committed = None
+        if offset is not None:
+            committed = CommittedOffset(offset, -1, "", 0, topic_id=self.topic.topic_id)
+        self.machine.offsets.replay(OffsetRecord(group_id, "t", index, committed))
+
+    def pulse(self, cache: LagCache) -> Pulse:
+        return build_lag_report(self.broker, cache)
+
+    def scrape(self, cache: LagCache) -> dict[tuple[str, ...], float]:
+        broker = self.broker
+        return values(
+            coordinators.group_families(
+                broker.groups, broker.replicas, broker.remote_ends, OmittedSeriesCounts(), 0, cache
+            )
+        )
+
+
+@pytest.mark.parametrize("report", [Coordinator.pulse, Coordinator.scrape])
+@pytest.mark.parametrize("end_offset", [10, 25], ids=["idle", "logs grow"])
+def test_a_repeated_report_reads_no_offsets_of_groups_that_have_not_committed(
+    monkeypatch: pytest.MonkeyPatch,
+    report: Callable[[Coordinator, LagCache], object],
+    end_offset: int,
+) -> None:
+    monkeypatch.setattr(coordinators, "GROUP_PARTITIONS_MAX", 0)
+
+    def steps_of(partitions: int, groups: int) -> int:
+        node, cache = Coordinator(partitions, groups), LagCache()
+        report(node, cache)
+        node.logs.update(dict.fromkeys(node.logs, (0, end_offset, 0)))
+        node.commit("g0", 0, 5)
+        with Steps() as steps:
+            found = report(node, cache)
+        assert found == report(node, LagCache())
+        return steps.count
+
+    def steps_of_more_groups(partitions: int) -> int:
+        return steps_of(partitions, 40) - steps_of(partitions, 20)
+
+    assert steps_of_more_groups(100) < 1.2 * steps_of_more_groups(10)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_remembered_lags_equal_new_ones_after_any_change(seed: int) -> None:
+    rng, node, cache = random.Random(seed), Coordinator(2, groups=3), LagCache()
+    node.machine.groups["g0"] = SimpleNamespace(
+        kind="classic",
+        state=GroupState.STABLE,
+        members={"m": None},
+        partitions_of=lambda *_: node.owned,
+    )
+    for _ in range(300):
+        index = rng.randrange(len(node.topic.partitions))
+        start, end, skipped = node.logs.get(index) or (0, 10, 0)
+        group_id = f"g{rng.randrange(3)}"
+        match rng.randrange(24):
+            case 0:
+                node.logs[index] = None
+            case 1:
+                node.logs[index] = rng.randint(start, end), end, skipped
+            case 2:
+                node.logs[index] = start, rng.randint(start, end), 0
+            case 3 | 4:
+                node.logs[index] = start, end + 3, rng.getrandbits(EXACT_OFFSETS)
+            case 5:
+                node.commit(group_id, index, None)
+            case 6:
+                node.owned = [("t", index)] * rng.randrange(2)
+            case 7 if len(node.topic.partitions) < 4:
+                node.topic.partitions = [*node.topic.partitions, None]
+            case 8 if rng.random() < 0.2:
+                node.topic.topic_id = rng.randbytes(16)
+            case 9 if rng.random() < 0.2:
+                node.machine.offsets = OffsetStore()
+            case 10 | 11 | 12 | 13:
+                node.commit(group_id, index, rng.choice([1, rng.randint(start, end), end + 5]))
+            case _:
+                node.logs[index] = start, end + rng.choice([1, 7, 600]), 0
+        assert node.scrape(cache) == node.scrape(LagCache())
+
+
+def test_a_group_that_is_deleted_and_commits_again_gets_its_new_lag() -> None:
+    node, cache = Coordinator(1, groups=1), LagCache()
+    assert node.pulse(cache).lags[0].lag == 6
+    node.commit("g0", 0, None)
+    node.commit("g0", 0, 9)
+    assert node.pulse(cache).lags[0].lag == 1
+    node.commit("g0", 0, None)
+    assert not node.pulse(cache).lags
+    assert not cache.results.lags
+    assert not node.machine.offsets.change_counts
+    assert not node.machine.offsets.group_ids_by_topic
+
+
+def test_a_pulse_and_its_cache_end_at_the_cap(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reports, "REPORTED_LAGS_MAX", 3)
+    assert not Coordinator(1, groups=3).pulse(LagCache()).has_more_lags
+    cache = LagCache()
+    pulse = Coordinator(1, groups=50).pulse(cache)
+    assert (len(pulse.lags), pulse.has_more_lags) == (3, True)
+    assert len(cache.results.lags) <= 4
+
+
+def test_a_pulse_sums_the_partitions_of_a_share_group() -> None:
+    node = Coordinator(3)
+    node.logs[2] = None
+    for index in range(3):
+        node.share_states[SharePartitionKey("queue", node.topic.topic_id, index)] = SimpleNamespace(
+            start_offset=4, lag=lambda _, end: end - 4
+        )
+    (entry,) = node.pulse(LagCache()).lags
+    assert (entry.group_id, entry.lag, entry.unknown_partitions) == ("queue", 12, 1)
+
+
+@in_loop
+async def test_a_computation_outlives_a_pulse_that_times_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    may_finish, started = asyncio.Event(), []
+
+    def build_slowly(*_: object) -> Pulse:
+        started.append(True)
+        wait(may_finish.wait())
+        return Pulse(has_more_lags=True)
+
+    monkeypatch.setattr(reports, "build_lag_report", build_slowly)
+    reporter = LagReporter(Coordinator(1).broker)
+    first = asyncio.create_task(reporter.report())
+    await turns()
+    first.cancel()
+    second = asyncio.create_task(reporter.report())
+    await turns()
+    may_finish.set()
+    assert (await second).has_more_lags
+    assert len(started) == 1
