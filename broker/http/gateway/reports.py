@@ -30,6 +30,8 @@ from storage.process.slicing import Work, pause
 
 REPORTED_LAGS_MAX: Final = 20_000
 """The most pairs of group and topic in one pulse."""
+PAIRS_PER_SECOND_MAX: Final = 2_000
+"""Limits the CPU time of lags. With more pairs, successive pulses repeat the same lags."""
 LAG_CACHE_SECONDS: Final = 30.0
 """How long the lags are remembered after the last pulse."""
 DISK_QUERY_TIMEOUT_SECONDS: Final = 0.3
@@ -43,6 +45,9 @@ class LagReporter:
         self._cache = LagCache()
         self._task: asyncio.Task[Pulse] | None = None
         self._expiry: asyncio.TimerHandle | None = None
+        self._latest: Pulse | None = None
+        self._due_seconds = 0.0
+        """The loop's time until which `_latest` is repeated."""
 
     async def report(self) -> Pulse:
         """Return a pulse that has only the lags.
@@ -50,6 +55,8 @@ class LagReporter:
         The computation continues if the caller times out. Otherwise a first computation that takes
         too long would never fill the cache, and every later one would take as long.
         """
+        if self._latest is not None and asyncio.get_running_loop().time() < self._due_seconds:
+            return self._latest
         if self._task is None:
             self._task = asyncio.create_task(self._compute())
         return await asyncio.shield(self._task)
@@ -57,12 +64,20 @@ class LagReporter:
     async def _compute(self) -> Pulse:
         if self._expiry is not None:
             self._expiry.cancel()
+        loop = asyncio.get_running_loop()
         try:
-            return await Work(partial(build_lag_report, self._broker, self._cache))
+            report = await Work(partial(build_lag_report, self._broker, self._cache))
         finally:
             self._task = None
-            loop = asyncio.get_running_loop()
-            self._expiry = loop.call_later(LAG_CACHE_SECONDS, self._cache.clear)
+            self._expiry = loop.call_later(LAG_CACHE_SECONDS, self._forget)
+        if self._latest is not None:  # the first report lacks the logs of other brokers
+            self._due_seconds = loop.time() + len(report.lags) / PAIRS_PER_SECOND_MAX
+        self._latest = report
+        return report
+
+    def _forget(self) -> None:
+        self._cache.clear()
+        self._latest = None
 
 
 async def build_broker_stats_report(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from collections import Counter
 from collections.abc import Callable
@@ -200,3 +201,17 @@ async def test_a_computation_outlives_a_pulse_that_times_out(
     may_finish.set()
     assert (await second).has_more_lags
     assert len(started) == 1
+
+
+@pytest.mark.parametrize(("pairs_per_second", "last_lag"), [(math.inf, 26), (0.001, 16)])
+@in_loop
+async def test_pulses_repeat_lags_only_if_there_are_too_many_pairs(
+    monkeypatch: pytest.MonkeyPatch, pairs_per_second: float, last_lag: int
+) -> None:
+    monkeypatch.setattr(reports, "PAIRS_PER_SECOND_MAX", pairs_per_second)
+    node = Coordinator(1, groups=1)
+    reporter, lags = LagReporter(node.broker), []
+    for end_offset in (10, 20, 30):
+        node.logs[0] = 0, end_offset, 0
+        lags.append((await reporter.report()).lags[0].lag)
+    assert lags == [6, 16, last_lag]
