@@ -49,12 +49,12 @@ def prepare_to_fork(*, rare_handlers: bool = True) -> None:
 
     With `rare_handlers`, the handlers of rarely used APIs are imported too.
     """
-    _preload_server_modules(rare_handlers=rare_handlers)
+    preload_server_modules(rare_handlers=rare_handlers)
     threads = thread_count()
     check(threads == 1, "a process with threads cannot fork", threads=threads)
 
 
-def _preload_server_modules(*, rare_handlers: bool = True) -> None:
+def preload_server_modules(*, rare_handlers: bool = True) -> None:
     """Import the server once, so that the forked nodes need not import it."""
     with cached_dataclasses("node"):
         for name in _PRELOADED_MODULES:

@@ -15,8 +15,8 @@ done
 for name in nc netstat; do
   [ -e /usr/bin/$name ] || ln -s "$here/$name.py" /usr/bin/$name
 done
-# Python's image has no bytecode, and the image's user cannot write any. This import does.
-/opt/ottla/bin/python -I -c 'import contextlib, encodings.idna, getopt, socket, struct'
+# Bytecode without columns is smaller. They only underline a traceback.
+/opt/ottla/bin/python -I -X no_debug_ranges "$here/precompile.py"
 
 for path in /etc/{kafka,confluent}/docker/launch {,/opt/bitnami/scripts/kafka}/run.sh \
   /usr/bin/start-kafka.sh; do

@@ -97,7 +97,7 @@ def _import_all() -> None:
             import_module(name)
     for name in ("ottla_server.commands", "broker.main"):
         import_module(name)
-    import_module("broker.node.launcher")._preload_server_modules()
+    import_module("broker.node.launcher").preload_server_modules()
     gc.freeze()
     gc.enable()
 

@@ -19,7 +19,10 @@ def main(name: str, *arguments: str) -> None:
     try:
         if name == "kafka-server-start":
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # as ottla-server does
-            from ottla_server.container.start import start
+            from storage.process.dataclass_cache import cached_dataclasses
+
+            with cached_dataclasses("main"):
+                from ottla_server.container.start import start
 
             start(arguments)
         else:

@@ -1,0 +1,42 @@
+"""The image's user cannot write compiled code, so the build of the image must write it."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+START = """
+import runpy, sys
+
+def report(event, arguments):
+    if event == "compile" and "def __create_fn__" in str(arguments[0])[:30]:
+        print("dataclass")
+    elif event == "compile" and str(arguments[1]).endswith(".py"):
+        print(arguments[1])
+
+sys.addaudithook(report)
+import ottla_server
+
+ottla_server.add_to_path()
+import broker.main, ottla_server.container.start, ottla_server.container.tools
+
+print("node")
+import broker.node.launcher
+
+broker.node.launcher.preload_server_modules()
+"""
+
+
+def test_after_the_build_a_node_compiles_no_module_and_few_dataclasses(tmp_path: Path) -> None:
+    python = [sys.executable, "-I", "-X", f"pycache_prefix={tmp_path}"]
+    subprocess.run([*python, ROOT / "deploy/image/precompile.py"], check=True)
+    compiled = subprocess.check_output([*python, "-B", "-c", START], text=True).splitlines()
+    assert set(compiled) <= {"node", "dataclass"}
+    assert len(compiled[compiled.index("node") :]) < 30  # over 450 without the cache
