@@ -38,13 +38,13 @@ from broker.settings.loading import LoadedSettings
 from ottla import __version__
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.core.system.dataclass_cache import cached_dataclasses
 from ottla.core.system.logs import configure_logging, logs_json_to_stderr, reopen_log_file
 from ottla.core.system.operating_system import raise_descriptor_limit
 from ottla.core.text.characters import escape_unencodable_output, invisible_warning
 from ottla.core.text.redaction import without_secrets
 from storage.loops import FORM, INTERPRETED_VARIABLE
 from storage.process.buffers import let_malloc_keep_freed_memory, use_single_malloc_arena
-from storage.process.dataclass_cache import cached_dataclasses
 from storage.process.garbage_collection import tune_collector
 from storage.process.memory_use import limiting_cgroup
 

@@ -22,9 +22,9 @@ from typing import Final
 from broker.server.settings import NodeSettings
 from broker.settings.declared import declared_settings
 from ottla.core.checks import check
+from ottla.core.system.dataclass_cache import cached_dataclasses
 from ottla.core.system.operating_system import set_process_name, thread_count
 from ottla.tools.local.launcher import READY
-from storage.process.dataclass_cache import cached_dataclasses
 
 _PRELOADED_MODULES: Final = (
     "uvloop",

@@ -8,12 +8,14 @@ from importlib import import_module
 
 from ottla_server import add_to_path
 
-add_to_path()
-from storage.process.dataclass_cache import cached_dataclasses  # noqa: E402
+from ottla.core.system.dataclass_cache import cached_dataclasses
 
+add_to_path()
 with cached_dataclasses("main"):
     import_module("ottla_server.container.start")  # and broker.main
 import_module("broker.node.launcher").preload_server_modules()
+with cached_dataclasses("cli", module_prefix="ottla."):
+    import_module("ottla.cli.main")
 # Health checks start these programs every few seconds. nc.py needs getopt, and `-m` needs runpy.
 for name in ("ottla_server.container.tools", "getopt", "runpy", "tempfile"):
     import_module(name)

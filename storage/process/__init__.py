@@ -4,7 +4,7 @@
     threads           threads.py, interpreter.py
     memory            memory.py, memory_use.py, buffers.py, garbage_collection.py, long_lived.py
     file descriptors  descriptors.py
-    the start         setting_fields.py, dataclass_cache.py
+    the start         setting_fields.py
 
 The broker, the controller and the logs all use these modules, and no client does. They therefore
 belong to the lowest package of the server. They know nothing about logs.

@@ -1,4 +1,4 @@
-"""The entry point of `ottla`.
+"""Parses and runs a command of `ottla`. The program begins in start.py.
 
 Exit codes: 0 done, 1 failed, 2 wrong usage. An error is one sentence on standard error. A
 traceback is shown only if OTTLA_DEBUG is set, since it helps only developers.
@@ -68,11 +68,16 @@ it may also define a class `Command` that parses the arguments.
 
 def main() -> None:
     """Run the command line and end the process."""
+    sys.exit(run_process_arguments())
+
+
+def run_process_arguments() -> int:
+    """Run the command in `sys.argv` and return its exit code."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # A character that the terminal's encoding lacks must not end a command half way.
             stream.reconfigure(errors="replace")
-    sys.exit(run(sys.argv[1:]))
+    return run(sys.argv[1:])
 
 
 def run(arguments: Sequence[str]) -> int:

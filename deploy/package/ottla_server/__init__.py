@@ -53,7 +53,7 @@ def main() -> None:
         sys.exit(f"error: {error}")
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # the node reloads once it runs
     keep_installed_files(["ottla", "broker", "controller", "storage"])
-    from storage.process.dataclass_cache import cached_dataclasses
+    from ottla.core.system.dataclass_cache import cached_dataclasses
 
     with cached_dataclasses("main"):
         from broker.main import main

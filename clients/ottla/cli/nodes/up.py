@@ -353,9 +353,9 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
 
     If `tied` is true, the nodes stop when this process ends.
     """
-    from ottla.tools.local.health import brokers_seen
     from ottla.tools.local.leaders import rebalance_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
+    from ottla.tools.local.probes import brokers_seen
 
     node_ids = {node.node_id for node in cluster.plan.nodes}
     unready_ids = set(node_ids)

@@ -6,6 +6,7 @@ import signal
 import sys
 
 from ottla.core.errors import OttlaError
+from ottla.core.system.dataclass_cache import cached_dataclasses
 from ottla.core.text.characters import escape_unencodable_output
 from ottla.core.text.redaction import without_secrets
 from ottla_server import add_to_path
@@ -19,8 +20,6 @@ def main(name: str, *arguments: str) -> None:
     try:
         if name == "kafka-server-start":
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # as ottla-server does
-            from storage.process.dataclass_cache import cached_dataclasses
-
             with cached_dataclasses("main"):
                 from ottla_server.container.start import start
 

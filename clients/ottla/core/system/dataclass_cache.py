@@ -3,8 +3,8 @@
 `dataclasses` writes the source of `__init__`, `__eq__` and the others, and compiles it at every
 import. That is a quarter of the CPU time of a node's imports.
 
-The key of an entry is that source, so an entry is never outdated. Only a user who can replace the
-server's compiled modules can write the file. Without a usable file, the start is merely slower.
+The key of an entry is that source, so an entry is never outdated. Only a user who can replace
+Ottla's compiled modules can write the file. Without a usable file, the start is merely slower.
 
     file = Python's magic number (4 bytes) | CRC-32 of the rest (4) | marshal of {source: code}
 """
@@ -28,14 +28,17 @@ _HEADER_BYTES: Final = 8
 
 
 @contextlib.contextmanager
-def cached_dataclasses(name: str) -> Iterator[None]:
-    """Use the cache of this name for the imports in the block. Blocks must not be nested."""
+def cached_dataclasses(name: str, module_prefix: str = "") -> Iterator[None]:
+    """Use the cache of this name for the imports in the block. Blocks must not be nested.
+
+    The cache covers only the modules whose names begin with `module_prefix`.
+    """
     file = Path(cache_from_source(__file__)).with_suffix(f".{name}")
     entries = _read(file)
     count_before = len(entries)
 
     def execute(source: Any, *namespaces: Any, **options: Any) -> None:
-        if isinstance(source, str):
+        if isinstance(source, str) and namespaces[0].get("__name__", "").startswith(module_prefix):
             if source not in entries:
                 code = compile(source, "<string>", "exec", dont_inherit=True)
                 entries[source] = marshal.dumps(code)
@@ -73,7 +76,8 @@ def _write(file: Path, entries: dict[str, bytes]) -> None:
     writes it again.
     """
     with contextlib.suppress(OSError):
-        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+        no_link = getattr(os, "O_NOFOLLOW", 0)  # Windows lacks it
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | no_link
         with open(os.open(file, flags, 0o644), "wb") as opened:
             body = marshal.dumps(entries)
             opened.write(_header(body) + body)

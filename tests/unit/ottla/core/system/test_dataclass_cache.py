@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from storage.process import dataclass_cache
-from storage.process.dataclass_cache import cached_dataclasses
+from ottla.core.system import dataclass_cache
+from ottla.core.system.dataclass_cache import cached_dataclasses
 
 
 @pytest.fixture(autouse=True)
@@ -68,3 +68,14 @@ def test_a_full_file_starts_anew(file, monkeypatch):
     monkeypatch.setattr(dataclass_cache, "ENTRIES_MAX", 0)
     compiles()
     assert b"outdated" not in file.read_bytes()
+
+
+def test_a_class_of_another_package_is_not_cached(file):
+    with cached_dataclasses("test", module_prefix="ottla."):
+
+        @dataclasses.dataclass
+        class Order:
+            number: int
+
+    assert Order(1) == Order(1)
+    assert not file.exists()

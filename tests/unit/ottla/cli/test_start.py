@@ -1,0 +1,61 @@
+"""The entry point tunes the interpreter for common commands, and never for a user's code."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.process
+
+COUNTING = """
+import atexit, sys
+
+compiled = []
+def count(event, arguments):
+    if event == "compile" and "def __create_fn__" in str(arguments[0])[:30]:
+        compiled.append(arguments)
+
+sys.addaudithook(count)
+atexit.register(lambda: print(len(compiled)))
+from ottla.cli.{module} import main
+main()
+"""
+REPORTING = """
+import dataclasses, gc, ottla.cli.main, ottla.cli.start
+
+usual = gc.get_threshold()
+def run(arguments):
+    print("exec" in vars(dataclasses), gc.get_threshold() != usual)
+    return 7
+
+ottla.cli.main.run = run
+ottla.cli.start.main()
+"""
+
+
+def run(program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-Ic", program, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_tuned"),
+    [(["topic", "list"], True), (["run", "topic"], False), (["plugin"], False), ([], False)],
+)
+def test_only_a_command_without_code_of_the_user_is_tuned(
+    arguments: list[str], is_tuned: bool
+) -> None:
+    done = run(REPORTING, *arguments)
+    assert (done.returncode, done.stdout) == (7, f"{is_tuned} {is_tuned}\n")
+
+
+@pytest.mark.slow
+def test_a_repeated_command_compiles_fewer_dataclasses() -> None:
+    arguments = ("topic", "list", "--bootstrap", "no:port")
+    without_cache, _, repeated = (
+        int(run(COUNTING.format(module=module), *arguments).stdout)
+        for module in ("main", "start", "start")
+    )
+    assert repeated < without_cache / 2
