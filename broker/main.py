@@ -124,6 +124,7 @@ def build_parser() -> argparse.ArgumentParser:
         "--new-cluster-id", action="store_true", help="print a new cluster.id and end"
     )
     parser.add_argument("--launcher", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--handlers-on-demand", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--local-nodes", type=int, default=1, help=argparse.SUPPRESS)
     parser.add_argument("--test-control", type=Path, help=argparse.SUPPRESS)
     version = f"ottla-server {__version__}\nrecord loops: {FORM}"
@@ -214,6 +215,7 @@ def main(
             on_serving=on_serving,
             beside_node=beside_node,
             test_control=options.test_control,
+            preloads_handlers=not options.handlers_on_demand,
         )
     except ConfigError as error:
         if not logs_json_to_stderr():
@@ -437,6 +439,7 @@ def _run(
     on_serving: Callable[[int], None] | None,
     beside_node: BesideNode | None,
     test_control: Path | None,
+    preloads_handlers: bool,
 ) -> None:
     """Run the node on an event loop until it stops.
 
@@ -505,6 +508,7 @@ def _run(
         report(settings.node_id)
 
     async def run(node: Node, stop: asyncio.Event, sighup: asyncio.Event) -> None:
+        node.parts.preloads_handlers = preloads_handlers
         async with contextlib.AsyncExitStack() as stack:
             if test_control is not None:
                 from broker.node.testing.channel import serve_test_control

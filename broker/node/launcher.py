@@ -4,6 +4,10 @@ Forking makes the nodes start faster and share memory. The launcher's client is
 ottla/tools/local/launcher.py, which describes the messages. The launcher exits when the client has
 closed all its sockets.
 
+The nodes of the first start import the handler of a rare API at its first request, which holds
+their event loop once for up to 0.1 s. A client that starts nodes again, such as a test run, would
+pay for those imports in every node. The launcher therefore imports all handlers at that point.
+
 Forked nodes share everything that importing has created. A module of the server must therefore
 start no thread, open no file and draw no random value while it is imported.
 """
@@ -79,7 +83,6 @@ class _Launcher:
     def __init__(self) -> None:
         self._requests = socket.socket(fileno=os.dup(0))
         self._report_sockets: dict[int, socket.socket] = {}  # by process id
-        self._has_forked = False
         self._has_rare_handlers = False
         self._signals, self._wakeup = socket.socketpair()
         self._wakeup.setblocking(False)
@@ -130,27 +133,20 @@ class _Launcher:
             self._selector.unregister(self._requests)
             return None
         request = json.loads(packet)
-        self._maybe_load_rare_handlers(is_alone=request.get("is_alone", False))
+        if not (self._has_rare_handlers or request.get("is_first_start", False)):
+            prepare_to_fork()
+            self._has_rare_handlers = True
         standard_input, output, reports = descriptors
         try:
             if pid := os.fork():
                 self._report_started(pid, socket.socket(fileno=os.dup(reports)))
                 return None
             _set_up_forked_node(request["name"], request["folder"], standard_input, output)
-            return list(request["arguments"])
+            on_demand = [] if self._has_rare_handlers else ["--handlers-on-demand"]
+            return [*request["arguments"], *on_demand]
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
-
-    def _maybe_load_rare_handlers(self, *, is_alone: bool) -> None:
-        """Import the handlers of rarely used APIs, but only if several nodes will share them.
-
-        A single node imports them after its start, as it does without a launcher.
-        """
-        if not self._has_rare_handlers and (self._has_forked or not is_alone):
-            prepare_to_fork()
-            self._has_rare_handlers = True
-        self._has_forked = True
 
     def _report_started(self, pid: int, reports: socket.socket) -> None:
         self._report_sockets[pid] = reports

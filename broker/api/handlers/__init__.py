@@ -1,7 +1,8 @@
 """One module for each Kafka API, or for a family of APIs that the broker refuses.
 
 `handlers` returns the table of supported APIs. The module of a rare API is loaded by the first
-request that needs it, or some seconds after the start (`preload_handlers`).
+request that needs it, or some seconds after the start (`preload_handlers`). The nodes of a local
+cluster may skip the preloading (broker/node/launcher.py).
 
 A node that publishes no metrics accepts none from clients, and does not offer the APIs for them
 (KIP-714).

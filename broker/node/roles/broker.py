@@ -286,7 +286,8 @@ class BrokerRole:
             self._gateway.open(server)
             self._parts.readiness.add_serving_check(self._gateway.not_serving_reasons)
             self._parts.web.open(self._gateway)
-        self._parts.start(group, preload_handlers())
+        if self._parts.preloads_handlers:
+            self._parts.start(group, preload_handlers())
         listener_text = ", ".join(
             str(listener) for listener in self._parts.settings.addresses.listeners
         )

@@ -49,6 +49,8 @@ class SharedNodeComponents:
         self.was_superseded = False
         """Whether this process served as the node before, until another process got the node's id.
         """
+        self.preloads_handlers = True
+        """False only in a local cluster, where a rare API's handler may load at its first use."""
         self.clock: Clock = ClusterClock(SystemClock())
         self.vfs = OsVfs()
         self.memory = MemoryMonitor(settings.memory, budget, self.clock)

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from ottla.testing import Cluster
+from ottla.tools.local import processes
 from tests.support.paths import existing_module
 
 COUNTING_SERVER = """
@@ -24,6 +25,17 @@ sys.addaudithook(count)
 import ottla_server
 ottla_server.main()
 """
+PRELOAD_REPORTING_SERVER = """
+import pathlib, ottla_server
+ottla_server.add_to_path()
+import broker.api.handlers as handlers
+
+async def preload():
+    pathlib.Path({report!r}).touch()
+
+handlers.preload_handlers = preload
+ottla_server.main()
+"""
 
 
 def own(modules):
@@ -37,8 +49,8 @@ def start(tmp_path, monkeypatch):
         pytest.skip("only Linux has a launcher")
     report = tmp_path / "report"
 
-    def start():
-        with Cluster(brokers=1):
+    def start(brokers=1):
+        with Cluster(brokers=brokers):
             return json.loads(report.read_text())
 
     with Cluster(brokers=1):  # fills the cache of a new checkout
@@ -48,14 +60,28 @@ def start(tmp_path, monkeypatch):
     return start
 
 
-def test_the_launcher_compiles_no_dataclass_and_loads_rare_handlers_only_to_share_them(start):
+def test_the_launcher_compiles_no_dataclass_and_loads_rare_handlers_at_a_second_start(start):
     rare = existing_module("broker.api.handlers.elect_leaders")
-    compiled, modules = start()
+    compiled, modules = start(brokers=3)
     assert compiled < 30  # over 450 without the cache
     assert len(own(modules)) < 850  # keeps the known fault below from growing
     assert rare not in modules
     _, modules = start()
     assert rare in modules
+
+
+@pytest.mark.parametrize("has_launcher", [True, False])
+def test_only_a_node_of_a_launcher_skips_the_preloading(has_launcher, tmp_path, monkeypatch):
+    if sys.platform != "linux":
+        pytest.skip("only Linux has a launcher")
+    report = tmp_path / "report"
+    command = [sys.executable, "-Ic", PRELOAD_REPORTING_SERVER.format(report=str(report))]
+    monkeypatch.setattr("ottla.tools.local.processes.server_command", lambda: command)
+    if not has_launcher:
+        monkeypatch.setattr("ottla.tools.local.cluster.shared_launcher", lambda: None)
+        monkeypatch.setattr("ottla.tools.local.cluster.start_node", processes.start_node)
+    with Cluster(brokers=1):
+        assert report.exists() != has_launcher
 
 
 @pytest.mark.xfail(

@@ -301,14 +301,14 @@ class LocalCluster:
         self.check_ports_free()
         if self.plan.secure:
             write_secure_files(self.directory, self.plan)
+        is_first = launcher is not None and not launcher.has_forked
         try:
             for node in stopped:
                 prepared = self._prepare_start(node, arguments, tied=tied)
                 if launcher is None:
                     process = start_node(node.node_id, *prepared)
                 else:
-                    is_alone = len(stopped) == 1
-                    process = launcher.start_node(node.node_id, *prepared, is_alone=is_alone)
+                    process = launcher.start_node(node.node_id, *prepared, is_first_start=is_first)
                 self._processes[node.node_id] = process
         finally:
             self.save()

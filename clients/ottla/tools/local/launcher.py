@@ -7,8 +7,8 @@ with this process. Nodes do not depend on it.
 The launcher (broker/node/launcher.py) has a socket for packets as its standard input:
 
     launcher → here   READY, once
-    here → launcher   for each node, JSON {"name", "folder", "arguments", "is_alone"} and three
-                      descriptors: the node's standard input, its output, and a socket for reports
+    here → launcher   for each node, JSON {"name", "folder", "arguments", "is_first_start"} and
+                      three descriptors: its standard input, its output, and a socket for reports
 
 The launcher sends two reports, as decimal numbers: the node's process id, and later its exit code.
 
@@ -126,6 +126,7 @@ class Launcher:
 
     def __init__(self, inherited: object) -> None:
         self.inherited = inherited
+        self.has_forked = False
         self._requests, child_end = _socket_pair()
         with child_end:
             self.process = subprocess.Popen(
@@ -156,18 +157,18 @@ class Launcher:
         output_file: Path,
         arguments: Sequence[str],
         *,
-        is_alone: bool = False,
+        is_first_start: bool = False,
     ) -> ForkedNode:
         """Fork a node, as `processes.start_node` would start it.
 
-        `is_alone` means that no other node starts together with it. Raises OttlaError if the
-        launcher cannot fork.
+        `is_first_start` means that the node is among the first that the launcher forks together.
+        Raises OttlaError if the launcher cannot fork.
         """
         request = {
             "name": f"ottla-node-{node_id}",
             "folder": str(settings_file.parent),
             "arguments": ["--config", str(settings_file), *arguments],
-            "is_alone": is_alone,
+            "is_first_start": is_first_start,
         }
         with contextlib.ExitStack() as undo:
             tie, standard_input = map(undo.enter_context, _socket_pair())
@@ -185,6 +186,7 @@ class Launcher:
                     "the free memory and the limit on processes"
                 )
             undo.pop_all()
+        self.has_forked = True
         return ForkedNode(node_id, int(pid), reports, tie)
 
     def retire(self) -> None:
