@@ -47,6 +47,7 @@ from storage.loops import FORM, INTERPRETED_VARIABLE
 from storage.process.buffers import let_malloc_keep_freed_memory, use_single_malloc_arena
 from storage.process.garbage_collection import tune_collector
 from storage.process.memory_use import limiting_cgroup
+from storage.process.tasks import align_ticks
 
 if TYPE_CHECKING:
     from broker.node.roles.parts import SharedNodeComponents
@@ -467,6 +468,7 @@ def _run(
     first_node = new_node(settings)
 
     async def serve() -> None:
+        align_ticks()
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):

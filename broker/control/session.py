@@ -29,6 +29,7 @@ from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.slicing import Steps, run_one_step_per_loop_turn
+from storage.process.tasks import seconds_until_tick
 
 logger = logging.getLogger(__name__)
 
@@ -214,7 +215,7 @@ class ControlSession:
                 )
                 software = metadata_position = None
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._heartbeat_ms / 1000):
+                    async with asyncio.timeout(seconds_until_tick(self._heartbeat_ms / 1000)):
                         await self._heartbeat_due.wait()
 
     def _heartbeat_padding(self) -> bytes:

@@ -2,10 +2,17 @@ from __future__ import annotations
 
 import asyncio
 import warnings
+from itertools import pairwise
 
 import pytest
 
-from storage.process.tasks import repeat, start_in_group, unwrap_single_error
+from storage.process.tasks import (
+    align_ticks,
+    next_tick,
+    repeat,
+    start_in_group,
+    unwrap_single_error,
+)
 from tests.support.virtual_time import on_virtual_time
 
 
@@ -96,3 +103,35 @@ async def test_ticks_end_with_a_cancellation_or_an_error() -> None:
     assert left == [1]
     with pytest.raises(IndexError):
         await repeat(1, left.pop)
+
+
+async def tick_times(period: float, *, delay: float, work: float = 0.0) -> list[float]:
+    """Return the times of ten ticks that begin after `delay`. Each tick takes the time `work`."""
+    await asyncio.sleep(delay)
+    times = []
+    for _ in range(10):
+        await next_tick(period)
+        times.append(asyncio.get_running_loop().time())
+        await asyncio.sleep(work)
+    return times
+
+
+@on_virtual_time
+async def test_aligned_ticks_share_their_wake_ups_whenever_they_began() -> None:
+    align_ticks()
+    runs = await asyncio.gather(*(tick_times(1, delay=tenths / 10) for tenths in range(10)))
+    assert {round(time, 3) % 1 for times in runs for time in times[5:]} == {0}
+
+
+@pytest.mark.parametrize("work", [0.0, 0.05, 0.45, 0.55, 0.95, 7.3])
+@on_virtual_time
+async def test_aligning_changes_no_pause_by_more_than_a_tenth(work: float) -> None:
+    align_ticks()
+    times = await tick_times(1, delay=0.37, work=work)
+    assert all(0.899 < later - earlier - work < 1.101 for earlier, later in pairwise(times))
+
+
+@on_virtual_time
+async def test_ticks_keep_their_phase_unless_they_are_aligned() -> None:
+    began = asyncio.get_running_loop().time()
+    assert (await tick_times(1, delay=0.37))[-1] - began == pytest.approx(10.37)
