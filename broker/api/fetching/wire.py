@@ -26,6 +26,7 @@ from broker.api.kafka_fields import (
     CLASSIC_ENCODING,
     FAST_DECODE_ERRORS,
     FLEXIBLE_ENCODING,
+    TEXT_BYTES_MAX,
     Bytes,
     read_topic_id,
 )
@@ -37,12 +38,18 @@ if TYPE_CHECKING:
 VERSIONS: Final = range(9, 19)
 FETCH_FROM_FOLLOWER_VERSION: Final = 11
 """The first version with racks and preferred read replicas (KIP-392)."""
-TOPICS_MAX: Final = 2_000
+PARTITIONS_MAX: Final = 20_000
+"""The most partitions of a request, in any number of topics. An empty topic counts as one.
+
+The direct path cannot pause, so this bounds how long a request blocks the event loop.
+"""
 _FLEXIBLE_VERSION: Final = 12
 _TOPIC_ID_VERSION: Final = 13
 _NO_REPLICA_ID_VERSION: Final = 15
 _TRAILER_BYTES_MAX: Final = 4_096
 """The most bytes that the forgotten topics and the rack may have together."""
+REQUEST_BYTES_MAX: Final = PARTITIONS_MAX * (TEXT_BYTES_MAX + 64)
+"""Fits `PARTITIONS_MAX` topics with the longest names, and one partition each."""
 
 _REQUEST_LIMITS_STRUCT: Final = Struct(">iiib")
 _PARTITION_INDEX_STRUCT: Final = Struct(">i")
@@ -113,7 +120,7 @@ class Codec:
         """The list of aborted transactions is empty for `read_committed`, and otherwise null."""
 
     def decode(self, body: bytes) -> Request | None:
-        """Decode a request. Returns None if the request has another layout, or is malformed."""
+        """Decode a request. Returns None if it is too large, has another layout, or is malformed."""
         try:
             limits, session_id, session_epoch = self._start.unpack_from(body)
             at = self._start.size
@@ -130,14 +137,16 @@ class Codec:
         Returns the topics and the position after the array.
         """
         topics: list[EncodedTopic] = []
+        partitions_left = PARTITIONS_MAX
         topic_count, at = self._fields.read_count(body, at)
         for _ in range(topic_count):
             topic, at = self._read_topic(body, at)
             count, start = self._fields.read_count(body, at)
             topics.append((topic, body[start : start + count * size]))
             at = start + count * size + len(self._fields.no_tags)
-            if topic_count > TOPICS_MAX or not expected_layout.fullmatch(body, start, at):
-                raise ValueError("too many topics, or a field that consumers do not send")
+            partitions_left -= count or 1
+            if partitions_left < 0 or not expected_layout.fullmatch(body, start, at):
+                raise ValueError("too many partitions, or a field that consumers do not send")
         return topics, at
 
     def _decode_options(self, limits: bytes, trailer: bytes) -> Options:

@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from broker.replication.interfaces import ConsumerVisibleOffsets
     from broker.replication.partition import Partition
 
-_REQUEST_BYTES_MAX: Final = 384 * 1024
-"""The largest request that is served directly. It fits about 12,000 partitions."""
 _INCREMENTAL_REQUEST_BYTES_MAX: Final = 8 * 1024
 _CHANGED_PARTITIONS_MAX: Final = 256
 _RESPONSE_RECORD_BYTES_MAX: Final = 256 * 1024
@@ -108,7 +106,7 @@ class DirectFetch(Exchange):
 
     def serve(self, shared: DirectRequestContext, body: memoryview) -> bool:
         """Serve the request with this body. Returns False if the handler has to serve it."""
-        if len(body) > _REQUEST_BYTES_MAX:
+        if len(body) > wire.REQUEST_BYTES_MAX:
             return False
         codec, services = wire.codec_for_version(self.route.version), shared.services
         request = codec.decode(body.tobytes())

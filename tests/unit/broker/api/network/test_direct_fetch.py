@@ -17,7 +17,7 @@ from broker.replication.feed import BatchCacheBudget, ConsumerBatchCache, next_o
 from broker.replication.leader.replica_selector import RACK_AWARE
 from broker.replication.replica.consumer_view import ConsumerView
 from ottla.core.errors import ErrorCode
-from ottla.protocol.messages.fetch_request import FetchRequest
+from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from storage.log.log import Log
 from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
 from tests.support.broker.fetching import WAIT_MS, Broker, Consumer, id_of, on_still_time, settle
@@ -63,6 +63,47 @@ async def test_a_fetch_touches_only_the_partition_that_changed(idle, options):
     consumer.wanted[BUSY].fetch_offset = 1
     await consumer.fetch()
     assert broker.touched == (1 if consumer.is_for_wire else 2)  # the handler looks up each time
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("version", "topic_count", "name_length"), [(16, 2_001, 10), (12, 2_000, 249), (16, 9_000, 10)]
+)
+@on_still_time
+async def test_a_fetch_without_a_session_touches_none_of_many_idle_topics(
+    version, topic_count, name_length
+):
+    broker = Broker({"busy": 1, "idle": 1})
+    idle = [(f"idle-{number}".ljust(name_length, "x"), 0) for number in range(topic_count)]
+    for topic, _ in idle:
+        replica = broker.replicas["idle", 0]
+        broker.partitions[topic, 0] = broker.partitions[id_of(topic), 0] = replica
+    consumer = Consumer(broker, [BUSY, *idle], has_session=False, version=version)
+    codec, sessions = wire.codec_for_version(version), broker.services.fetch_sessions
+    *_, topics = codec.decode(consumer.request().encode(version))
+    # The consumer's first requests would build the session, and take long.
+    assert any(sessions.implicit(consumer.session, codec, False, topics, 0) for _ in range(10))
+    await consumer.fetch()
+    broker.touched = 0
+    fill(broker.replicas[BUSY], b"new")
+    response = await consumer.fetch()
+    assert b"new" in bytes(response[BUSY].records)
+    assert (len(response), broker.touched) == (topic_count + 1, 1)
+
+
+@pytest.mark.parametrize("version", [11, 12, 16])
+def test_the_direct_decoder_limits_partitions_however_they_are_spread_over_topics(version):
+    def is_direct(topic_count, partition_count):
+        topic = FetchTopic("t" * 249, id_of("t"), [FetchPartition()] * partition_count)
+        body = FetchRequest(topics=[topic] * topic_count).encode(version)
+        codec = wire.codec_for_version(version)
+        return len(body) <= wire.REQUEST_BYTES_MAX and codec.decode(body) is not None
+
+    limit = wire.PARTITIONS_MAX
+    assert is_direct(limit, 1)
+    assert is_direct(1, limit)
+    assert not is_direct(2, limit // 2 + 1)
+    assert not is_direct(limit + 1, 0)
 
 
 @on_still_time
