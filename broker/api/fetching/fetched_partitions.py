@@ -250,7 +250,7 @@ class FetchSession:
         topics: dict[TopicKey, list[bytes]] = {}
         for partition, data in changed.items():
             topics.setdefault(partition.topic, []).append(data)
-        return codec.encode(self.session_id, topics.items())
+        return codec.encode(self.session_id, topics, topics.values())
 
     def move_to_end_of_order(self, partition: FetchedPartition) -> None:
         """Move this partition to the end of the serving order.

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from itertools import chain
+from itertools import islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
@@ -46,16 +46,19 @@ class ImplicitSession(FetchSession):
         self._split = re.compile(b".{%d}" % codec.partition_size, re.DOTALL).findall
         # For each topic, its partitions by their encoded entry in the last request.
         self._by_bytes: dict[TopicKey, dict[bytes, FetchedPartition]] = {}
-        # The topics and partitions of the current request, in its order.
-        self._topics: list[tuple[TopicKey, list[FetchedPartition]]] = []
+        # The current request, in its order: its topics, the number of partitions of each, and all
+        # partitions. A container for each topic would make every wide fetch run the garbage
+        # collector.
+        self._topics: list[TopicKey] = []
+        self._partition_counts: list[int] = []
+        self._requested: list[FetchedPartition] = []
 
     def update(self, topics: list[EncodedTopic]) -> bool:
         """Apply the partitions of a request. Returns False if it has too many changes, or names a
         partition twice.
         """
-        self._topics = []
-        changes_left = PARTITION_CHANGES_MAX
-        requested: list[FetchedPartition] = []
+        self._topics, self._partition_counts, self._requested = [], [], []
+        requested, changes_left = self._requested, PARTITION_CHANGES_MAX
         for topic, data in topics:
             if not data:
                 continue
@@ -71,7 +74,8 @@ class ImplicitSession(FetchSession):
                 partitions[entry_index] = self._add_or_update_partition(
                     topic, encoded_entries[entry_index]
                 )
-            self._topics.append((topic, partitions))
+            self._topics.append(topic)
+            self._partition_counts.append(len(partitions))
             requested += partitions
         distinct = set(requested)
         if len(distinct) < len(self.partitions):
@@ -96,10 +100,10 @@ class ImplicitSession(FetchSession):
         return partition
 
     def listed(self) -> list[FetchedPartition]:
-        return [*chain.from_iterable(partitions for _, partitions in self._topics)]
+        return [*self._requested]
 
     def _changed_in_order(self) -> list[FetchedPartition]:
-        return [*filter(self.changed.__contains__, self.listed())]
+        return [*filter(self.changed.__contains__, self._requested)]
 
     def store_idle_offsets(
         self, partition: FetchedPartition, offsets: ConsumerVisibleOffsets
@@ -111,14 +115,15 @@ class ImplicitSession(FetchSession):
     def response(self, codec: Codec, changed: Mapping[FetchedPartition, bytes]) -> bytes:
         for partition, data in changed.items():
             partition.response_bytes = data
-        topics = [(topic, [*map(_get_response_bytes, listed)]) for topic, listed in self._topics]
+        entries = iter([*map(_get_response_bytes, self._requested)])
         for partition in changed:
             partition.response_bytes = b""
-        return codec.encode(NO_SESSION, topics)
+        by_topic = ([*islice(entries, count)] for count in self._partition_counts)
+        return codec.encode(NO_SESSION, self._topics, by_topic)
 
     def maybe_release(self) -> None:
         if not self.waiters:
-            self._topics = []
+            self._topics, self._partition_counts, self._requested = [], [], []
         super().maybe_release()
 
     def _release(self, partition: FetchedPartition) -> None:

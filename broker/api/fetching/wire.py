@@ -17,7 +17,7 @@ general message classes in `ottla.protocol.messages`. network/direct_fetch.py us
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache, lru_cache
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
@@ -120,7 +120,7 @@ class Codec:
         """The list of aborted transactions is empty for `read_committed`, and otherwise null."""
 
     def decode(self, body: bytes) -> Request | None:
-        """Decode a request. Returns None if it is too large, has another layout, or is malformed."""
+        """Decode a request. Returns None if it is too wide, has another layout or is malformed."""
         try:
             limits, session_id, session_epoch = self._start.unpack_from(body)
             at = self._start.size
@@ -175,12 +175,12 @@ class Codec:
         return b"".join((start, self._fields.count(len(records)), records, self._fields.no_tags))
 
     def encode(
-        self, session_id: int, topics: Collection[tuple[TopicKey, Sequence[bytes]]]
+        self, session_id: int, topics: Collection[TopicKey], entries: Iterable[Sequence[bytes]]
     ) -> bytes:
-        """Return a response with these encoded partitions."""
+        """Return a response with these topics. `entries` has the encoded partitions of each."""
         count, no_tags = self._fields.count, self._fields.no_tags
         parts = [_RESPONSE_START_STRUCT.pack(session_id), count(len(topics))]
-        for topic, partitions in topics:
+        for topic, partitions in zip(topics, entries, strict=True):
             parts += (self._encode_topic(topic), count(len(partitions)), *partitions, no_tags)
         return b"".join((*parts, no_tags))
 
