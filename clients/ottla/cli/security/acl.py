@@ -200,13 +200,13 @@ def list_acls(
             [
                 [
                     entry.principal,
-                    as_json(entry)["permission"],
-                    as_json(entry)["operation"],
+                    words["permission"],
+                    words["operation"],
                     str(Resource(entry.resource, entry.name)),
-                    as_json(entry)["pattern"],
+                    words["pattern"],
                     entry.host,
                 ]
-                for entry in entries
+                for entry, words in zip(entries, map(as_json, entries), strict=True)
             ],
         )
     else:

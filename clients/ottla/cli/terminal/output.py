@@ -27,6 +27,8 @@ from ottla.core.text.redaction import without_secrets
 _WIDTH_MAX = 10_000
 _COLUMN_PADDING = 3
 """The most characters of padding and borders that one table column adds."""
+_WRAPPED_ROWS_MAX = 200
+"""The most rows of a table whose cells are wrapped. That layout takes nearly 1 ms for each row."""
 _FIRST_RETRY_REPORT_SECONDS = 1.0
 _RETRY_REPORT_INTERVAL_SECONDS = 5.0
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -99,6 +101,11 @@ def print_json(value: Any) -> None:
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print a table. A column whose name begins with '#' is numeric, and is right-aligned."""
+    rows = [[visible(cell) for cell in row] for row in rows]
+    if len(rows) > _WRAPPED_ROWS_MAX:
+        _print_long_table(columns, rows)
+        return
+
     from rich import box
     from rich.cells import cell_len
     from rich.console import Console
@@ -106,7 +113,6 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     from rich.text import Text
 
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
-    rows = [[visible(cell) for cell in row] for row in rows]
     min_width = 0
     for index, name in enumerate(columns):
         is_numeric = name.startswith("#")
@@ -133,6 +139,28 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         console = Console(width=Console(width=_WIDTH_MAX).measure(table).maximum)
     with _exit_on_broken_pipe():
         console.print(table)
+
+
+def _print_long_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print a table with one line for each row, in the layout that a short table has in a pipe."""
+    from rich.cells import cell_len
+
+    padded_columns = []
+    for index, name in enumerate(columns):
+        cells = [name.lstrip("#"), *(row[index] for row in rows)]
+        widths = [len(cell) if cell.isascii() else cell_len(cell) for cell in cells]
+        widest, pad = max(widths), str.rjust if name.startswith("#") else str.ljust
+        padded_columns.append(
+            [
+                pad(cell, len(cell) + widest - width)
+                for cell, width in zip(cells, widths, strict=True)
+            ]
+        )
+    gap = " " * _COLUMN_PADDING
+    header, *lines = map(gap.join, zip(*padded_columns, strict=True))
+    dash = "─" if (sys.stdout.encoding or "utf-8").lower().startswith("utf") else "-"
+    blank, rule = " " * cell_len(header), dash * cell_len(header)
+    say("\n".join(f" {line} " for line in (blank, header, rule, *lines, blank)))
 
 
 @contextlib.contextmanager

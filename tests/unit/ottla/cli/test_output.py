@@ -110,3 +110,13 @@ def test_escaped_json_has_the_same_value(capsys) -> None:
 def test_a_name_cannot_forge_a_row(capsys) -> None:
     print_table(["Name"], [["a\nb"]])
     assert "a\\nb" in capsys.readouterr().out
+
+
+def test_a_long_table_looks_like_a_short_one_without_the_cost_of_wrapping(capsys, monkeypatch):
+    columns = ["Name", "#Count", "Note"]
+    rows = [["注文 ä", "7", ""], [HOSTILE, "1234567", "[bold]two words"], ["a\nb", "", "x"]]
+    print_table(columns, rows)
+    short = capsys.readouterr().out.splitlines()
+    monkeypatch.delattr("rich.table.Table")
+    print_table(columns, rows * 100)
+    assert capsys.readouterr().out.splitlines() == [*short[:3], *short[3:-1] * 100, short[-1]]
