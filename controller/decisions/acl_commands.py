@@ -103,12 +103,11 @@ def _matching_acls(state: ClusterState, acl_filter: AclFilter) -> list[Acl]:
     match only a filter that explicitly asks for the resource type SUBJECT. Kafka's tools cannot
     display these entries, so their wildcard filters must not remove them.
     """
-    exact_entry = acl_filter.as_exact_acl()
-    if exact_entry is not None:
-        return [exact_entry] if exact_entry in state.acls else []
     hidden_type = None if acl_filter.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
     return [
-        acl for acl in state.acls if acl.resource is not hidden_type and acl_filter.matches(acl)
+        acl
+        for acl in acl_filter.candidates(state.acls)
+        if acl.resource is not hidden_type and acl_filter.matches(acl)
     ]
 
 

@@ -73,7 +73,8 @@ def describe(
     has_subjects = acl_filter.resource is ResourceType.SUBJECT or _supports_subject_acls(
         context.session
     )
-    for acl in filter(acl_filter.matches, paced([*services.metadata.state.acls])):
+    candidates = acl_filter.candidates(services.metadata.state.acls)
+    for acl in filter(acl_filter.matches, paced(candidates)):
         if acl.resource is ResourceType.SUBJECT and not has_subjects:
             continue
         key = (acl.resource, acl.pattern, acl.name)

@@ -7,6 +7,7 @@ The numbers are those of Java's `ResourceType`, `PatternType`, `AclOperation` an
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
@@ -130,6 +131,21 @@ class AclFilter:
             self.operation,
             self.permission,
         )
+
+    def candidates(self, acls: Collection[Acl]) -> list[Acl]:
+        """Return a part of `acls`, in their order, that includes every entry that matches.
+
+        A filter for one exact entry is a look-up. A filter with a name or a principal compares only
+        that field, which is much faster than `matches`.
+        """
+        if (exact := self.as_exact_acl()) is not None:
+            return [exact] if exact in acls else []
+        name, principal = self.name, self.principal
+        if name is not None and self.pattern is not PatternType.MATCH:
+            return [acl for acl in acls if acl.name == name]
+        if principal is not None:
+            return [acl for acl in acls if acl.principal == principal]
+        return [*acls]
 
     def matches(self, acl: Acl) -> bool:
         """Return whether the filter selects `acl`."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from dataclasses import astuple, replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -18,7 +18,14 @@ from broker.control.metadata_cache import MetadataCatchUp
 from broker.control.security_admin import AclAdmin
 from controller.decisions import acl_commands
 from ottla.core.errors import ErrorCode
-from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
 from ottla.protocol.messages.delete_acls_request import DeleteAclsFilter, DeleteAclsRequest
@@ -280,3 +287,28 @@ def test_entries_for_subjects_need_level_27(fake_broker: FakeBroker) -> None:
     broker = Broker(fake_broker.services)
     broker.controller.cluster.state.features["metadata.version"] = 26
     assert broker.create(ORDERS, SUBJECT) == [0, ErrorCode.UNSUPPORTED_VERSION]
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [only(BOB), selecting(principal_filter="User:bob"), selecting(resource_name_filter="orders")],
+)
+def test_a_filter_with_a_name_or_a_principal_is_not_matched_against_other_entries(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch, wanted: DeleteAclsFilter
+) -> None:
+    broker.create(BOB, *(replace(ORDERS, name=f"topic-{number}") for number in range(50)))
+    compared: list[Acl] = []
+    monkeypatch.setattr(AclFilter, "matches", lambda _, acl: compared.append(acl) or True)
+    assert described(broker.describe(wanted)) == {BOB}
+    assert len(broker.delete(wanted)[0].matching_acls) == 1
+    assert set(compared) == {BOB}
+
+
+def test_an_exact_filter_reads_no_other_entry() -> None:
+    class Unscannable(dict[Acl, None]):
+        def __iter__(self) -> Any:
+            raise AssertionError("the entries are scanned")
+
+    acls = Unscannable({BOB: None})
+    assert AclFilter(*astuple(BOB)).candidates(acls) == [BOB]
+    assert AclFilter(*astuple(ORDERS)).candidates(acls) == []
