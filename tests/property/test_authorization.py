@@ -64,6 +64,7 @@ def test_all_decisions_are_those_of_the_simple_implementation(
             decision = client.decide(operation, resource, name)
             expected = simple.allows(*asked, operation, resource, name, groups)
             assert decision.is_allowed == expected
+            assert not expected or name.startswith(client.allowed_prefixes(resource))
             event(f"{decision.rule} {expected}")
             if decision.acl is not None:
                 assert decision.acl in left

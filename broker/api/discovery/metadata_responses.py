@@ -2,8 +2,9 @@
 
 Many clients send the same request, and encoding a response with a thousand partitions takes
 milliseconds. The key contains everything on which a response depends, such as the version, the
-listener and the requested topics. Only responses that are the same for all users are cached. All
-entries are removed when the *metadata offset* changes, which is this broker's position in the
+listener and the requested topics. With access control, it also contains the digest of what the
+client may see, and further entries map each client's rights to that digest (handlers/metadata.py).
+All entries are removed when the *metadata offset* changes, which is this broker's position in the
 cluster's metadata log. The number and the total size of the entries are limited.
 
 While a large response is encoded, the encoding pauses so that other tasks can run. Clients that
@@ -18,7 +19,7 @@ from typing import Final
 
 from storage.process.memory import budget
 
-ENTRIES_MAX: Final = 256
+ENTRIES_MAX: Final = 4_096
 BYTES_MAX: Final = 16 * 1024 * 1024
 
 

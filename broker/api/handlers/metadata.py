@@ -14,8 +14,8 @@
 
 The response contains the endpoints of the listener that received the request. It is based on
 committed metadata. Only the clients that need it see brokers that left a moment ago differently
-(discovery/departures.py). Without ACLs, the encoded response is cached and shared, unless a topic
-has to be created first.
+(discovery/departures.py). The encoded response is cached, unless it refuses a topic or a topic has
+to be created first. With ACLs, only clients that may see the same (`_ClientView`) share a response.
 
 The active controller normally *confirms* that no other broker has taken over this broker's
 partitions. Without that confirmation, this broker asks the other brokers, and their responses are
@@ -27,7 +27,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Coroutine, Iterable, Set
+import hashlib
+from collections.abc import Awaitable, Coroutine, Hashable, Iterable, Set
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
@@ -116,6 +117,22 @@ class _ResponseCacheKey:
     """
 
 
+@dataclass(frozen=True, slots=True)
+class _ClientView:
+    """Everything that a client's rights contribute to one response.
+
+    A shared response is built from a view, and never asks the authorizer. Otherwise a right that
+    one client gains during a pause could show a topic to the other clients that wait.
+    """
+
+    topic_operations: dict[str, int]
+    """The topics that the client may describe, with its operations on each, or 0 if not requested.
+    """
+    cluster_operations: int
+    digest: bytes
+    """Identifies the other fields."""
+
+
 def handle(
     services: BrokerServices, context: RequestContext, request: MetadataRequest
 ) -> Reply[MetadataResponse | EncodedResponse]:
@@ -181,26 +198,84 @@ def _ask_another_broker_response(
 def _cached_response(
     services: BrokerServices, context: RequestContext, requested: _ResponseCacheKey
 ) -> Reply[MetadataResponse | EncodedResponse]:
-    """Return the response. Without ACLs, it is encoded once and shared by all clients."""
-    if not services.authorizer.allows_all:
-        return _response(services, context, requested, {})
+    """Return the response, which is encoded once for all clients that may see the same."""
+    cache, authorizer = services.metadata_response_cache, services.authorizer
+    session, view = context.session, None
+
+    def key(view_digest: bytes | None) -> Hashable:
+        return (
+            context.api_version,
+            session.listener_name,
+            requested,
+            _lingering_brokers(services, session, requested),
+            _dead_brokers(services, session),
+            view_digest,
+        )
+
+    if not authorizer.allows_all:
+        offset, rights = services.metadata.offset, authorizer.rights_fingerprint(session)
+        # Only the view of all topics is remembered. Any other costs less than decoding its request.
+        digest = cache.get(offset, (rights, requested)) if requested.topics is None else None
+        if digest is not None and (cached := cache.get(offset, key(digest))) is not None:
+            return EncodedResponse(cached)
+        view = _client_view(services, session, requested)
+        if view is None:
+            return _response(services, context, requested, {})
+        # The metadata or the rights may have changed during a pause.
+        is_current = offset == services.metadata.offset and rights == authorizer.rights_fingerprint(
+            session
+        )
+        if requested.topics is None and digest is None and is_current:
+            cache.put(offset, (rights, requested), view.digest)
 
     def make() -> bytes:
         # This codec lets other tasks run while it encodes.
         codec = Stepwise(pause)
-        (body,) = codec.encode(_response(services, context, requested, {}), context.api_version)
+        (body,) = codec.encode(
+            _response(services, context, requested, {}, view), context.api_version
+        )
         codec.release()
         return bytes(cast(bytearray, body))
 
-    key = (
-        context.api_version,
-        context.session.listener_name,
-        requested,
-        _lingering_brokers(services, context.session, requested),
-        _dead_brokers(services, context.session),
-    )
-    encoded = services.metadata_response_cache.shared(services.metadata.offset, key, make)
+    encoded = cache.shared(services.metadata.offset, key(view.digest if view else None), make)
     return EncodedResponse(encoded) if isinstance(encoded, bytes) else _await_encoded(encoded)
+
+
+def _client_view(
+    services: BrokerServices, session: Session, requested: _ResponseCacheKey
+) -> _ClientView | None:
+    """Authorize the requested topics, and return what the client may see of them.
+
+    Returns None if the request names a refused topic, because each refusal is counted and audited.
+    Also returns None for an unknown topic id, whose name cannot be authorized yet.
+    """
+    state, authorizer = services.metadata.state, services.authorizer
+    may_describe = PermissionChecker(authorizer, session, _DESCRIBE_TOPIC_ACCESS)
+    is_for_all = requested.topics is None
+    topic_operations, digest = {}, hashlib.sha256()
+    for name_or_id in (
+        sorted_with_pauses(state.topic_ids) if requested.topics is None else paced(requested.topics)
+    ):
+        if isinstance(name_or_id, str):
+            name = name_or_id
+        elif (topic := state.topics.get(name_or_id)) is not None:
+            name = topic.name
+        else:
+            return None
+        if not may_describe.covers(name):
+            if is_for_all:
+                continue
+            return None
+        operations = 0
+        if requested.includes_topic_operations:
+            operations = authorized_operations(authorizer, session, ResourceType.TOPIC, name)
+        topic_operations[name] = operations
+        digest.update(f"{name!r}{operations}".encode())
+    operations = 0
+    if requested.includes_cluster_operations:
+        operations = authorized_operations(authorizer, session, ResourceType.CLUSTER, CLUSTER_NAME)
+    digest.update(f" {operations}".encode())
+    return _ClientView(topic_operations, operations, digest.digest())
 
 
 async def _await_encoded(encoded: Awaitable[bytes]) -> EncodedResponse:
@@ -371,8 +446,12 @@ def _response(
     context: RequestContext,
     requested: _ResponseCacheKey,
     codes: dict[str, ErrorCode],
+    view: _ClientView | None = None,
 ) -> MetadataResponse:
-    """Create the response. `codes` has the errors of topics that do not exist."""
+    """Create the response. `codes` has the errors of topics that do not exist.
+
+    The client's rights come from `view` if there is one, and otherwise from the authorizer.
+    """
     state = services.metadata.state
     listener = context.session.listener_name
     lingering = _lingering_brokers(services, context.session, requested)
@@ -390,16 +469,18 @@ def _response(
             brokers.append(MetadataResponseBroker(broker_id, endpoint.host, endpoint.port, rack))
     live -= dead
     topics = []
-    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
+    checker = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
+    may_describe = view.topic_operations.__contains__ if view else checker.covers
     if requested.topics is None:
-        for name in filter(may_describe.covers, sorted_with_pauses(state.topic_ids)):
+        names = paced(view.topic_operations) if view else sorted_with_pauses(state.topic_ids)
+        for name in filter(may_describe, names):
             if (topic := state.topic_named(name)) is not None:  # None if deleted meanwhile
                 topics.append(_topic_entry(topic, live, dead, context.api_version))
     else:
         for name_or_id in paced(requested.topics):
             existing_topic = _find_topic(state, name_or_id)
             known_name = existing_topic.name if existing_topic is not None else name_or_id
-            if isinstance(known_name, str) and not may_describe.covers(known_name):
+            if isinstance(known_name, str) and not may_describe(known_name):
                 services.errors.note(ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
                 topics.append(_unauthorized_topic_entry(name_or_id))
             elif existing_topic is not None:
@@ -414,9 +495,15 @@ def _response(
         controller_id=_reported_controller_id(services, listener, lingering),
         topics=topics,
     )
-    if requested.includes_topic_operations:
+    if requested.includes_topic_operations and view:
+        for entry in paced(topics):
+            if entry.name is not None:
+                entry.topic_authorized_operations = view.topic_operations[entry.name]
+    elif requested.includes_topic_operations:
         add_authorized_operations(services, context, topics)
-    if requested.includes_cluster_operations:
+    if requested.includes_cluster_operations and view:
+        response.cluster_authorized_operations = view.cluster_operations
+    elif requested.includes_cluster_operations:
         response.cluster_authorized_operations = authorized_operations(
             services.authorizer, context.session, ResourceType.CLUSTER, CLUSTER_NAME
         )

@@ -15,6 +15,8 @@ Connections with the same principal, address and token groups share one cache, a
 
 from __future__ import annotations
 
+import hashlib
+import itertools
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 from weakref import WeakValueDictionary
@@ -42,6 +44,7 @@ collection.
 """
 CACHED_NAME_CHARACTERS_MAX: Final = 255
 """Decisions about resources with longer names are not remembered."""
+_rules_versions: Final = itertools.count()
 
 
 class Authorizer(Protocol):
@@ -72,6 +75,13 @@ class Authorizer(Protocol):
         """
         ...
 
+    def rights_fingerprint(self, session: Session) -> bytes:
+        """Return a cache key for the client's rights on topics and on the cluster.
+
+        Equal keys mean equal rights, also for different clients or at different times.
+        """
+        ...
+
 
 class AllowAll:
     """The authorizer of a broker without access control."""
@@ -91,6 +101,9 @@ class AllowAll:
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> Decision:
         return Decision(True, Rule.NO_AUTHORIZER)
+
+    def rights_fingerprint(self, session: Session) -> bytes:
+        return b""
 
 
 class AclAuthorizer:
@@ -113,6 +126,8 @@ class AclAuthorizer:
         self._rules = AccessRules(
             cache.state.acls, super_users=frozenset(super_users), allow_if_no_acl=allow_if_no_acl
         )
+        self._rules_version = next(_rules_versions)
+        """Changes with each step of a change of the rules. One metadata offset can have several."""
         self._cache = cache
         budget.register_cache(self._clear_decisions)
         self._assigned_groups = {
@@ -159,6 +174,7 @@ class AclAuthorizer:
                 else:
                     self._rules.remove(change.acl)
                     self._acl_count -= 1
+            self._rules_version = next(_rules_versions)
             self._clear_decisions()
             resolved.invalidate()
             self._gc_freezer.note(self._acl_count)
@@ -178,7 +194,13 @@ class AclAuthorizer:
         kind = (operation, resource)
         if name in rights.allowed[kind]:
             return True
-        if name in rights.denied[kind]:
+        prefixes = rights.prefixes.get(resource)
+        if prefixes is None:
+            prefixes = self._client_rules(rights).allowed_prefixes(resource)
+            rights.prefixes[resource] = prefixes
+        # A list of all topics or groups asks about the names of every other user. Caching those
+        # denials would fill the cache, and so clear the decisions of all clients again and again.
+        if not name.startswith(prefixes) or name in rights.denied[kind]:
             return False
         allowed = self._client_rules(rights).decide(operation, resource, name).is_allowed
         if len(name) <= CACHED_NAME_CHARACTERS_MAX:
@@ -200,6 +222,16 @@ class AclAuthorizer:
     ) -> Decision:
         rights = session.rights or self._cached_decisions_of(session)
         return self._client_rules(rights).decide(operation, resource, name)
+
+    def rights_fingerprint(self, session: Session) -> bytes:
+        rights = session.rights or self._cached_decisions_of(session)
+        if rights.fingerprint is None:
+            resources = (ResourceType.TOPIC, ResourceType.CLUSTER)
+            entries = self._client_rules(rights).fingerprint(resources)
+            rights.fingerprint = hashlib.sha256(
+                f"{self._rules_version} {entries}".encode()
+            ).digest()
+        return rights.fingerprint
 
     def _cached_decisions_of(self, session: Session) -> CachedAccessDecisions:
         """Attach the shared cache of decisions to the session, and return it."""

@@ -47,8 +47,10 @@ class CachedAccessDecisions:
         "allowed",
         "any_allowed",
         "denied",
+        "fingerprint",
         "groups",
         "host",
+        "prefixes",
         "principal",
         "rules",
     )
@@ -64,12 +66,17 @@ class CachedAccessDecisions:
         """The names of the resources to which access was allowed, by operation and type."""
         self.denied: defaultdict[OperationAndResourceType, set[str]] = defaultdict(set)
         self.any_allowed: dict[OperationAndResourceType, bool] = {}
+        self.prefixes: dict[ResourceType, tuple[str, ...]] = {}
+        """The results of `ClientRules.allowed_prefixes`."""
+        self.fingerprint: bytes | None = None
+        """The result of `Authorizer.rights_fingerprint`, or None if it is not computed yet."""
 
     def forget(self) -> None:
-        self.rules = None
+        self.rules = self.fingerprint = None
         self.allowed.clear()
         self.denied.clear()
         self.any_allowed.clear()
+        self.prefixes.clear()
 
 
 class Session:

@@ -25,6 +25,9 @@ class Refusing:
     def allows_any(self, session: Session, operation: Operation, resource: ResourceType) -> bool:
         return self.may_anything
 
+    def rights_fingerprint(self, session: Session) -> bytes:
+        return repr(self.refused).encode()
+
     def decide(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> Decision:

@@ -64,6 +64,8 @@ _ALLOWING_OPERATIONS: Final = {
 }
 """For each requested operation, the operations with which an ALLOW entry applies to the request."""
 _WILDCARD_PATTERN: Final = (PatternType.LITERAL, WILDCARD)
+_PREFIXES_MAX: Final = 100
+"""The most prefixes with which a name is compared. With more, a full decision is cheaper."""
 _PROBE_RESOURCE_NAME: Final = "hardcode"
 """The arbitrary resource name that Kafka authorizes first, when it checks whether a client may
 access any resource of a type.
@@ -315,6 +317,36 @@ class ClientRules:
                 ):
                     return True
         return False
+
+    def allowed_prefixes(self, resource: ResourceType) -> tuple[str, ...]:
+        """Return prefixes such that the client has no right on a name that begins with none.
+
+        Returns the empty prefix if any name may be allowed, or if the client has many entries.
+        """
+        tables = self._entries(AclPermission.ALLOW, resource)
+        if (
+            self._super_user is not None
+            or self._rules.allow_if_no_acl
+            or sum(map(len, tables)) > _PREFIXES_MAX
+            or any(_WILDCARD_PATTERN in entries for entries in tables)
+        ):
+            return ("",)
+        return tuple(name for entries in tables for _, name in entries)
+
+    def fingerprint(self, resources: Iterable[ResourceType]) -> tuple[int, ...] | None:
+        """Return a value that identifies the client's entries for these types of resources.
+
+        Clients with equal values get equal decisions, until an ACL is added or removed. Returns
+        None for a super user.
+        """
+        if self._super_user is not None:
+            return None
+        return tuple(
+            id(entries)
+            for resource in resources
+            for permission in (AclPermission.DENY, AclPermission.ALLOW)
+            for entries in self._entries(permission, resource)
+        )
 
     def _find_entry(
         self,

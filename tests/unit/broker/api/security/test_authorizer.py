@@ -153,6 +153,7 @@ def test_the_number_of_remembered_decisions_is_limited(
     broker: AuthorizingBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "DECISIONS_MAX", 10)
+    broker.apply(AclAdded(replace(ORDERS, name="*", operation=Operation.WRITE)))
     clients = [session(host=f"10.0.0.{index}") for index in range(3)]
     for index in range(40):
         broker.may_read(clients[index % 3], f"topic-{index}")
@@ -195,3 +196,12 @@ def test_authorized_operations_are_those_that_entries_allow(broker: AuthorizingB
 def test_without_an_authorizer_everything_is_allowed() -> None:
     asked = (session(), Operation.READ, ResourceType.TOPIC, "orders")
     assert AllowAll().decide(*asked) == Decision(True, Rule.NO_AUTHORIZER)
+
+
+def test_names_outside_the_patterns_of_a_user_take_no_space_in_the_cache(broker):
+    broker.apply(AclAdded(replace(ORDERS, pattern=PatternType.PREFIXED, name="ann-")))
+    ann = session()
+    assert not any(broker.may_read(ann, f"bob-{number}") for number in range(100))
+    assert not any(ann.rights.denied.values())
+    broker.apply(AclAdded(replace(ORDERS, name="bob-1")))
+    assert [broker.may_read(ann, name) for name in ("ann-1", "bob-1", "bob-10")] == [1, 1, 0]
