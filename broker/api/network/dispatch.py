@@ -362,6 +362,9 @@ class Dispatcher:
         entry, version, response = exchange.route.api_entry, exchange.route.version, exchange.reply
         if exchange.throttle_ms and response.__class__ is entry.response_type:
             _set_throttle_time(response, exchange.throttle_ms)
+        elif exchange.throttle_ms and entry.spec.api_key is ApiKey.METADATA and version >= 3:
+            # The cached body is shared, so change a copy. The throttle time is its first field.
+            response = EncodedResponse(exchange.throttle_ms.to_bytes(4) + response.body[4:])
         start = len(out)
         out += exchange.route.response_header.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:

@@ -403,6 +403,21 @@ def test_a_produce_is_charged_for_its_bytes_and_its_time(
     assert ProduceResponse.decode(out, 9, 9).throttle_time_ms == throttle_ms
 
 
+@pytest.mark.parametrize(("version", "throttle_ms"), [(2, 0), (3, 40), (8, 40)])
+def test_a_cached_metadata_response_reports_the_throttle_time(
+    version: int, throttle_ms: int
+) -> None:
+    cached = EncodedResponse(MetadataResponse(controller_id=7).encode(version))
+    spec = HandlerSpec(ApiKey.METADATA, 0, 13, lambda *_: cached, access=())
+    dispatcher = Dispatcher([spec], SERVICES, cast(Any, FakeQuotas(QuotaKind.REQUEST)))
+    frame = request(ApiKey.METADATA, version, MetadataRequest(None).encode(version), flexible=False)
+    out = bytearray()
+    dispatcher.encode(serve(dispatcher, frame), out)
+    response = MetadataResponse.decode(out, version, 8)
+    assert (response.throttle_time_ms, response.controller_id) == (throttle_ms, 7)
+    assert MetadataResponse.decode(cached.body, version).throttle_time_ms == 0
+
+
 def test_requests_errors_and_durations_are_counted() -> None:
     services = cast(
         BrokerServices,
