@@ -25,6 +25,7 @@ from tests.benchmark.compare import (
     latency,
     neighbours,
     produce,
+    small_records,
     starts,
     warm_up,
 )
@@ -38,13 +39,14 @@ from tests.benchmark.recorded import Parser
 from tests.support.waiting import WaitTimeoutError
 
 Family = Callable[[Session], None]
-START, FAIL_OVER = "start", "fail-over"
+START, SMALL_RECORDS, FAIL_OVER = "start", "small-records", "fail-over"
 FAMILIES: dict[str, Family] = {
     START: starts.run,
     "connections": connections.run,
     "latency": latency.run,
     "produce": produce.run,
     "consume": consume.run,
+    SMALL_RECORDS: small_records.run,
     "neighbours": neighbours.run,
     FAIL_OVER: fail_over.run,
 }
@@ -120,7 +122,9 @@ class Comparison:
             system = self._running[name] = self._make(name)
             system.spawn_all()
             starts.wait_first_acknowledged(system, _FIRST_TOPIC)
-            warm_up.run(self._session(system))
+            # The mixed loads need many minutes, mostly for code that this family never runs.
+            is_alone = [*self._families] == [SMALL_RECORDS]
+            warm_up.run(self._session(system), small_records.warm_up_cycle if is_alone else None)
         return self._running[name]
 
     def _session(self, system: System) -> Session:
@@ -191,7 +195,8 @@ def main() -> None:
                 if peer:
                     print(figure_table(figures_of(samples), other="Peer"))
                 else:
-                    parser.report(options, family, figures_of(samples), *software)
+                    own = [small_records.client_version()] if family == SMALL_RECORDS else []
+                    parser.report(options, family, figures_of(samples), *software, *own)
     sys.exit("\n".join(comparison.failures) or None)
 
 

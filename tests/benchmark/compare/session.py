@@ -70,10 +70,10 @@ class Session:
         """Of messages: a tenth in the short form."""
         return max(1, count // 10) if self.is_short else count
 
-    def new_topic(self) -> str:
+    def new_topic(self, settings: dict[str, str] | None = None) -> str:
         """A topic of its own name with a leader of every partition and all replicas in sync."""
         self._topics.append(name := f"compare-{next(_TOPICS)}")
-        create_topics(self.bootstrap, [NewTopic(name, PARTITIONS, 3)])
+        create_topics(self.bootstrap, [NewTopic(name, PARTITIONS, 3, config=settings or {})])
         self.system.leaders(name)
         self.system.wait_in_sync(name)
         return name

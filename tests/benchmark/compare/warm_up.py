@@ -24,17 +24,18 @@ _SIZE, _COUNT = 1_000, 20_000
 _COMPILER_NICENESS = -5
 
 
-def run(session: Session) -> None:
+def run(session: Session, only: Callable[[Session], None] | None = None) -> None:
+    """With `only`, repeat that load instead of the mixed ones, and only if there are compilers."""
     system, began = session.system, time.monotonic()
     seconds_max = SHARE_OF_BUDGET * session.warm_up.seconds_left
-    if seconds_max <= 0:
+    if seconds_max <= 0 or (only and not system.compiler_threads()):
         return
     with compilers_first(system):
-        if system.compiler_threads():
+        if not only and system.compiler_threads():
             _attempt(_java_clients, session)
         for number in itertools.count(1):
             cores = cores_from_now(system.compiler_seconds)
-            is_complete = _attempt(_cycle, session)
+            is_complete = _attempt(only or _cycle, session)
             compiling, seconds = cores(), time.monotonic() - began
             report = f"warm-up {number}, {seconds:.0f} s: compilers {compiling:.2f} cores"
             print(f"  {system.name:6} {report}", flush=True)

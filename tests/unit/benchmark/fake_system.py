@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ottla.core.errors import OttlaError
+from tests.benchmark.compare.samples import OTTLA
 from tests.benchmark.compare.system import System
 
 
@@ -38,4 +39,4 @@ class FakeSystem(System):
         return [1.0] * 3
 
     def compiler_threads(self) -> dict[int, float]:
-        return {1: 1e6 * self._done.count("compiled")}
+        return {} if self.name == OTTLA else {1: 1e6 * self._done.count("compiled")}

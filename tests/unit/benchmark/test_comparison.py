@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from tests.benchmark.compare import warm_up
-from tests.benchmark.compare.__main__ import FAIL_OVER, START, Comparison, Family
+from tests.benchmark.compare import small_records, warm_up
+from tests.benchmark.compare.__main__ import FAIL_OVER, SMALL_RECORDS, START, Comparison, Family
 from tests.benchmark.compare.samples import KAFKA, OTTLA
 from tests.benchmark.compare.session import Session, WarmUp
 from tests.unit.benchmark.fake_system import FakeSystem
@@ -96,3 +96,31 @@ def test_the_warm_up_outlasts_a_failed_load_and_ends_when_the_compilers_are_quie
     monkeypatch.setattr(warm_up, "compilers_first", contextlib.nullcontext)
     warm_up.run(Session(FakeSystem(KAFKA, done), False, WarmUp(60)))
     assert done[1:] == ["failed", "compiled", "quiet"]
+
+
+@pytest.mark.parametrize(
+    ("families", "warm_ups"),
+    [
+        ([SMALL_RECORDS], ["kafka small"]),
+        (["produce", SMALL_RECORDS], ["kafka Java", "kafka mixed", "ottla mixed"]),
+    ],
+)
+def test_small_records_alone_warm_kafka_up_with_their_own_load(
+    done: list[str], monkeypatch: pytest.MonkeyPatch, families: list[str], warm_ups: list[str]
+) -> None:
+    found: list[str] = []
+
+    def load(name: str) -> Family:
+        return lambda session: found.append(f"{session.system.name} {name}")
+
+    monkeypatch.setattr(small_records, "warm_up_cycle", load("small"))
+    monkeypatch.setattr(warm_up, "_cycle", load("mixed"))
+    monkeypatch.setattr(warm_up, "_java_clients", load("Java"))
+    monkeypatch.setattr(warm_up, "compilers_first", contextlib.nullcontext)
+    Comparison(
+        lambda name: FakeSystem(name, done),
+        dict.fromkeys(families, lambda session: None),
+        (KAFKA, OTTLA),
+        warm_up_seconds=60,
+    ).run(1)
+    assert found == warm_ups
