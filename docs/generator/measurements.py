@@ -24,6 +24,8 @@ README_ROWS = (
     "start to the first acknowledged record",
     "memory of an idle node",
     "writes resume after `kill -9` of a leader",
+    "produce records of 100 bytes, sustained",
+    "consume records of 100 bytes",
     "produce, librdkafka",
     "requests on 1,000 connections",
     "median delay beside a compacted topic",

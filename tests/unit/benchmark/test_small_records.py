@@ -6,6 +6,7 @@ import contextlib
 
 import pytest
 
+from docs.generator.measurements import README_ROWS
 from tests.benchmark.compare import small_records
 from tests.benchmark.compare.samples import OTTLA
 from tests.benchmark.compare.session import Session
@@ -74,6 +75,10 @@ def test_a_program_that_hangs_is_ended(measure, monkeypatch):
     monkeypatch.setattr(small_records, "_SECONDS_MAX", 0.05)
     with pytest.raises(RuntimeError, match="did not end"):
         measure("exec sleep 600")
+
+
+def test_the_readme_shows_both_rates():
+    assert {PRODUCE_ROW, CONSUME_ROW} <= set(README_ROWS)
 
 
 def test_the_result_names_the_version_of_the_client():
