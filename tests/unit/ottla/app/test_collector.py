@@ -14,8 +14,12 @@ def imported(path):
             yield node.module
 
 
-def test_no_module_of_the_package_imports_gc():
+def test_only_the_entry_point_of_the_command_imports_gc_and_no_module_imports_that():
+    """cli/test_start.py shows that the entry point leaves the collector alone for `ottla run`."""
     files = list(Path(*ottla.__path__).rglob("*.py"))
     assert len(files) > 100
     suspects = [path for path in files if "gc" in path.read_text(encoding="utf-8")]
-    assert [path for path in suspects if "gc" in imported(path)] == []
+    assert [path for path in suspects if "gc" in imported(path)] == [
+        Path(*ottla.__path__, "cli", "start.py")
+    ]
+    assert [path for path in files if "ottla.cli.start" in path.read_text(encoding="utf-8")] == []
