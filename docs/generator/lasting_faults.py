@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -44,27 +44,38 @@ def save_rows(system: str, rows: Mapping[str, FaultResultRow], folder: Path = FO
 def lasting_faults_table(
     ottla: Mapping[str, FaultResultRow], kafka: Mapping[str, FaultResultRow]
 ) -> str:
-    """Return the table and its sources. It is empty without rows of Ottla."""
+    """Return the table and its sources. It is empty without rows of Ottla.
+
+    A fault is played at several nodes, and the table has its longest gap.
+    """
     if not ottla:
         return ""
     clients = [*next(iter(ottla.values())).gap_seconds]
-    head = ["fault", "at"]
+    head = ["fault"]
     head += [f"{system}, {client}" for client in clients for system in ("Ottla", "Kafka")]
+    plays_by_fault: dict[str, list[str]] = {}
+    for name in ottla:
+        plays_by_fault.setdefault(name.split(": ")[0], []).append(name)
     lines = []
-    for name, row in ottla.items():
-        runs = (row, kafka.get(name))
-        gaps = [_format_gap(run, client) for client in clients for run in runs]
-        loads = ", ".join(f"{run.load_average:.0f}" if run else "–" for run in runs)
-        lines.append([*name.split(": "), *gaps, loads])
-    sources = dict.fromkeys(
-        [f"{row.software}, {row.form}, on {row.hardware}, {row.date}" for row in ottla.values()]
-        + [f"{row.software} on {row.hardware}, {row.date}" for row in kafka.values()]
+    for fault, names in plays_by_fault.items():
+        systems = [[rows[name] for name in names if name in rows] for rows in (ottla, kafka)]
+        gaps = [_format_longest_gap(plays, client) for client in clients for plays in systems]
+        lines.append([fault, *gaps])
+    loads_by_source: dict[str, list[float]] = {}
+    for rows in (ottla, kafka):
+        for row in rows.values():
+            software = f"{row.software}, {row.form}" if rows is ottla else row.software
+            source = f"{software}, on {row.hardware}, {row.date}"
+            loads_by_source.setdefault(source, []).append(row.load_average)
+    sources = (
+        f"{source}, at a load average of up to {max(loads):.1f}"
+        for source, loads in loads_by_source.items()
     )
-    return f"{table([*head, 'load averages'], lines)}\n*{'; '.join(sources)}.*\n"
+    return f"{table(head, lines)}\n*{'; '.join(sources)}.*\n"
 
 
-def _format_gap(row: FaultResultRow | None, client: str) -> str:
-    if row is None:
+def _format_longest_gap(plays: Sequence[FaultResultRow], client: str) -> str:
+    if not plays:
         return "–"
-    seconds = row.gap_seconds[client]
-    return "not served" if seconds is None else f"{seconds:.1f} s"
+    gaps = [gap for play in plays if (gap := play.gap_seconds[client]) is not None]
+    return f"{max(gaps):.1f} s" if len(gaps) == len(plays) else "not served"

@@ -2,7 +2,7 @@
 
 In measurements.md.in, `{{ NAME }}` stands for the table of NAME.json, and `{{ NAME.svg }}` for a
 plot. `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is left out.
-NAME-interpreted.json adds a column to the table of NAME.json.
+NAME-interpreted.json adds a column to the table of NAME.json, with the figures that differ.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ README_ROWS = (
 """The rows of the comparison that need no explanation."""
 PLOT_ROWS = (*README_ROWS, "a backlog is moved to another broker")
 _INTERPRETED_COLUMN = "Ottla, interpreted"
-_README_DIFFERENCE_MIN = 0.1
-"""The README shows an interpreted figure only if it differs by more than this share."""
+_DIFFERENCE_MIN = 0.1
+"""An interpreted figure is shown only if its median differs by more than this share."""
 Results = Mapping[str, Result]
 
 
@@ -73,12 +73,22 @@ def _release_and_hardware(result: Result) -> str:
 
 
 def _interpreted_figures(results: Results, name: str) -> list[Figure]:
-    """Return the figures of the result's interpreted repetition, if it is of the same release."""
+    """Return the figures that differ in an interpreted repetition of the same release."""
     repeated = results.get(name + INTERPRETED_SUFFIX)
     if repeated is None or repeated.release != results[name].release:
         return []
-    figures = _figures(results, name + INTERPRETED_SUFFIX, "Ottla")
-    return [replace(figure, column=_INTERPRETED_COLUMN, kafka=[]) for figure in figures]
+    compiled = {figure.row: figure.ottla for figure in _figures(results, name, "Ottla")}
+    return [
+        replace(figure, column=_INTERPRETED_COLUMN, kafka=[])
+        for figure in _figures(results, name + INTERPRETED_SUFFIX, "Ottla")
+        if figure.row in compiled and _differs(figure.ottla, compiled[figure.row])
+    ]
+
+
+def _differs(rounds: list[float], others: list[float]) -> bool:
+    """Return whether the medians differ enough, and the ranges do not overlap."""
+    is_apart = max(rounds) < min(others) or max(others) < min(rounds)
+    return is_apart and abs(median(rounds) - median(others)) > _DIFFERENCE_MIN * median(others)
 
 
 def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
@@ -100,13 +110,11 @@ def _update_readme(results: Results, readme: str) -> str:
         for result in results.values()
         if any(row in result.figures for row in rows)
     }
-    medians = {figure.row: median(figure.ottla) for figure in rows}
     differing = [
         figure
         for name in results
         for figure in _interpreted_figures(results, name)
-        if figure.row in medians
-        and abs(median(figure.ottla) / medians[figure.row] - 1) > _README_DIFFERENCE_MIN
+        if figure.row in README_ROWS
     ]
     text = f"\n{figure_table([*rows, *differing], ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
     before, after = re.split(

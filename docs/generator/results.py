@@ -67,7 +67,7 @@ class Figure:
         """Return the texts of Ottla's and Kafka's cells. A range with a cold round is omitted."""
         ottla = self._cell(self.ottla, "‡" * ("ottla" in self.lagging), ranges)
         if not self.shows_kafka:
-            return ottla, "†" if self.is_cold else "–"
+            return ottla, "–"
         marks = "†" * bool(self.cold_rounds) + "‡" * ("kafka" in self.lagging)
         return ottla, self._cell(self.kafka, marks, ranges and not self.cold_rounds)
 
@@ -129,7 +129,7 @@ def format_number(value: float) -> str:
 def figure_table(figures: Sequence[Figure], *, ranges: bool = True, other: str = "Kafka") -> str:
     """Return the figures as a Markdown table, or an empty string if there are none.
 
-    Rows and columns have the order in which they first appear.
+    Rows and columns have the order in which they first appear. A column without values is omitted.
     """
     if not figures:
         return ""
@@ -139,7 +139,11 @@ def figure_table(figures: Sequence[Figure], *, ranges: bool = True, other: str =
         row[figure.column], other_cell = figure.cells(ranges=ranges)
         if figure.kafka:
             row[other if figure.column == "Ottla" else f"{other}'s {figure.column}"] = other_cell
-    columns = [*dict.fromkeys(column for row in rows.values() for column in row)]
+    columns = [
+        column
+        for column in dict.fromkeys(column for row in rows.values() for column in row)
+        if any(row.get(column, "–") != "–" for row in rows.values())
+    ]
     lines = ([title, *(row.get(column, "–") for column in columns)] for title, row in rows.items())
     text = table(["", *columns], lines)
     return text + "".join(f"\n{meaning}\n" for mark, meaning in _FOOTNOTES.items() if mark in text)

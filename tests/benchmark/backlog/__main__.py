@@ -128,9 +128,8 @@ def main() -> None:
                     measured.run_quiet(backlogs, topic)
                     measured.run(backlogs, topic)
                     backlogs.delete(topic)
-    for _ in topics:
-        speed = checksum_mb_per_second(backlogs.size(topics[0]))
-        figures.note("reading and checking by blocks", speed, "MB/s")
+    speed = checksum_mb_per_second(backlogs.size(topics[0]))
+    print(f"  reading and checking by blocks: {speed:,.0f} MB/s")
     parser.report(options, "backlog", figures, *(kafka_versions() if "kafka" in systems else ()))
 
 

@@ -12,7 +12,7 @@ import sys
 from datetime import UTC, datetime
 
 from docs.generator.lasting_faults import FaultResultRow, lasting_faults_table, load_rows, save_rows
-from ottla.core.levels import Level
+from ottla import __version__
 from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.lasting_faults.clusters import SYSTEMS, running
 from tests.benchmark.lasting_faults.faults import FAULTS
@@ -25,9 +25,7 @@ def row_of(system: str, outcome: Outcome) -> FaultResultRow:
         gap_seconds=outcome.gap_seconds,
         load_average=outcome.load_average,
         date=datetime.now(UTC).date().isoformat(),
-        software=kafka_versions()[0]
-        if system == "kafka"
-        else f"Ottla at metadata.version {Level.LATEST}",
+        software=kafka_versions()[0] if system == "kafka" else f"Ottla {__version__}",
         hardware=hardware(),
         form=form_of_loops(),
     )

@@ -113,7 +113,8 @@ def main() -> None:
         with tempfile.TemporaryDirectory(prefix="ottla-services-") as folder:
             command = command_of(options.client, Path(folder))
             planned = turns(cases, options.beside, options.rounds)
-            for system, group in with_floor(planned) if options.client == CLIENTS[0] else planned:
+            has_floor = options.client == CLIENTS[0] and not options.render
+            for system, group in with_floor(planned) if has_floor else planned:
                 try:
                     with running(system, Path(folder), secure=group[0].is_secure) as target:
                         for case, values in measure_cluster(target, group, command, options):

@@ -32,12 +32,16 @@ def test_only_records_from_the_start_of_a_fault_may_be_lost():
     assert outcome.forbidden_losses == [-12.0, 10.5]
 
 
-def test_saved_rows_reach_the_table(tmp_path):
-    for system, gap in (("ottla", 0.4), ("kafka", None)):
-        row = FaultResultRow({"aiokafka": gap}, 2.2, "2027-01-01", system, "a machine")
-        save_rows(system, {"dead: broker": row}, tmp_path)
+def test_the_table_has_the_longest_gap_of_each_fault(tmp_path):
+    for system, gaps in (("ottla", (0.4, 2.5)), ("kafka", (9.0, None))):
+        rows = {
+            name: FaultResultRow({"aiokafka": gap}, 2.2, "2027-01-01", system, "a machine")
+            for name, gap in zip(("dead: broker", "dead: controller"), gaps, strict=True)
+        }
+        save_rows(system, rows, tmp_path)
     text = lasting_faults_table(load_rows("ottla", tmp_path), load_rows("kafka", tmp_path))
-    assert "| dead | broker | 0.4 s | not served | 2, 2 |" in text
+    assert "| dead | 2.5 s | not served |" in text
+    assert "load average of up to 2.2" in text
 
 
 @pytest.mark.parametrize("name", BY_NAME)

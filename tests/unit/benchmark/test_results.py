@@ -42,18 +42,18 @@ def test_a_result_reaches_the_page_the_plot_and_the_readme(record):
     assert render_measurement_files(results, files["README.md"]) == files
 
 
-@pytest.mark.parametrize(("interpreted", "differs"), [(89, True), (91, False), (111, True)])
-def test_the_readme_has_an_interpreted_figure_if_it_differs_by_over_a_tenth(
-    record, monkeypatch, interpreted, differs
-):
+@pytest.mark.parametrize(
+    ("rounds", "is_shown"),
+    [([89] * 3, True), ([91] * 3, False), ([111] * 3, True), ([50, 50, 100], False)],
+)
+def test_an_interpreted_figure_is_shown_only_if_it_differs(record, monkeypatch, rounds, is_shown):
     record("--render", [100] * 3, [7] * 3)
     monkeypatch.setenv("OTTLA_INTERPRETED", "1")
-    files = render_measurement_files(record("--render", [interpreted] * 3), README)
-    line = f"| {ROW} | 100 MB/s | 7 MB/s | {interpreted} MB/s |"
+    files = render_measurement_files(record("--render", rounds), README)
+    line = f"| {ROW} | 100 MB/s | 7 MB/s |" + f" {rounds[0]} MB/s |" * is_shown + "\n"
     assert line in files[PAGE]
+    assert line in files["README.md"]
     assert "| `OTTLA_INTERPRETED=1 make bench WHAT=compare` | 3 |" in files[PAGE]
-    assert (line in files["README.md"]) == differs
-    assert f"| {ROW} | 100 MB/s | 7 MB/s |" in files["README.md"]
 
 
 def test_absent_results_are_left_out(record, tmp_path):
@@ -71,9 +71,9 @@ def test_absent_results_are_left_out(record, tmp_path):
     [
         ("ms", [7, 8, 90], 0, "8 ms (7–90)"),
         ("ms", [7, 8, 90], 1, "8 ms†"),
-        ("ms", [7, 8, 90], 2, "†"),
+        ("ms", [7, 8, 90], 2, "–"),
         ("ms", [1, 2, 3], 3, "2 ms†"),
-        ("MB/s", [1, 2, 3], 3, "†"),
+        ("MB/s", [1, 2, 3], 3, "–"),
         ("MB/s", [7, 8, 9], 3, "8 MB/s†"),
         ("ms", [7, 8], 0, "–"),
     ],
