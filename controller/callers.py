@@ -12,14 +12,13 @@ from __future__ import annotations
 
 import logging
 import re
-import threading
-import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from typing import Final, Protocol
 
 from controller.generated import metadata_pb2 as pb
 from ottla.core.certificates.names import identity
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.rate_limited_log import RateLimitedLogger
 
 _NODE_NAME_PATTERN: Final = re.compile(r"node-\d+")
 NODE_NAMES_FEATURE: Final = "ottla.node.names"
@@ -45,9 +44,8 @@ COMMANDS_ABOUT_SENDER: Final = frozenset(
     }
 )
 """Commands that a broker sends about itself. Their `broker_id` is the sender."""
-WARNING_INTERVAL_SECONDS: Final = 60
 WARNINGS_PER_INTERVAL_MAX: Final = 16
-"""The most distinct warnings that are logged within WARNING_INTERVAL_SECONDS."""
+"""The most distinct warnings that are logged within a minute."""
 
 
 class Caller(Protocol):
@@ -112,31 +110,16 @@ def check_may_open_session(broker_id: int, caller: Caller) -> None:
 class RefusalLog:
     """Logs why callers are refused. Any thread may use it.
 
-    Each fault is logged at most once in WARNING_INTERVAL_SECONDS, so that unknown callers can fill
-    neither the log nor the memory.
+    Each fault is logged at most once a minute, so that unknown callers can fill neither the log nor
+    the memory.
     """
 
-    def __init__(
-        self, logger: logging.Logger, now_seconds: Callable[[], float] = time.monotonic
-    ) -> None:
-        self._logger = logger
-        self._now_seconds = now_seconds
-        self._lock = threading.Lock()
-        self._warned: dict[str, float] = {}
+    def __init__(self, logger: logging.Logger) -> None:
+        self._log = RateLimitedLogger(logger, keys_max=WARNINGS_PER_INTERVAL_MAX)
 
     def warn(self, caller: str, fault: str) -> None:
         """Log a refusal, unless the same fault or too many others were logged recently.
 
         `fault` must not contain anything that differs between attempts, such as a port.
         """
-        now = self._now_seconds()
-        with self._lock:
-            recent = {
-                warned_fault: warned_seconds
-                for warned_fault, warned_seconds in self._warned.items()
-                if now - warned_seconds < WARNING_INTERVAL_SECONDS
-            }
-            is_suppressed = fault in recent or len(recent) >= WARNINGS_PER_INTERVAL_MAX
-            self._warned = recent if is_suppressed else recent | {fault: now}
-        if not is_suppressed:
-            self._logger.warning("a call from %s is refused: %s", caller, fault)
+        self._log.warning("a call from %s is refused: %s", caller, fault, key=fault)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewTopic
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
+from ottla.core.rate_limited_log import RateLimitedLogger
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
@@ -24,7 +24,6 @@ logger = logging.getLogger(__name__)
 CREATION_WAIT_MS: Final = 2_000
 CONCURRENT_CREATIONS_MAX: Final = 1_000
 """How many topics are created at once. Requests for more get LEADER_NOT_AVAILABLE."""
-WARNING_INTERVAL_SECONDS: Final = 60
 
 FindReservedTopicNames = Callable[[Collection[str]], Awaitable[Collection[str]]]
 """Takes topic names, and returns those that must not be created automatically.
@@ -152,16 +151,11 @@ class CreationFailureLog:
     Clients retry many times a second, and most of them never report the error.
     """
 
-    __slots__ = ("_silent_until_s",)
-
     def __init__(self) -> None:
-        self._silent_until_s = -math.inf
+        self._log = RateLimitedLogger(logger)
 
     def log(self, cause_and_remedy: str) -> None:
-        now_s = asyncio.get_running_loop().time()
-        if now_s >= self._silent_until_s:
-            self._silent_until_s = now_s + WARNING_INTERVAL_SECONDS
-            logger.warning("clients wait for an internal topic: %s", cause_and_remedy)
+        self._log.warning("clients wait for an internal topic: %s", cause_and_remedy)
 
 
 def too_few_brokers_text(topic: str, needed: int, registered: int, setting: str) -> str:

@@ -30,6 +30,7 @@ from typing import Any, Final, NamedTuple
 
 from broker.schemas.validation_records import SchemaId, iter_schema_frames
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.rate_limited_log import RateLimitedLogger
 from ottla.core.system.child_process import ChildProcess, python_command
 from ottla.record.compression import Compression, decompress
 from ottla.schemas.formats import InvalidSchema, InvalidValue, Schema, Undecided, parse
@@ -44,7 +45,6 @@ If a single turn lasts this long, SIGALRM kills the child process.
 """
 TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
-_WARNING_INTERVAL_SECONDS: Final = 60
 _UNFINISHED_JOBS_MAX: Final = 1_000
 REPORTED_RECORD_ERRORS_MAX: Final = 1_000
 """The most rejected records that the response lists for one batch."""
@@ -110,7 +110,7 @@ class ValidationProcessClient:
         self._unfinished_jobs: dict[bytes, int] = {}
         """How many records of each unfinished job are known to be valid, by the job's digest."""
         self._cached_characters = 0
-        self._next_warning = 0.0
+        self._failure_log = RateLimitedLogger(logger)
 
     async def check(self, job: BatchValidationJob) -> RejectedRecords:
         """Check the content of the job's records, and return the refused records.
@@ -147,9 +147,10 @@ class ValidationProcessClient:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
             turn = _TimeSliceResult(refused=0, faults=[], next_index=first_index, obstacle=cause)
         # The reason is logged, because some clients discard the one in the response.
-        if turn.obstacle and time.monotonic() >= self._next_warning:
-            self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
-            logger.warning("the full check of a batch did not finish: %r", turn.obstacle)
+        if turn.obstacle:
+            self._failure_log.warning(
+                "the full check of a batch did not finish: %r", turn.obstacle
+            )
         if turn.next_index:
             self._unfinished_jobs[_digest(job)] = turn.next_index
             if len(self._unfinished_jobs) > _UNFINISHED_JOBS_MAX:

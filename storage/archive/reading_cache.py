@@ -28,6 +28,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
+from ottla.core.rate_limited_log import RateLimitedLogger
 from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Location
@@ -54,7 +55,6 @@ DAMAGED_RETRY_MS: Final = 10_000
 DAMAGE_REPORT_DURATION_MS: Final = 600_000
 """How long a damaged object is reported after the last attempt to read it."""
 DAMAGED_OBJECTS_MAX: Final = 100
-WARNING_INTERVAL_MS: Final = 60_000
 _PART_OVERHEAD_BYTES: Final = 1_024  # what a part costs in memory besides its content
 
 
@@ -115,7 +115,7 @@ class DownloadCache(Generic[T]):
         self._space_freed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._damaged: dict[_Key, tuple[DamagedObject, int]] = {}
-        self._next_warning_ms = clock.now_ms()
+        self._failure_log = RateLimitedLogger(logger, clock.now_ms)
 
     def get(self, location: Location) -> T:
         """Return the parsed part, or raise DataNotAvailableYet."""
@@ -287,9 +287,8 @@ class DownloadCache(Generic[T]):
             self._damaged[key] = (error.with_traceback(None), now_ms)
             if len(self._damaged) > DAMAGED_OBJECTS_MAX:
                 del self._damaged[next(iter(self._damaged))]
-        elif now_ms >= self._next_warning_ms:
-            self._next_warning_ms = now_ms + WARNING_INTERVAL_MS
-            logger.warning("reads of tiered records have to wait: %s", error)
+        else:
+            self._failure_log.warning("reads of tiered records have to wait: %s", error)
         asyncio.get_running_loop().call_later(pause_ms / 1000, self._forget, key)
 
     def _forget(self, key: _Key) -> None:

@@ -31,10 +31,11 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import partial
 from itertools import islice
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
+from ottla.core.rate_limited_log import RateLimitedLogger
 from ottla.record.batch import (
     HEADER_SIZE,
     BatchHeader,
@@ -63,6 +64,7 @@ from storage.process.slicing import NEVER_PAUSING_PACE, Pace
 from storage.process.threads import codec_pool, decompressed_records
 
 logger = logging.getLogger(__name__)
+_codec_failure_log = RateLimitedLogger(logger, keys_max=len(Compression))
 
 _INLINE_COMPRESSION_BYTES_MAX = 8 << 10
 """Records with more bytes than this are compressed in a thread."""
@@ -185,7 +187,8 @@ def _apply_rules_to_records(
             return _recompress(header, data, codec, config, pace)
         except RewriteError as error:
             header.max_timestamp = sent_timestamp
-            _log_once_per_minute(str(error), minute=timestamp_ms // 60_000)
+            message = "batches are stored as they were sent, despite compression.type: %s"
+            _codec_failure_log.log(logging.ERROR, message, error, key=str(error))
     if is_create_time and sent_timestamp != walk.max_timestamp:
         patch_max_timestamp(batch, 0, header, walk.max_timestamp)
     return batch
@@ -204,12 +207,6 @@ def _recompress(
     )
     check_size(header.size, config)
     return memoryview(packed)
-
-
-@lru_cache(maxsize=len(Compression))
-def _log_once_per_minute(reason: str, *, minute: int) -> None:
-    """Log the error once a minute. The cache suppresses repeats within `minute`."""
-    logger.error("batches are stored as they were sent, despite compression.type: %s", reason)
 
 
 def decompressed_bytes_max(config: LogConfig) -> int:

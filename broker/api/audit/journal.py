@@ -21,6 +21,7 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
+from ottla.core.rate_limited_log import RateLimitedLogger
 
 logger = logging.getLogger(__name__)
 
@@ -86,8 +87,6 @@ FAILURE_REPORTED_AFTER_MS: Final = 60_000
 """If writes fail for this long, the node reports a problem, which `ottla doctor` prints."""
 LOSS_REPORT_DURATION_MS: Final = 3_600_000
 """How long the node reports a problem after entries were lost."""
-_LOSS_LOG_INTERVAL_MS: Final = 60_000
-"""The shortest time between two log lines about lost entries."""
 
 LineWriter = Callable[[Sequence[bytes]], Awaitable[int]]
 """A function that writes the first lines and returns how many it wrote. It raises OSError or
@@ -126,9 +125,9 @@ class Journal:
         """The value of `lost` at the last call of `problems`, and the time until which that loss is
         reported.
         """
-        # The value of `lost` at the last log line about lost entries, and that line's time.
+        # The value of `lost` at the last log line about lost entries.
         self._reported_lost = 0
-        self._reported_ms: int | None = None
+        self._loss_log = RateLimitedLogger(logger, clock.now_ms)
         self.written = 0
         self.lost = 0
         """The number of lost events: lines that were dropped, and refusals that exceeded a limit.
@@ -249,12 +248,6 @@ class Journal:
     def _report_loss(self) -> None:
         """Log how many entries were lost, once they can be written again."""
         lost = self.lost - self._reported_lost
-        now_ms = self._clock.now_ms()
-        was_logged_recently = (
-            self._reported_ms is not None and now_ms - self._reported_ms < _LOSS_LOG_INTERVAL_MS
-        )
-        if not lost or (not self._is_closing and (self._is_failing or was_logged_recently)):
-            return
-        logger.warning("the audit log has lost entries: %d", lost)
-        self._reported_lost = self.lost
-        self._reported_ms = now_ms
+        if lost and (self._is_closing or (not self._is_failing and self._loss_log.allows())):
+            logger.warning("the audit log has lost entries: %d", lost)
+            self._reported_lost = self.lost

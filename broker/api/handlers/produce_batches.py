@@ -319,8 +319,7 @@ class PendingProduce:
             client = client_log_label(
                 self._session.client_id, self._session.host, self._session.port
             )
-            reason, now_ms = str(prepared.outcome.message), self._services.clock.now_ms()
-            validator.refusals.note(topic, client, reason, now_ms)
+            validator.refusals.note(topic, client, str(prepared.outcome.message))
         return prepared
 
     def _append_to_transaction(

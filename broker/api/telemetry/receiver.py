@@ -22,6 +22,7 @@ from controller.metadata.state import CLIENT_METRICS
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
+from ottla.core.rate_limited_log import RateLimitedLogger
 from ottla.record.compression import Compression, TooLarge
 
 logger = logging.getLogger(__name__)
@@ -34,7 +35,6 @@ ACCEPTED_COMPRESSIONS: Final = (
 )
 """The compression types that clients may use, in order of preference. Uncompressed metrics are also
 accepted, as in Kafka."""
-_LOG_INTERVAL_MS: Final = 60_000
 _RESERVED_INSTANCE_IDS: Final = frozenset({NIL_UUID, bytes(15) + b"\x01"})  # Kafka's Uuid.RESERVED
 _RESOURCE_LABELS: Final = (
     "client_rack",
@@ -92,7 +92,7 @@ class TelemetryReceiver:
         self._cache = cache
         self._clock = clock
         self._decode_lock = asyncio.Lock()
-        self._logged_ms: int | None = None
+        self._damage_log = RateLimitedLogger(logger, clock.now_ms)
         cache.subscribe(self._on_delta)
 
     def get(self, instance_id: Uuid, client: TelemetryClient) -> ClientInstance:
@@ -191,13 +191,9 @@ class TelemetryReceiver:
 
     def _maybe_log_damaged_payload(self, client: TelemetryClient, error: ProtocolError) -> None:
         """Log damaged payloads, at most one line per minute, since any client can send many."""
-        now_ms = self._clock.now_ms()
-        if error.code is not ErrorCode.INVALID_RECORD or (
-            self._logged_ms is not None and now_ms - self._logged_ms < _LOG_INTERVAL_MS
-        ):
+        if error.code is not ErrorCode.INVALID_RECORD:
             return
-        self._logged_ms = now_ms
-        logger.warning(
+        self._damage_log.warning(
             "metrics of client %r at %s were rejected: %s",
             client.client_id,
             client.address,

@@ -7,14 +7,15 @@ import re
 from typing import Any, Final, Literal, TypeAlias
 
 from ottla.core.errors import ConfigError
+from ottla.core.rate_limited_log import RateLimitedLogger
 from ottla.core.system.logs import FORMATS, LEVELS, JsonFormatter
 from ottla.core.text.redaction import without_secrets
 
 LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]
 
-_SUPPRESS_REPEATS_SECONDS: Final = 30.0
-_REMEMBERED_MESSAGES_MAX: Final = 1_000
+_SUPPRESS_REPEATS_MS: Final = 30_000
+_DISTINCT_MESSAGES_MAX: Final = 1_000
 _TRACEBACK_CHARACTERS_MAX: Final = 64_000
 _VARIABLE_PARTS_PATTERN: Final = re.compile(r"#(producer|consumer)-\d+|\(after \d+ms.*")
 
@@ -27,18 +28,16 @@ class RepeatFilter(logging.Filter):
 
     def __init__(self) -> None:
         super().__init__()
-        self._last_logged_at: dict[str, float] = {}
+        self._limit = RateLimitedLogger(
+            logging.getLogger(__name__),
+            interval_ms=_SUPPRESS_REPEATS_MS,
+            keys_max=_DISTINCT_MESSAGES_MAX,
+        )
 
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno < logging.WARNING:
             return True
-        event = _VARIABLE_PARTS_PATTERN.sub("", record.getMessage())
-        if abs(record.created - self._last_logged_at.get(event, 0.0)) < _SUPPRESS_REPEATS_SECONDS:
-            return False
-        if len(self._last_logged_at) >= _REMEMBERED_MESSAGES_MAX:
-            self._last_logged_at.clear()
-        self._last_logged_at[event] = record.created
-        return True
+        return self._limit.allows(_VARIABLE_PARTS_PATTERN.sub("", record.getMessage()))
 
 
 class _BoundedFormatter(logging.Formatter):

@@ -24,6 +24,7 @@ from broker.shares.delivery.dead_letters.letters import DeadLetterEntry, build_d
 from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.rate_limited_log import RateLimitedLogger
 from storage.lookups import run_lookup
 
 if TYPE_CHECKING:
@@ -42,8 +43,6 @@ DEAD_LETTERS_PER_BATCH_MAX: Final = 200
 IN_FLIGHT_BATCHES_MAX: Final = 16
 """The most batches that one broker has in flight."""
 READ_BYTES_MAX: Final = 512 * 1024
-WARNING_INTERVAL_MS: Final = 60_000
-"""The interval in which each group logs at most one warning."""
 WARNED_GROUPS_MAX: Final = 100
 
 _BATCH_REFUSAL_CODES: Final = frozenset(
@@ -111,8 +110,7 @@ class DeadLetterWriter:
         self._tasks: dict[SharePartitionKey, asyncio.Task[None]] = {}
         self._slots = asyncio.Semaphore(IN_FLIGHT_BATCHES_MAX)
         self._copying = asyncio.Lock()  # one decompressed batch at a time
-        self._warned: set[str] = set()
-        self._warned_until_ms = 0
+        self._group_log = RateLimitedLogger(logger, self._clock.now_ms, keys_max=WARNED_GROUPS_MAX)
 
     def is_enabled(self, group_id: str) -> bool:
         """Whether the group names a dead letter topic."""
@@ -257,13 +255,7 @@ class DeadLetterWriter:
         return len(letters)
 
     def _warn(self, key: SharePartitionKey, text: str) -> None:
-        now_ms = self._clock.now_ms()
-        if now_ms >= self._warned_until_ms:
-            self._warned.clear()
-            self._warned_until_ms = now_ms + WARNING_INTERVAL_MS
-        if key.group_id not in self._warned and len(self._warned) < WARNED_GROUPS_MAX:
-            self._warned.add(key.group_id)
-            logger.warning("share group %.200r: %s", key.group_id, text)
+        self._group_log.warning("share group %.200r: %s", key.group_id, text, key=key.group_id)
 
 
 def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[DeadLetterEntry]:

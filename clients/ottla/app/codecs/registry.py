@@ -27,6 +27,7 @@ from typing import Any, Final
 from ottla.app.errors import reason
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.rate_limited_log import RateLimitedLogger
 
 logger = logging.getLogger("ottla.app")
 
@@ -47,7 +48,7 @@ _OPTIONAL_SCHEMA_WAIT_SECONDS: Final = 3.0
 _RETRY_MS: Final = 500
 _REFUSAL_CACHE_MS: Final = 5_000
 """How long a refusal is remembered, and the longest pause after a denial."""
-_WARNING_INTERVAL_SECONDS: Final = 30.0
+_WARNING_INTERVAL_MS: Final = 30_000
 _CONCURRENT_REQUESTS_MAX: Final = 8
 _CACHED_RESPONSES_MAX: Final = 10_000
 _NOT_FOUND_ERROR_CODES: Final = (40401, 40402, 40403)
@@ -160,7 +161,7 @@ class SchemaRegistry:
         self._requests: dict[Hashable, concurrent.futures.Future[None]] = {}
         self._responses: dict[Hashable, _Response] = {}
         self._last_error: str | None = None
-        self._next_warning = 0.0
+        self._outage_log = RateLimitedLogger(logger, interval_ms=_WARNING_INTERVAL_MS)
         self._unanswered_since = math.inf
         self._cluster_id: str | None = None
         self.generation = 0
@@ -330,8 +331,7 @@ class SchemaRegistry:
                 self._last_error = None if denial else reason(error)
                 if self.is_of_cluster and self._client is client:
                     self._client = None  # the next request may choose another broker
-                if time.monotonic() >= self._next_warning:
-                    self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
+                if self._outage_log.allows():
                     logger.warning(
                         "%s; the records that need it wait", denial or self._describe_outage()
                     )

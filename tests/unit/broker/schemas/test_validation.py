@@ -10,7 +10,7 @@ import pytest
 
 from broker.api.security.session import client_log_label
 from broker.schemas import validation_records, validation_worker
-from broker.schemas.refusal_log import WARNING_PERIOD_MS, WARNINGS_PER_PERIOD_MAX, RefusalLog
+from broker.schemas.refusal_log import WARNINGS_PER_MINUTE_MAX, RefusalLog
 from broker.schemas.validation import SchemaValidator
 from broker.schemas.validation_pattern import compile_same_id_pattern, match_schema_ids
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -336,16 +336,14 @@ def test_the_log_of_refusals_is_bounded_and_escaped(caplog):
 
     log = RefusalLog()
     for port in range(100):
-        log.note("orders", client("a\n" * 9_000, port), "bad\n\x1b[2J" * 9_000, NOW + port)
+        log.note("orders", client("a\n" * 9_000, port), "bad\n\x1b[2J" * 9_000)
     (line,) = caplog.messages
     assert line.isprintable()
     assert len(line) < 2_000
     assert "at 10.0.0.7:50000: bad\\n\\x1b[2J" in line
     for number in range(100):
-        log.note("orders", client(str(number)), "bad", NOW + WARNING_PERIOD_MS - 1)
-    assert len(caplog.messages) == len(log._logged) == WARNINGS_PER_PERIOD_MAX
-    log.note("orders", client("0"), "bad", NOW + WARNING_PERIOD_MS)
-    assert len(caplog.messages) == WARNINGS_PER_PERIOD_MAX + 1
+        log.note("orders", client(str(number)), "bad")
+    assert len(caplog.messages) == WARNINGS_PER_MINUTE_MAX
 
 
 def test_the_log_quotes_no_record(registry, validator, caplog):

@@ -129,19 +129,15 @@ async def test_another_broker_was_faster() -> None:
         (3, ErrorCode.POLICY_VIOLATION, "why; run 'ottla doctor'"),
     ],
 )
-@pytest.mark.parametrize(("interval_seconds", "line_count"), [(60, 1), (0, 3)])
 @in_loop
-async def test_a_failure_is_logged_once_in_an_interval(
-    brokers, code, remedy, interval_seconds, line_count, caplog, monkeypatch
-) -> None:
-    monkeypatch.setattr("broker.control.topic_creation.WARNING_INTERVAL_SECONDS", interval_seconds)
+async def test_a_failure_is_logged_once_in_an_interval(brokers, code, remedy, caplog) -> None:
     cluster = Cluster(brokers)
     cluster.code = code
     topic = topic_of(cluster)
     for _ in range(3):
         with pytest.raises(ProtocolError):
             await topic.ensure()
-    assert caplog.text.count(remedy) == line_count
+    assert caplog.text.count(remedy) == 1
 
 
 @pytest.mark.parametrize(("brokers", "warns"), [(1, False), (2, True)])
