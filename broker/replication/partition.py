@@ -382,10 +382,14 @@ class Partition:
         # Damaged batches that could not be read at startup are missing from the producer state.
         if log.damage.unreplayed and not internal:
             check_not_retry_of_damaged(log, batch, has_followers=len(self.replicas) > 1)
-        epoch, at_ms = self.machine.leader_epoch, self.host.clock.timestamp_ms()
+        leader_epoch = self.machine.leader_epoch
         try:
             result = log.append_as_leader(
-                batch, leader_epoch=epoch, timestamp_ms=at_ms, internal=internal, prepared=prepared
+                batch,
+                leader_epoch=leader_epoch,
+                timestamp_ms=self.host.clock.timestamp_ms(),
+                internal=internal,
+                prepared=prepared,
             )
         except ProtocolError as error:
             self.note_failure(error)
@@ -395,9 +399,14 @@ class Partition:
         else:
             self.traffic.bytes_in += len(batch)
             self._offer_batch_to_readers(log, result, acks)
-        base, last, append_ms = result.base_offset, result.last_offset, result.log_append_time_ms
-        start = self.consumer_view.start_offset if log.config.is_tiered else log.log_start_offset
-        return LeaderAppendResult(base, last, append_ms, start, epoch, result.duplicate)
+        return LeaderAppendResult(
+            result.base_offset,
+            result.last_offset,
+            result.log_append_time_ms,
+            self.consumer_view.start_offset if log.config.is_tiered else log.log_start_offset,
+            leader_epoch,
+            result.duplicate,
+        )
 
     def _appendable_log(self, acks: int, expected_leader_epoch: int | None) -> Log:
         machine = self.machine

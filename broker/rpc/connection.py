@@ -318,8 +318,10 @@ class Http2Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, count: int) -> None:
         self._silence.heard = True
         frames = self._frames
-        start = frames.receive_whole_message_frames(self, count) if frames.is_between_frames else 0
-        if start < count and frames.receive_rest(self, start, count):
+        position = (
+            frames.receive_whole_message_frames(self, count) if frames.is_between_frames else 0
+        )
+        if position < count and frames.receive_rest(self, position, count):
             self._report_transfer_progress()
 
     # ---- FrameHandler

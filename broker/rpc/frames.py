@@ -116,9 +116,11 @@ class FrameReader:
         """
         position, unpack_head = 0, MESSAGE_FRAME_HEAD_STRUCT.unpack_from
         while (start := position + MESSAGE_FRAME_HEAD_STRUCT.size) <= end:
-            length_and_type, flags, stream_id, compressed, size = unpack_head(self.view, position)
+            length_and_type, flags, stream_id, is_compressed, size = unpack_head(
+                self.view, position
+            )
             is_one_message = length_and_type == (GRPC_MESSAGE_PREFIX_STRUCT.size + size) << 8 | DATA
-            if not is_one_message or flags or compressed or start + size > end:
+            if not is_one_message or flags or is_compressed or start + size > end:
                 break
             stream = handler.streams.get(stream_id)
             if stream is None or not stream.is_between_messages or size > self._message_bytes_max:

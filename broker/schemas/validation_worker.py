@@ -148,9 +148,7 @@ class ValidationProcessClient:
             turn = _TimeSliceResult(refused=0, faults=[], next_index=first_index, obstacle=cause)
         # The reason is logged, because some clients discard the one in the response.
         if turn.obstacle:
-            self._failure_log.warning(
-                "the full check of a batch did not finish: %r", turn.obstacle
-            )
+            self._failure_log.warning("the full check of a batch did not finish: %r", turn.obstacle)
         if turn.next_index:
             self._unfinished_jobs[_digest(job)] = turn.next_index
             if len(self._unfinished_jobs) > _UNFINISHED_JOBS_MAX:

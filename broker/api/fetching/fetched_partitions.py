@@ -177,15 +177,17 @@ class FetchSession:
         partition = self.partitions.get((topic, position[0]))
         if partition is None:
             return None
-        _, epoch, partition.fetch_offset, partition.bytes_max = position
-        is_same_reader = epoch == partition.current_leader_epoch and partition.reader == self.reader
+        _, leader_epoch, partition.fetch_offset, partition.bytes_max = position
+        is_same_reader = (
+            leader_epoch == partition.current_leader_epoch and partition.reader == self.reader
+        )
         is_caught_up = partition.fetch_offset == partition.idle_offset
         if is_caught_up and is_same_reader and partition.known is not None:
             self.changed.pop(partition, None)
             if self.responds_with_idle_partitions:
                 self.store_idle_offsets(partition, partition.known)
         else:
-            partition.current_leader_epoch, partition.last_fetched_epoch = epoch, -1
+            partition.current_leader_epoch, partition.last_fetched_epoch = leader_epoch, -1
             partition.idle_offset = None
             self.changed[partition] = None
         return partition

@@ -133,12 +133,14 @@ class DirectProduce(Exchange):
             return
         version = self.route.version
         parts: list[bytes] = []
-        for prefix, batch in zip(self._bytes_before_batches, produce.batches, strict=True):
+        for bytes_before_batch, batch in zip(
+            self._bytes_before_batches, produce.batches, strict=True
+        ):
             appended = batch.appended
             result = _PARTITION_RESULT_STRUCT.pack(
                 appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
-            parts += (prefix, result, _EMPTY_ERROR_FIELDS_BY_VERSION[version])
+            parts += (bytes_before_batch, result, _EMPTY_ERROR_FIELDS_BY_VERSION[version])
         is_flexible = version >= _FLEXIBLE_VERSION
         parts.append(_FLEXIBLE_RESPONSE_TRAILER if is_flexible else _CLASSIC_RESPONSE_TRAILER)
         self.complete(b"".join(parts))
