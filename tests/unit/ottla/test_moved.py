@@ -45,6 +45,22 @@ def test_a_class_of_a_moved_package_is_the_same_class_at_its_old_place():
     assert old.LocalCluster is new.LocalCluster
 
 
+@pytest.mark.parametrize(
+    ("place", "old", "new"),
+    [
+        ("app.listener.Listener", "returned", "answer_annotation"),
+        ("app.relay.tables.NewEvent", "row_sync", "build_row_blocking"),
+        ("core.security.acls.AclFilter", "only_match", "as_exact_acl"),
+        ("tools.local.cluster.LocalCluster", "holds_partitions", "has_partition_logs"),
+        ("tools.local.cluster.LocalCluster", "has_taken_port", "has_port_conflict"),
+    ],
+)
+def test_a_renamed_method_keeps_its_released_name(place, old, new):
+    module, _, name = place.rpartition(".")
+    owner = getattr(import_module(f"ottla.{module}"), name)
+    assert getattr(owner, old) is getattr(owner, new)
+
+
 def test_released_functions_that_the_package_does_not_call_still_work():
     assert is_connection_error(ConnectionRefusedError())
     assert not is_connection_error(KeyError())
