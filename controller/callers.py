@@ -56,13 +56,6 @@ class Caller(Protocol):
         ...
 
 
-class PlaintextCaller:
-    """A caller that cannot prove anything, because the listener does not use TLS."""
-
-    def identity_fault(self, node_id: int) -> str | None:
-        return None
-
-
 def has_node_name(names: Collection[str]) -> bool:
     return any(map(_NODE_NAME_PATTERN.fullmatch, names))
 

@@ -31,6 +31,7 @@ from storage.manager.manager import LogManager, StopState
 from storage.producers.markers import note_batch, read_marker
 from storage.producers.state import ProducerState
 from storage.segments.epochs import LeaderEpochCache
+from tests.support.storage.housekeeping import do_round
 from tests.support.storage.manifests import check_recorded
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
@@ -384,7 +385,7 @@ class LogMachine(RuleBasedStateMachine):
     @rule()
     def keep_house(self) -> None:
         self.clock.advance(6_000)
-        asyncio.run(self.manager.housekeeping.do_round())
+        asyncio.run(do_round(self.manager.housekeeping))
         self.flushed = max(self.flushed, self.log.recovery_point)
 
     @precondition(lambda self: not (self.failed or (self.manifests and self.blocks)))

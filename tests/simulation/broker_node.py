@@ -49,7 +49,6 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.isr import IsrChange
 from broker.rpc.stream import StreamClosed
-from controller.callers import PlaintextCaller
 from controller.metadata.state import Endpoint
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid
@@ -67,6 +66,7 @@ from tests.simulation.loop import Process
 from tests.simulation.network import Host, Network, Unreachable
 from tests.simulation.rpc import Channel, ReplicaEnd, replica_dial
 from tests.simulation.streams import End
+from tests.support.controller.plaintext_caller import PlaintextCaller
 
 CLUSTER_ID = "simulated-cluster-0000"
 EXPECTED_ENDS = ("offline", "Input/output error", "No space left")

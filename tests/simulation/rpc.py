@@ -16,11 +16,11 @@ import grpc.aio
 
 from broker.replication.stream.transport import ReplicaStream, StreamConnector
 from broker.rpc.stream import StreamClosed
-from controller.callers import PlaintextCaller
 from controller.generated import control_pb2 as pb
 from controller.service import ControllerService
 from tests.simulation.network import Network, Unreachable
 from tests.simulation.streams import Closed, End
+from tests.support.controller.plaintext_caller import PlaintextCaller
 
 METADATA = grpc.aio.Metadata()
 

@@ -36,10 +36,6 @@ class BufferPool:
     def used(self) -> int:
         return self._lent_count - (self.spare is not None)
 
-    @property
-    def free_count(self) -> int:
-        return len(self._free) + (self.spare is not None)
-
     def limit(self, used_max: int) -> None:
         """Limit the buffers in use. Beyond `used_max`, further buffers have only
         SMALL_BUFFER_BYTES.

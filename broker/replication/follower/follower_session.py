@@ -137,10 +137,6 @@ class FollowerSession:
         self.heard_ms = self._sent_ms = clock.now_ms()
 
     @property
-    def streaming_partition_count(self) -> int:
-        return len(self._streaming)
-
-    @property
     def paused(self) -> bool:
         """Whether any partition waits to subscribe again after a refusal, cancellation or error.
         `on_tick` retries such partitions."""

@@ -45,6 +45,7 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
 from storage.process.measures import ErrorCounts
+from tests.support.broker.connection_fakes import free_buffer_count
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 SERVICES = cast(
@@ -274,7 +275,7 @@ def test_requests_survive_any_cut_of_the_stream() -> None:
                 await asyncio.sleep(0)
             assert await client.numbers(1) == [4]
             assert server.account.bytes == 0
-            assert server.pool.free_count == 1
+            assert free_buffer_count(server.pool) == 1
             client.close()
 
     run(test)

@@ -31,7 +31,6 @@ from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.settings import ShareStateSettings
 from broker.shares.state.share_coordinator import ShareCoordinator
-from controller.callers import PlaintextCaller
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_response import (
@@ -43,6 +42,7 @@ from storage.process.slicing import SharedLoopTimeBudget
 from tests.simulation.broker_node import BrokerNode, as_sent, run_on
 from tests.simulation.network import Network
 from tests.simulation.records import Batch, Key
+from tests.support.controller.plaintext_caller import PlaintextCaller
 
 if TYPE_CHECKING:
     from tests.simulation.lasting.world import LastingWorld

@@ -123,3 +123,8 @@ class FakeQuotas:
         assert amount > 0
         self.charged.append(client)
         return self.throttle_ms
+
+
+def free_buffer_count(pool):
+    """Return how many buffers a BufferPool keeps for reuse."""
+    return len(pool._free) + (pool.spare is not None)

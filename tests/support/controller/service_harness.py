@@ -7,7 +7,6 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 
-from controller.callers import PlaintextCaller
 from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
@@ -16,6 +15,7 @@ from controller.settings import ControllerSettings
 from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
+from tests.support.controller.plaintext_caller import PlaintextCaller
 from tests.support.waiting import SECONDS_MAX
 
 CLUSTER = "a" * 22

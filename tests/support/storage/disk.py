@@ -14,6 +14,7 @@ from storage.directories.writer import DirectoryWriter
 from storage.log.log import AppendResult, Log
 from storage.manager.manager import LogManager
 from storage.vfs import OpenMode
+from tests.support.storage.housekeeping import do_round
 from tests.support.storage.memory_vfs import MemoryVfs
 
 TOPIC_ID = bytes(range(16))
@@ -171,7 +172,7 @@ class Disk:
     def keep_house(self, milliseconds: int = 0) -> None:
         """Do what is due that much later."""
         self.clock.advance(milliseconds)
-        asyncio.run(self.manager.housekeeping.do_round())
+        asyncio.run(do_round(self.manager.housekeeping))
 
     def commit(self, log: Log) -> None:
         """Write the log's checkpoint."""

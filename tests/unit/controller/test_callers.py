@@ -6,7 +6,6 @@ import pytest
 
 from controller.callers import (
     COMMANDS_ABOUT_SENDER,
-    PlaintextCaller,
     certificate_fault,
     check_may_open_session,
     check_sender,
@@ -14,6 +13,7 @@ from controller.callers import (
 from controller.decisions.commands import COMMANDS, AllowedSender
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.controller.plaintext_caller import PlaintextCaller
 
 
 @pytest.mark.parametrize(

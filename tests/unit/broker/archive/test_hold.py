@@ -17,6 +17,7 @@ from tests.support.broker.partitions import TOPIC_ID, lead
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import batch, marker
+from tests.support.storage.housekeeping import do_round
 
 EXPIRING = {"retention.bytes": "0", "segment.bytes": "1000"}
 RESTORE = TopicRestore(TOPIC_ID, "manifest", TOPIC_ID, is_download=True, is_finished=True)
@@ -46,11 +47,11 @@ async def test_a_full_disk_frees_only_what_is_uploaded(configs) -> None:
     vfs.capacity = vfs.used_bytes() + 600_000
     logs.directories[0].free_space.reserve = 600_000
     await broker.apply_retention()
-    await logs.housekeeping.do_round()
+    await do_round(logs.housekeeping)
     assert logs.directories[0].free_space.full
     assert partition.log_start_offset == 0
     await broker.upload(partition, 30)
-    await logs.housekeeping.do_round()
+    await do_round(logs.housekeeping)
     assert partition.log_start_offset == 30
 
 

@@ -18,6 +18,7 @@ from tests.support.broker.partitions import lose_start
 from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import append, batch, read_all, replicated
+from tests.support.storage.housekeeping import do_round
 from tests.support.storage.memory_vfs import SimulatedCrash
 from tests.support.waiting import async_wait_until
 
@@ -42,7 +43,7 @@ def test_a_log_is_moved_with_all_that_it_knows() -> None:
     assert not before.health.usable
     assert broker.moves.moved == 1
     assert append(broker.log, batch(producer_id=7, sequence=19), 5).duplicate
-    asyncio.run(broker.manager.housekeeping.do_round())
+    asyncio.run(do_round(broker.manager.housekeeping))
     assert broker.folders() == [f"{TWO}/t-0"]
     assert broker.vfs.listdir(f"{TWO}/t-0").count("moving") == 0
     broker.manager.close()
@@ -69,7 +70,7 @@ def test_there_and_back() -> None:
         assert broker.where() == path
         broker.fill(3)
         broker.check_content()
-        asyncio.run(broker.manager.housekeeping.do_round())
+        asyncio.run(do_round(broker.manager.housekeeping))
 
 
 def test_the_start_of_the_log_stays() -> None:
@@ -155,7 +156,7 @@ def test_a_deleted_log_takes_its_copy_along() -> None:
             broker.manager.delete_log(*KEY)
 
     broker.move(delete)
-    asyncio.run(broker.manager.housekeeping.do_round())
+    asyncio.run(do_round(broker.manager.housekeeping))
     assert broker.folders() == []
     assert broker.manager.moving.copies == {}
 
@@ -228,7 +229,7 @@ def run_until_crash(broker: Broker, operations: int) -> tuple[bool, int]:
         broker.move(meanwhile)
         broker.log.flush()
         synced = broker.log.recovery_point
-        asyncio.run(broker.manager.housekeeping.do_round())
+        asyncio.run(do_round(broker.manager.housekeeping))
     except SimulatedCrash:
         return True, synced
     return False, synced
@@ -264,7 +265,7 @@ def test_a_crash_at_any_operation_loses_nothing(power: bool) -> None:
         broker.move()
         assert broker.where() == TWO
         broker.check_content(end)
-        asyncio.run(broker.manager.housekeeping.do_round())
+        asyncio.run(do_round(broker.manager.housekeeping))
         assert broker.folders() == [f"{TWO}/t-0"], operations
         operations += 1
     assert operations > 20

@@ -24,6 +24,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.long_lived import GcFreezer
 from tests.support.broker.partitions import TOPIC_ID, batch_of
 from tests.support.broker.replica_manager import lead, led, partition, running, topic
+from tests.support.storage.housekeeping import do_round
 from tests.support.waiting import async_wait_until
 
 COUNT = 260
@@ -114,7 +115,7 @@ def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
             node.manager.partition("topic", 0).append(batch_of(b"a"), acks=1)
             logs = [weakref.ref(log) for log in node.logs.logs()]
             node.tell(TopicRemoved(TOPIC_ID))
-            await node.logs.housekeeping.do_round()
+            await do_round(node.logs.housekeeping)
             await async_wait_until(lambda: [log() for log in logs] == [None, None])
 
     gc.disable()

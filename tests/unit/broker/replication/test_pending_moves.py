@@ -14,6 +14,7 @@ from storage.manager.placement import NewReplicaPlacement
 from storage.vfs import OpenMode
 from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
 from tests.support.storage.disk import SMALL, TOPIC_ID
+from tests.support.storage.housekeeping import do_round
 
 FILE = f"{ONE}/{names.PENDING_MOVES_FILE}"
 
@@ -79,7 +80,7 @@ def test_a_cancelled_move_stays_cancelled_although_its_copy_is_left(seed):
     assert is_acknowledged(broker, ONE)
     restart(broker)
     assert targets(broker) == []
-    asyncio.run(broker.manager.housekeeping.do_round())
+    asyncio.run(do_round(broker.manager.housekeeping))
     assert broker.folders() == [f"{ONE}/t-0"]
 
 

@@ -20,6 +20,7 @@ from storage.manager.housekeeping import (
 from storage.manager.manager import LogManager, StopState
 from storage.vfs import OpenMode, OsVfs
 from tests.support.storage.disk import FOLDER, SMALL, TOPIC_ID, Disk, fill
+from tests.support.storage.housekeeping import do_round
 from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 from tests.support.waiting import SECONDS_MAX
 
@@ -470,7 +471,7 @@ def test_a_directory_that_cannot_be_used_leaves_the_others() -> None:
     with pytest.raises(ProtocolError, match="may be in /a: repair that directory, or remove it"):
         manager.open_log("t", 3, TOPIC_ID, SMALL, may_exist=True)
     assert manager.open_log("t", 2, TOPIC_ID, SMALL).folder == "/b/t-2"
-    asyncio.run(manager.housekeeping.do_round())
+    asyncio.run(do_round(manager.housekeeping))
     assert manager.unused.find_all() == []
     manager.close()
     vfs.heal()

@@ -19,7 +19,7 @@ from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
 from storage.process.direct_future import DirectFuture
 from storage.process.slicing import TURN_MS
-from tests.support.broker.connection_fakes import FakeQuotas, Fixture
+from tests.support.broker.connection_fakes import FakeQuotas, Fixture, free_buffer_count
 from tests.support.waiting import async_wait_until
 
 
@@ -48,7 +48,7 @@ def test_the_responses_of_one_read_leave_in_one_write() -> None:
         f.feed(b"".join(heartbeat(number) for number in range(5)))
         assert len(f.transport.written) == 1
         assert f.responded == [0, 1, 2, 3, 4]
-        assert f.host.pool.free_count == 1
+        assert free_buffer_count(f.host.pool) == 1
 
     run(test)
 
@@ -296,7 +296,7 @@ def test_no_other_connection_gets_a_buffer_that_work_still_reads() -> None:
     async def test() -> None:
         f, _ = busy_fixture([])
         f.connection.connection_lost(None)
-        assert f.host.pool.free_count == 0
+        assert free_buffer_count(f.host.pool) == 0
 
     run(test)
 

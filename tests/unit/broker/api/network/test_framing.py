@@ -6,6 +6,7 @@ import pytest
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 from broker.api.network.framing import FrameBuffer
 from ottla.core.errors import DecodeError
+from tests.support.broker.connection_fakes import free_buffer_count
 
 REQUEST_BYTES_MAX = 1_000_000
 
@@ -50,7 +51,7 @@ def test_frames_of_one_read_come_in_order() -> None:
 def test_an_idle_connection_holds_no_buffer() -> None:
     reader = Reader()
     reader.feed(frame(b"x" * 100))
-    assert reader.pool.free_count == 1
+    assert free_buffer_count(reader.pool) == 1
     assert reader.buffer.pending_bytes == 0
 
 
@@ -64,7 +65,7 @@ def test_a_buffer_is_released_early_only_when_all_of_it_is_served() -> None:
     buffer.next_frame()
     assert buffer.release_if_served()
     assert not buffer.release_if_served()
-    assert pool.free_count == 1
+    assert free_buffer_count(pool) == 1
 
 
 def test_half_a_frame_keeps_the_buffer_and_is_completed() -> None:
@@ -73,10 +74,10 @@ def test_half_a_frame_keeps_the_buffer_and_is_completed() -> None:
     reader.feed(frame(b"whole---") + data[:7])
     assert reader.frames == [b"whole---"]
     assert reader.buffer.pending_bytes == 7
-    assert reader.pool.free_count == 0
+    assert free_buffer_count(reader.pool) == 0
     reader.feed(data[7:])
     assert reader.frames[-1] == b"abcdefghij"
-    assert reader.pool.free_count == 1
+    assert free_buffer_count(reader.pool) == 1
 
 
 def test_a_large_frame_gets_one_buffer_of_exactly_its_size() -> None:
@@ -85,7 +86,7 @@ def test_a_large_frame_gets_one_buffer_of_exactly_its_size() -> None:
     data = frame(content)
     reader.feed(data[:10])
     assert len(reader.buffer.view) == len(data)
-    assert reader.pool.free_count == 1  # the pooled one went back at once
+    assert free_buffer_count(reader.pool) == 1  # the pooled one went back at once
     reader.feed(data[10:] + frame(b"after---"))
     assert reader.frames == [content, b"after---"]
     assert reader.freed == len(data)
@@ -144,14 +145,14 @@ def test_any_cut_of_a_stream_gives_the_same_frames() -> None:
             stream = stream[count:]
         assert reader.frames == contents
         assert reader.buffer.pending_bytes == 0
-        assert reader.pool.free_count == 1
+        assert free_buffer_count(reader.pool) == 1
 
 
 def test_release_gives_everything_back() -> None:
     reader = Reader()
     reader.feed(frame(b"z" * 100)[:50])
     assert reader.buffer.release() == 0
-    assert reader.pool.free_count == 1
+    assert free_buffer_count(reader.pool) == 1
     reader.feed(frame(b"z" * 200_000)[:50])
     assert reader.buffer.release() == 200_004
     assert reader.buffer.release() == 0

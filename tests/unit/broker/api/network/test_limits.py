@@ -1,5 +1,6 @@
 from broker.api.network.accounts import NodeInFlightBudget
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
+from tests.support.broker.connection_fakes import free_buffer_count
 
 
 def take(pool: BufferPool) -> memoryview:
@@ -21,7 +22,7 @@ def test_the_pool_keeps_no_more_than_its_bound() -> None:
     first, second = take(pool), take(pool)
     pool.release(first)
     pool.release(second)
-    assert pool.free_count == 1
+    assert free_buffer_count(pool) == 1
 
 
 def test_requests_and_bytes_are_bounded_and_given_back() -> None:

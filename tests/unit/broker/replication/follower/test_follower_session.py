@@ -144,7 +144,7 @@ def test_on_a_disk_that_filled_up_it_leaves_before_an_append_fails() -> None:
     pair.session.follow(pair.partition)
     pair.talk()
     pair.session.pause_full_partitions()
-    assert pair.session.streaming_partition_count == 1
+    assert len(pair.session._streaming) == 1
     pair.host.logs.directories[0].free_space.refused()
     pair.session.pause_full_partitions()
     pair.talk()
@@ -208,11 +208,11 @@ def test_a_refusal_is_asked_again_with_growing_pauses() -> None:
     lead(pair.leader, 1, 1)
     pair.session.on_tick(pair.host.clock.now_ms())
     pair.talk()
-    assert pair.session.streaming_partition_count == 0
+    assert len(pair.session._streaming) == 0
     pair.host.clock.advance(2 * SETTINGS.retry_ms)
     pair.session.on_tick(pair.host.clock.now_ms())
     pair.talk()
-    assert pair.session.streaming_partition_count == 1
+    assert len(pair.session._streaming) == 1
 
 
 def test_cancelled_by_a_new_epoch_it_asks_again() -> None:

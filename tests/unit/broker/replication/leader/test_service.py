@@ -18,7 +18,6 @@ from broker.replication.stream import frames
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.transport import PROTOCOL_VERSION
 from broker.replication.throttle import ThrottledReplicas
-from controller.callers import PlaintextCaller
 from ottla.core.identifiers import Uuid
 from tests.support.broker.partitions import (
     TOPIC_ID,
@@ -28,6 +27,7 @@ from tests.support.broker.partitions import (
     settled,
     stream_pair,
 )
+from tests.support.controller.plaintext_caller import PlaintextCaller
 from tests.support.waiting import SECONDS_MAX
 
 IN_SYNC: tuple[int, int] = (2, STREAM_KIND_IN_SYNC)

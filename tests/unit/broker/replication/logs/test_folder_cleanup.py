@@ -26,6 +26,7 @@ from tests.support.broker.replica_manager import IsrController
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import Disk, fill, read_all
+from tests.support.storage.housekeeping import do_round
 from tests.support.waiting import async_wait_until
 
 
@@ -127,7 +128,7 @@ async def test_a_topic_that_was_deleted_meanwhile_leaves_the_disk(
         node.cluster.topic("t", [1])
     async with node.running() as broker:
         await async_wait_until(lambda: "t-0-delete" in node.folders())
-        await node.disk.manager.housekeeping.do_round()
+        await do_round(node.disk.manager.housekeeping)
         assert node.folders() == ["t-0"] * is_created_again
         assert not is_created_again or (await broker.log()).log_end_offset == 0
     assert "is removed: its topic is deleted" in caplog.text
@@ -172,7 +173,7 @@ async def test_below_level_27_an_unknown_folder_is_set_aside_once_metadata_has_c
     await node.filled()
     node.delete()
     async with node.running(is_unfenced=False) as broker:
-        await node.disk.manager.housekeeping.do_round()
+        await do_round(node.disk.manager.housekeeping)
         assert node.folders() == ["t-0"]
         broker.controller.unfenced.set()
         await async_wait_until(lambda: node.folders() == ["t-0-stray"])

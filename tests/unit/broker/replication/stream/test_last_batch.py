@@ -50,7 +50,7 @@ def outcome(pair: Pair) -> str:
         assert pair.partition.log.log_end_offset == end_offset
         assert not pair.leader_host.proposals
         return "set aside"
-    return "follows" if pair.session.streaming_partition_count else "waits"
+    return "follows" if pair.session._streaming else "waits"
 
 
 @pytest.mark.parametrize(
