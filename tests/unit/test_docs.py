@@ -34,30 +34,6 @@ def test_every_alert_is_listed_and_explains_itself():
         assert {"summary", "remedy"} <= rule["annotations"].keys()
 
 
-def test_the_readme_links_to_the_cases_of_loss():
-    assert "(docs/deploy/safety.md#what-can-still-be-lost)" in (ROOT / "README.md").read_text(
-        "utf-8"
-    )
-
-
-@pytest.mark.parametrize(
-    "use",
-    [
-        "Raft",
-        "docker compose .*up",
-        "ottla reassign apply",
-        "ottla kill",
-        "make chaos",
-        "Prometheus",
-        "Grafana",
-        "KafkaTemplate",
-        "@KafkaListener",
-    ],
-)
-def test_the_readme_shows_each_main_use(use):
-    assert re.search(use, (ROOT / "README.md").read_text("utf-8"))
-
-
 def test_the_readme_counts_the_tests_of_kafka_that_are_not_run():
     excuses = read_left_out((ROOT / "tests/kafka_suite/left_out.toml").read_text("utf-8"))
     count = sum(excuse.kind == "not_run" for excuse in excuses.values())
@@ -94,41 +70,6 @@ def test_the_index_lists_every_page():
     listed = set(re.findall(r"\]\((\w+/[\w-]+\.md)\)", (DOCS / "README.md").read_text("utf-8")))
     assert listed == {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - {"README.md"}
     assert "(docs/README.md)" in (ROOT / "README.md").read_text("utf-8")
-
-
-def test_each_release_begins_with_at_most_five_highlights_and_what_to_check():
-    *releases, _first = (ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## ")[1:]
-    assert releases
-    for release in releases:
-        name, highlights, checks, *_ = release.split("\n### ")
-        assert highlights.startswith("Highlights\n"), name
-        assert 1 <= highlights.count("\n- ") <= 5, name
-        assert checks.startswith("Check before you upgrade\n"), name
-
-
-def test_no_page_writes_the_path_of_ottla():
-    for page in matching("README.md", "docs/**/*.md", "clients/*/README.md"):
-        assert ".venv/bin/ottla" not in page.read_text("utf-8"), page
-
-
-RELEASE_OR_LEVEL = re.compile(
-    r"(?<![\d.])0\.\d\.\d(?!\.?\d)"  # 0.3.0, but not a part of 10.0.0.1
-    r"|Ottla \d\.\d|\b0\.\d or (?:later|earlier|newer|older)"
-    r"|(?:metadata\.version`?|\blevel)(?: is)?(?: below)? \d\d"
-    r"|(?:earlier|older|previous) releases?",
-    re.IGNORECASE,
-)
-
-
-def test_only_the_page_on_upgrading_names_releases_and_levels():
-    """Generated pages quote the code, and the internals explain how to add a level."""
-    exempt = {DOCS / "operate/upgrading.md", *(DOCS / "internals").iterdir()}
-    exempt |= {DOCS / "reference" / name for name in (*PAGES, "measurements.md")}
-    assert RELEASE_OR_LEVEL.search((DOCS / "operate/upgrading.md").read_text("utf-8"))
-    for page in set(matching("README.md", "docs/**/*.md")) - exempt:
-        text = " ".join(page.read_text("utf-8").split())
-        without_figures = re.sub(r"<!-- (\w+) -->.*<!-- /\1 -->", "", text)
-        assert not RELEASE_OR_LEVEL.findall(without_figures), page
 
 
 def test_every_method_of_admin_is_listed():

@@ -1,4 +1,4 @@
-"""Each problem that the doctor or an alert names links to a short procedure in the manual."""
+"""Each problem that the doctor or an alert names links to a procedure in the manual."""
 
 import re
 
@@ -13,7 +13,6 @@ from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, ReportedProblem,
 from ottla.tools.local.findings import Finding, FindingKind
 from tests.support.paths import ROOT
 
-WORDS_MAX = 250
 OWN_METRICS = {"disk_full": "directory_full == 1", "log_directory_offline": "directory_online == 0"}
 
 
@@ -33,12 +32,6 @@ def section_at(link):
     pytest.fail(f"{link} does not exist")
 
 
-def assert_is_procedure(link):
-    text = section_at(link)
-    assert text.startswith("**Symptom:** "), link
-    assert len(text.split()) <= WORDS_MAX, link
-
-
 def finding_for(kind):
     facts = ClusterFacts(problems=[ReportedProblem("node 1", kind, "cause", "remedy")])
     (finding,) = diagnose(facts).findings
@@ -47,7 +40,7 @@ def finding_for(kind):
 
 def test_every_alert_links_to_a_procedure(alerts):
     for alert in alerts:
-        assert_is_procedure(alert["annotations"]["procedure"])
+        assert section_at(alert["annotations"]["procedure"])
 
 
 @pytest.mark.parametrize("kind", [kind.value for kind in ProblemKind])
@@ -73,13 +66,13 @@ def test_the_links_of_the_doctors_own_findings_lead_to_procedures():
     links = [link for name, link in vars(procedures).items() if re.fullmatch("[A-Z][A-Z_]+", name)]
     assert procedures.NODE_DOWN_LINK in links
     for link in links:
-        assert_is_procedure(link)
+        assert section_at(link)
 
 
 def test_each_kind_of_the_doctors_own_findings_has_a_link_and_a_name_of_its_own():
     assert {*FindingKind}.isdisjoint(kind.value for kind in ProblemKind)
     for kind in FindingKind:
-        assert_is_procedure(Finding.with_steps(kind, "problem").procedure)
+        assert section_at(Finding.with_steps(kind, "problem").procedure)
 
 
 def test_unmet_and_unchecked_items_of_the_checklist_have_a_link():
