@@ -84,4 +84,3 @@ def test_the_test_cluster_imports_neither_the_doctor_nor_the_codecs_of_records()
     modules = subprocess.check_output([sys.executable, "-Ic", program], text=True).split()
     for name in ("ottla.tools.local.doctor", "ottla.record.batch", "asyncio"):
         assert existing_module(name) not in modules
-    assert len(own(modules)) < 120

@@ -350,7 +350,7 @@ def test_the_log_quotes_no_record(registry, validator, caplog):
     registry.register("orders-value", 2, Content("JSON", '{"type": "integer"}'))
     error = refusal(validator, FULL, batch_of(frame(2, b'"a secret"')))
     assert "a secret" in error.message
-    validator.refusals.note("orders", "a client", error.message, NOW)
+    validator.refusals.note("orders", "a client", error.message)
     assert caplog.messages[-1].endswith("record 0: the value does not fit schema 2")
 
 
