@@ -15,7 +15,15 @@ from pathlib import Path
 
 from tests.support.paths import ROOT
 
-LEVELS = {"cc8873f": 25, "1106f75": 26, "6a00cea": 27, "0f11724": 28, "c46c308": 29, "d3fbb1d": 30}
+LEVELS = {
+    "cc8873f": 25,
+    "1106f75": 26,
+    "6a00cea": 27,
+    "0f11724": 28,
+    "c46c308": 29,
+    "d3fbb1d": 30,
+    "35f8c3b": 31,
+}
 """The commit of each release, the oldest first, and its highest metadata.version."""
 RELEASES = tuple(LEVELS)
 ENVIRONMENTS = ROOT / ".venv" / "released"

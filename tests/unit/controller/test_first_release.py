@@ -245,3 +245,15 @@ def test_a_log_of_level_30_leads_to_the_same_state(seed: int, fingerprint: str) 
     for _ in range(1_500):
         story.step()
     assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [(1, "11225dd5c2e67529"), (2, "b1423cbe69c3acfc"), (3, "62c10f3dbda0de80")],
+)
+def test_a_log_of_level_31_leads_to_the_same_state(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(31)
+    for _ in range(1_500):
+        story.step()
+    assert story.fingerprint() == fingerprint
