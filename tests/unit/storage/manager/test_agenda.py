@@ -20,7 +20,7 @@ from storage.log.replay_limit import SNAPSHOT_DELAY_MS_MAX
 from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.manager.ageing import PRODUCER_CHECK_INTERVAL_MS
 from storage.manager.agenda import LogDeadlines
-from tests.benchmark.lines.counted import count_during
+from tests.benchmark.instructions.counted import count_during
 from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, append, batch, fill, marker
 
 DAY_MS = 86_400_000
@@ -52,7 +52,7 @@ def count_producers(disk: Disk) -> int:
     return asyncio.run(disk.manager.housekeeping.ageing.count_producers())
 
 
-def idle_lines(count: int) -> Counter[str]:
+def idle_instructions(count: int) -> Counter[str]:
     """By function. Every tenth log has two segments and a producer."""
     disk = Disk()
     logs = [disk.manager.open_log("t", index, TOPIC_ID, SMALL) for index in range(count)]
@@ -70,14 +70,14 @@ def idle_lines(count: int) -> Counter[str]:
         asyncio.run(compactor.compact_most_urgent_log())
 
     counts = count_during(work)
-    return Counter({name: lines for path, name, lines, _ in counts if path.startswith("storage/")})
+    return Counter({name: count for path, name, count, _ in counts if path.startswith("storage/")})
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 def test_an_idle_log_costs_only_the_check_that_its_file_exists() -> None:
-    more = idle_lines(1_000) - idle_lines(10)
+    more = idle_instructions(1_000) - idle_instructions(10)
     assert more.keys() <= {"find_removed_by_path"}
-    assert more.total() <= 990
+    assert more.total() <= 990 * 20
 
 
 def test_the_count_of_producers_follows_appends_truncations_and_expiry() -> None:

@@ -1,4 +1,4 @@
-"""`make bench WHAT=lines`: the lines of Python that three nodes execute under the services' load.
+"""`make bench WHAT=instructions`: the bytecode that three nodes execute under the services' load.
 
 The figure for a record is the difference between two low rates, at which each record is a batch of
 its own. The idle figure is that of the same clients at one record a second.
@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.benchmark.lines.counts import CountedCluster, Counts, counted_cluster
+from tests.benchmark.instructions.counts import CountedCluster, Counts, counted_cluster
 from tests.benchmark.services.__main__ import TOPICS
 from tests.benchmark.services.load import CLIENTS, Load, command_of, started
 from tests.upgrade.releases import RELEASES, released
@@ -56,14 +56,14 @@ def main() -> None:
                 record = high.beyond(low).divided(rate * options.seconds)
                 print(f"a record: {record.summary()}")
                 if options.details:
-                    print(record.details(lines_min=0.25))
+                    print(record.details(instructions_min=1))
             if options.only != "record":
                 load.run(IDLE_RATE, _SETTLE_SECONDS)
                 idle = count_at(cluster, load, IDLE_RATE, options.seconds)
                 second = idle.divided(idle.seconds)
-                print(f"an idle second: {second.lines.total():,.0f} lines")
+                print(f"an idle second: {second.instructions.total():,.0f} instructions")
                 if options.details:
-                    print(second.details(lines_min=40))
+                    print(second.details(instructions_min=200))
 
 
 if __name__ == "__main__":

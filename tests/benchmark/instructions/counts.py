@@ -28,21 +28,21 @@ class Counts:
     """The sum of all nodes, by (file, function)."""
 
     seconds: float
-    lines: Counter = field(default_factory=Counter)
+    instructions: Counter = field(default_factory=Counter)
     calls: Counter = field(default_factory=Counter)
 
     def beyond(self, other: Counts) -> Counts:
         """Without what `other` would have counted in the same time."""
-        lines, calls = self.lines.copy(), self.calls.copy()
+        instructions, calls = self.instructions.copy(), self.calls.copy()
         scaled = other.divided(other.seconds / self.seconds)
-        lines.subtract(scaled.lines)
+        instructions.subtract(scaled.instructions)
         calls.subtract(scaled.calls)
-        return Counts(self.seconds, lines, calls)
+        return Counts(self.seconds, instructions, calls)
 
     def divided(self, divisor: float) -> Counts:
-        lines = Counter({key: count / divisor for key, count in self.lines.items()})
+        instructions = Counter({key: count / divisor for key, count in self.instructions.items()})
         calls = Counter({key: count / divisor for key, count in self.calls.items()})
-        return Counts(self.seconds / divisor, lines, calls)
+        return Counts(self.seconds / divisor, instructions, calls)
 
     @property
     def functions(self) -> list[tuple[str, str]]:
@@ -54,20 +54,20 @@ class Counts:
 
     def summary(self) -> str:
         return (
-            f"{self.lines.total():,.0f} lines, {self.calls.total():,.0f} calls, "
+            f"{self.instructions.total():,.0f} instructions, {self.calls.total():,.0f} calls, "
             f"{len(self.functions)} functions in {len(self.files)} files"
         )
 
-    def details(self, lines_min: float) -> str:
-        """Each file with its functions, the most lines first."""
+    def details(self, instructions_min: float) -> str:
+        """Each file with its functions, the most instructions first."""
         files, rows = Counter(), []
-        for (file, _), lines in self.lines.items():
-            files[file] += lines
+        for (file, _), instructions in self.instructions.items():
+            files[file] += instructions
         for file, total in files.most_common():
             shown = [
-                f"{lines:14.1f} {self.calls[key]:7.1f}x {key[1]}"
-                for key, lines in self.lines.most_common()
-                if key[0] == file and abs(lines) >= lines_min
+                f"{instructions:14.1f} {self.calls[key]:7.1f}x {key[1]}"
+                for key, instructions in self.instructions.most_common()
+                if key[0] == file and abs(instructions) >= instructions_min
             ]
             if shown:
                 rows += [f"{total:8.1f} {file}", *shown]
@@ -102,8 +102,8 @@ class CountedCluster:
                 node.shutdown(socket.SHUT_WR)
                 found = json.load(stack.enter_context(node.makefile()))
                 for counts, rows in zip(periods, found, strict=True):
-                    for file, function, lines, calls in rows:
-                        counts.lines[file, function] += lines
+                    for file, function, instructions, calls in rows:
+                        counts.instructions[file, function] += instructions
                         counts.calls[file, function] += calls
         return periods
 
@@ -115,7 +115,7 @@ def counted_cluster(
     """Three nodes of the server that is installed for `python`."""
     options = json.dumps({"secure": secure, "settings": _SETTINGS | (settings or {})})
     program, pipe = Path(__file__).with_name("counted.py"), subprocess.PIPE
-    with tempfile.TemporaryDirectory(prefix="ottla-lines-") as folder:
+    with tempfile.TemporaryDirectory(prefix="ottla-instructions-") as folder:
         command = [python, "-I", program, "cluster", folder, options]
         environment = os.environ | {checked.CHECKED_MODE_VARIABLE: "0"}
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=environment) as process:

@@ -1,4 +1,4 @@
-"""Counts the lines of a fixed sequence of requests. Other load hardly changes the result.
+"""Counts the instructions of a fixed sequence of requests. Other load hardly changes the result.
 
 In each step, three consumers wait, an idempotent producer sends one request with acks=all, and all
 four receive their responses. Each function counts with its lower quartile over all steps, which
@@ -36,7 +36,7 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.batch import Compression
 from ottla.record.build import build_batch
-from tests.benchmark.lines.counts import CountedCluster, Counts, counted_cluster
+from tests.benchmark.instructions.counts import CountedCluster, Counts, counted_cluster
 from tests.support.waiting import attempts
 from tests.upgrade.releases import RELEASES, released
 
@@ -197,7 +197,7 @@ def _set_quota(config: dict[str, str]) -> None:
 def count_step(cluster: CountedCluster, case: Case, rank: int = STEPS // 4) -> Counts:
     """The counts of one step. A quota stays in the cluster.
 
-    Each function counts as in the step with this `rank`, where 0 has the fewest lines.
+    Each function counts as in the step with this `rank`, where 0 has the fewest instructions.
     """
     if case.has_quota:
         _set_quota(cluster.target.config)
@@ -209,12 +209,12 @@ def count_step(cluster: CountedCluster, case: Case, rank: int = STEPS // 4) -> C
             steps = cluster.count_each(lambda: clients.run(1), STEPS)
             if sum(map(_has_imports, steps)) < STEPS // 4:
                 break
-    lines = _at_rank([step.lines for step in steps], rank)
-    return Counts(0, lines, _at_rank([step.calls for step in steps], rank))
+    instructions = _at_rank([step.instructions for step in steps], rank)
+    return Counts(0, instructions, _at_rank([step.calls for step in steps], rank))
 
 
 def _has_imports(step: Counts) -> bool:
-    return any("importlib" in file for file, _ in step.lines)
+    return any("importlib" in file for file, _ in step.instructions)
 
 
 def _at_rank(counters: list[Counter], rank: int) -> Counter:
@@ -236,7 +236,7 @@ def main() -> None:
                 step = count_step(cluster, case)
                 print(f"{case.name}: {step.summary()}", flush=True)
                 if options.details:
-                    print(step.details(lines_min=0.25))
+                    print(step.details(instructions_min=1))
 
 
 if __name__ == "__main__":

@@ -1,11 +1,11 @@
-"""Runs three nodes that count the lines which they execute. Needs Python 3.12 or later.
+"""Runs three nodes that count the instructions which they execute. Needs Python 3.12 or later.
 
     counted.py cluster FOLDER OPTIONS    prints what a client needs, and runs until its input ends
     counted.py node FOLDER ARGUMENTS     is `ottla-server ARGUMENTS`
 
 A node listens on the socket FOLDER/PID. It counts while a client is connected. Each byte from the
 client ends a period. After the last one, the node responds with JSON: for each period, a list of
-[file, function, lines, calls].
+[file, function, instructions, calls].
 
 The Python of a release runs this file too, so it imports nothing from the tests.
 """
@@ -30,33 +30,33 @@ def count_periods(ends) -> list[list[tuple[str, str, int, int]]]:
     """Counts in all threads, and in libraries too. Each item of `ends` ends a period."""
     monitoring = sys.monitoring
     tool, events = monitoring.PROFILER_ID, monitoring.events
-    codes, lines, calls = {}, defaultdict(int), defaultdict(int)
+    codes, instructions, calls = {}, defaultdict(int), defaultdict(int)
 
-    def on_line(code, _line):
-        lines[id(code)] += 1  # hashing a code object is slow
+    def on_instruction(code, _offset):
+        instructions[id(code)] += 1  # hashing a code object is slow
         codes[id(code)] = code
 
     def on_call(code, _offset):
         calls[id(code)] += 1
 
-    monitoring.use_tool_id(tool, "lines")
-    monitoring.register_callback(tool, events.LINE, on_line)
+    monitoring.use_tool_id(tool, "instructions")
+    monitoring.register_callback(tool, events.INSTRUCTION, on_instruction)
     monitoring.register_callback(tool, events.PY_START, on_call)
-    monitoring.set_events(tool, events.LINE | events.PY_START)
+    monitoring.set_events(tool, events.INSTRUCTION | events.PY_START)
     periods = []
     for _ in ends:
-        periods.append((lines, calls))
-        lines, calls = defaultdict(int), defaultdict(int)
+        periods.append((instructions, calls))
+        instructions, calls = defaultdict(int), defaultdict(int)
     monitoring.set_events(tool, 0)
     monitoring.free_tool_id(tool)
     return [_rows(codes, *period) for period in periods]
 
 
-def _rows(codes, lines, calls) -> list[tuple[str, str, int, int]]:
+def _rows(codes, instructions, calls) -> list[tuple[str, str, int, int]]:
     return [
-        (_relative(code.co_filename), code.co_qualname, lines[key], calls[key])
+        (_relative(code.co_filename), code.co_qualname, instructions[key], calls[key])
         for key, code in [*codes.items()]
-        if key in lines and code.co_filename != __file__
+        if key in instructions and code.co_filename != __file__
     ]
 
 

@@ -1,0 +1,43 @@
+"""The bytecode that one record executes on three nodes, with a producer and three consumers.
+
+Names, comments and formatting do not change the count. To find a rise, compare
+`python -m tests.benchmark.instructions.sequence --details` with that of `main`.
+"""
+
+import sys
+
+import pytest
+
+from tests.benchmark.instructions.counts import counted_cluster
+from tests.benchmark.instructions.sequence import CASES, SETTINGS, count_step
+
+pytestmark = pytest.mark.skipif(
+    sys.version_info[:2] != (3, 14), reason="each Python has its own bytecode"
+)
+
+INSTRUCTIONS = {
+    "plain": 17_800,
+    "two-partitions": 27_100,
+    "no-sessions": 18_700,
+    "min-bytes": 18_700,
+    "follower": 18_800,
+    "transaction": 18_700,
+    "quota": 18_700,
+}
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with counted_cluster(settings=SETTINGS) as counted:
+        yield counted
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+def test_the_instructions_of_a_record_do_not_rise_by_a_tenth(cluster, case):
+    # On a busy machine, periodic work falls into most steps, but not into all.
+    step = count_step(cluster, case, rank=1)
+    assert (
+        INSTRUCTIONS[case.name] / 2 < step.instructions.total() < 1.1 * INSTRUCTIONS[case.name]
+    ), step.details(25)
+    assert "broker/api/handlers/fetch.py" not in step.files
+    assert "broker/api/handlers/produce.py" not in step.files
