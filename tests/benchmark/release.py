@@ -21,6 +21,7 @@ from pathlib import Path
 from ottla.record.build import build_batch
 from tests.benchmark.pipelined_load import PARTITIONS, Connection, drive
 from tests.benchmark.requests import produce_request, read_response
+from tests.support.paths import program_text
 from tests.upgrade.releases import RELEASES, released
 
 LOADS = (
@@ -39,28 +40,21 @@ TURN_SECONDS = 0.5
 SUSTAINED_SECONDS = (3, 15)
 """The first nearly fills the part of the page cache that may be dirty. The second exceeds it."""
 _SETTLE_SECONDS = 7
-_CLUSTER = f"""
-import json, sys
-from ottla.client import Admin
-from ottla.testing import Cluster
-with Cluster(3) as cluster, Admin(cluster.bootstrap) as admin:
-    leaders = {{}}
-    for topic, count in (("1", {PARTITIONS}), ("3", {PARTITIONS}), ("3-wide", {8 * PARTITIONS})):
-        admin.create_topic(topic, count, int(topic[0]))
-        leaders[topic] = [cluster.address(cluster.leader(topic, n)) for n in range(count)]
-    print(json.dumps(leaders), flush=True)
-    sys.stdin.read()
-"""
+_CLUSTER = program_text(__file__, "release_cluster.py")
 
 
 @contextlib.contextmanager
-def cluster(python: Path, program: str = _CLUSTER) -> Iterator[dict[str, list[str]]]:
+def cluster(
+    python: Path, program: str = _CLUSTER, argument: str = str(PARTITIONS)
+) -> Iterator[dict[str, list[str]]]:
     """The leaders of the topics, whose names begin with their numbers of replicas.
 
     Nodes run the server that is installed for `python`. PYTHONPATH would not select another one.
     """
     pipe = subprocess.PIPE
-    with subprocess.Popen([python, "-I", "-c", program], stdin=pipe, stdout=pipe) as process:
+    with subprocess.Popen(
+        [python, "-I", "-c", program, argument], stdin=pipe, stdout=pipe
+    ) as process:
         assert process.stdout is not None
         yield json.loads(process.stdout.readline())
 

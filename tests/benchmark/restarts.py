@@ -20,19 +20,12 @@ from confluent_kafka import Producer
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, OffsetSpec
 from tests.benchmark.release import report
+from tests.support.paths import program_text
 from tests.upgrade.releases import RELEASES, released
 
 PER_TOPIC = 100
 SECONDS_MAX = 600.0
-_BROKER = """
-import sys
-from ottla.testing import Cluster
-with Cluster(1) as cluster:
-    print(cluster.bootstrap, flush=True)
-    for line in sys.stdin:
-        getattr(cluster, line.strip())(1)
-        print(cluster.bootstrap, flush=True)
-"""
+_BROKER = program_text(__file__, "restarts_broker.py")
 
 
 def measure(python: Path, partitions: int) -> Iterator[tuple[str, float]]:

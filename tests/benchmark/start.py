@@ -20,16 +20,9 @@ from broker.api.handlers import PRELOAD_DELAY_SECONDS
 from tests.benchmark.measure import Measure
 from tests.support.cluster.shell import User, first_port
 from tests.support.cluster.topics import create_topic
+from tests.support.paths import program_text
 
-_TEST_RUN = """
-import time
-from ottla.testing import Cluster
-
-for _ in range(2):
-    began = time.monotonic()
-    with Cluster(brokers=3):
-        print(time.monotonic() - began)
-"""
+_TEST_RUN = program_text(__file__, "start_test_run.py")
 
 
 def start(measures: list[Measure], tries: int) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.support.cluster.shell import run_in_child
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 from tests.support.waiting import wait_until
 
 BROKERS: Final = ("broker-1", "broker-2", "broker-3")
@@ -27,13 +27,7 @@ START: Final = ("compose", "up", "-d", "--wait")
 _POLL_SECONDS = 0.2
 _BUILD_SECONDS_MAX = 300.0
 # Six of these run at each poll, and the import of urllib would cost most of their CPU.
-_READY = (
-    "import socket, sys\n"
-    "node = socket.create_connection(('127.0.0.1', 9404), timeout=3)\n"
-    "node.sendall(b'GET /health/ready HTTP/1.1\\r\\nHost: 127.0.0.1:9404\\r\\n\\r\\n')\n"
-    "status = node.makefile().readline()\n"
-    "sys.exit(None if status.startswith('HTTP/1.1 200 ') else status)"
-)
+_READY = program_text(__file__, "stack_ready.py")
 
 
 class Stack:

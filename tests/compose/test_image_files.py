@@ -3,21 +3,9 @@
 from __future__ import annotations
 
 from tests.compose.stack import Stack
+from tests.support.paths import program_text
 
-IMPORT_ALL = """
-import importlib, os, pkgutil, sys
-import ottla_server
-
-ottla_server.add_to_path()
-for name in "broker controller storage ottla.cli ottla.client ottla.schemas ottla.tools".split():
-    for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
-        if not module.name.endswith("__main__"):
-            importlib.import_module(module.name)
-for name, module in list(sys.modules.items()):
-    bytecode = getattr(getattr(module, "__spec__", None), "cached", None) or ""
-    if bytecode.startswith(sys.prefix) and not os.path.exists(bytecode):
-        print(name)
-"""
+IMPORT_ALL = program_text(__file__, "image_files_import_all.py")
 
 
 def test_all_that_the_server_and_the_commands_import_at_the_top_has_bytecode(engine, image):

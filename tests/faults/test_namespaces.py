@@ -24,6 +24,7 @@ from tests.chaos.namespaces import (
     cut_off,
     remove_dead_runs,
 )
+from tests.support.paths import program_text
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 # Tests that look at the namespaces of the machine must not run at the same time.
@@ -131,19 +132,7 @@ def test_only_the_thread_that_enters_moves(network: Network) -> None:
     assert seen == [inside]
 
 
-LEAVES_EVERYTHING = """
-import subprocess, sys, time
-from pathlib import Path
-from tests.chaos.namespaces import Network
-folder = Path(sys.argv[1])
-with Network(2, folder) as network:
-    (folder / "disk").mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(folder / "disk")], check=True)
-    with network.inside(1):
-        left = subprocess.Popen(["sleep", "600"])
-    print(network.run, left.pid, flush=True)
-    time.sleep(600)
-"""
+LEAVES_EVERYTHING = program_text(__file__, "namespaces_leaves_everything.py")
 
 
 def test_what_a_killed_run_left_is_removed_by_the_next(tmp_path: Path) -> None:

@@ -7,19 +7,10 @@ import pytest
 
 from tests.package.account import PIP, PYTHON, Account
 from tests.support.cluster.shell import first_port
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
 WHEELS = [*ROOT.glob("dist/ottla-*.whl"), *ROOT.glob("dist/ottla_server-*-abi3-*.whl")]
-PROGRAM = """
-from http.client import HTTPConnection
-from ottla.testing import Cluster
-
-with Cluster(brokers=1) as cluster:
-    cluster.restart(1)  # without the launcher
-    http = HTTPConnection(cluster.http_address(1), timeout=90)  # a child of the node responds
-    http.request("GET", f"/v1/topics/{cluster.fresh_topic()}")
-    assert http.getresponse().status == 200
-"""
+PROGRAM = program_text(__file__, "installers_main.py")
 
 
 class Project(Account):

@@ -24,3 +24,8 @@ def existing_module(name: str) -> str:
     """Return `name` if such a module exists. Only its parents are imported."""
     assert find_spec(name) is not None, f"there is no module {name}: correct or remove it"
     return name
+
+
+def program_text(test_file: str, name: str) -> str:
+    """Return a program that a test runs, from the folder `programs` beside the test's file."""
+    return (Path(test_file).parent / "programs" / name).read_text("utf-8")

@@ -15,7 +15,16 @@ RUN_ELSEWHERE = {
     "tests/benchmark/turns/test_*.py",
     "tests/projects/*/test_*.py",
 }
-REPEATING_STAGES = {"check", "test", "selected", "macos", "oldest", "newest", "lowest"}
+REPEATING_STAGES = {
+    "check",
+    "test-alone",
+    "samples",
+    "selected",
+    "macos",
+    "oldest",
+    "newest",
+    "lowest",
+}
 """These repeat a part of the other stages."""
 
 

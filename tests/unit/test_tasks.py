@@ -15,9 +15,9 @@ from tests.tools.tasks import Table
 TABLE = Table({})
 
 
-def test_the_gate_has_its_four_stages():
+def test_the_gate_has_its_five_stages():
     gate = [task.name for task in TABLE.of_kind("stage") if task.gate]
-    assert gate == ["check", "test", "selected", "acceptance"]
+    assert gate == ["check", "test-alone", "samples", "selected", "acceptance"]
 
 
 def test_everything_that_a_task_names_exists():

@@ -29,6 +29,7 @@ from controller.quorum.dialing import OutgoingVoterConnection
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Message
 from ottla.core.addresses import Address
+from ottla.core.checks import check
 
 _BLACK_HOLE_SECONDS_MAX: Final = 20.0
 """A silenced connection is closed after this time, as the kernel would close a really silent one
@@ -55,7 +56,15 @@ def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
     node.state(NetworkPartitions).cut(cut_off_ports)
 
 
-def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = setattr) -> None:
+def _replace_existing(module: Any, name: str, value: Any) -> None:
+    """Replace a name. After a renaming, plain `setattr` would leave the network connected."""
+    check(hasattr(module, name), "the name to replace does not exist", module=module, name=name)
+    setattr(module, name, value)
+
+
+def install(
+    node: ControlledNode, replace: Callable[[Any, str, Any], None] = _replace_existing
+) -> None:
     """Make all connections of this process obey the partitions. Call it before the node starts."""
     network_partitions = node.state(NetworkPartitions)
     agent = _user_agent(node.parts.settings.node_id)

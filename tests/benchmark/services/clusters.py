@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 import socket
 import subprocess
@@ -19,6 +20,7 @@ from tests.benchmark import release
 from tests.benchmark.compare.kafka_system import PASSWORD, KafkaSystem
 from tests.benchmark.compare.samples import KAFKA, OTTLA
 from tests.benchmark.compare.system import NODES
+from tests.support.paths import program_text
 from tests.support.waiting import attempts
 from tests.upgrade.releases import RELEASES, released
 
@@ -26,15 +28,7 @@ RELEASE, FLOOR = "release", "floor"
 _SECONDS_MAX = 180
 _FLOOR_PORT = 9_870
 """It needs this port and the next five."""
-_OTTLA = """
-import json, sys
-from ottla.testing import Cluster
-with Cluster(3, secure={secure}, settings={settings}, start_seconds_max=180) as cluster:
-    pids = [cluster.pid(node_id) for node_id in cluster.node_ids]
-    found = [cluster.client_config, pids, str(cluster.directory)]
-    print(json.dumps(found), flush=True)
-    sys.stdin.read()
-"""
+_OTTLA = program_text(__file__, "clusters_ottla.py")
 _SETTINGS = {"group.initial.rebalance.delay.ms": 0}
 
 
@@ -83,8 +77,8 @@ def running(system: str, folder: Path, *, secure: bool) -> Iterator[Target]:
         return
     if system != KAFKA:
         python = sys.executable if system == OTTLA else released(RELEASES[-1]).with_name("python")
-        program = _OTTLA.format(secure=secure, settings=_SETTINGS)
-        with release.cluster(Path(python), program) as found:
+        options = json.dumps({"secure": secure, "settings": _SETTINGS})
+        with release.cluster(Path(python), _OTTLA, options) as found:
             yield Target(*found)
         return
     own = tempfile.mkdtemp(dir=folder)

@@ -19,22 +19,10 @@ from ottla.testing import Cluster
 from tests.support.cluster.topics import create_topic
 from tests.support.controller.control_plane import control_plane
 from tests.support.in_loop import in_loop
+from tests.support.paths import program_text
 from tests.support.waiting import async_wait_until
 
-BUSY_CALLER = """
-import asyncio, ctypes, sys
-from controller.channels import open_channel
-
-async def main():
-    channel = open_channel(sys.argv[1], None)
-    call = channel.stream_stream("/Test/Session")()
-    await call.write(b"hello")
-    print("busy", flush=True)
-    while True:
-        ctypes.PyDLL(None).sleep(60)  # holds the interpreter's lock
-
-asyncio.run(main())
-"""
+BUSY_CALLER = program_text(__file__, "signs_of_life_busy_caller.py")
 
 pytestmark = pytest.mark.default_leases
 

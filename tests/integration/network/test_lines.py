@@ -25,6 +25,7 @@ from ottla.tools.local.ports import free_ports
 from tests.support.cluster.topics import create_topic
 from tests.support.in_loop import in_loop
 from tests.support.machine.lines import Lines, settings_on_lines
+from tests.support.paths import program_text
 from tests.support.security.certificates import Authority
 from tests.support.waiting import attempts, wait_until
 
@@ -183,29 +184,7 @@ async def test_a_stream_of_ours_ends_when_its_connection_falls_silent() -> None:
         await server.stop(0)
 
 
-CHILDREN = """
-import asyncio, sys, uvloop
-from broker.control.locator import make_channel_opener
-from controller.generated import control_pb2, control_pb2_grpc
-
-async def main():
-    over = asyncio.Event()
-    async def talk(port):
-        stub = control_pb2_grpc.ControlStub(make_channel_opener(None)(f"127.0.0.1:{port}"))
-        while not over.is_set():
-            try: await stub.Locate(control_pb2.LocateRequest(), timeout=1)
-            except Exception: await asyncio.sleep(0.001)
-    talks = [asyncio.create_task(talk(port)) for port in map(int, sys.argv[1:])]
-    codes = set()
-    for _ in range(40):
-        child = await asyncio.create_subprocess_exec("/bin/true")
-        codes.add(await child.wait())
-    over.set()
-    await asyncio.gather(*talks)
-    print(codes)
-
-uvloop.run(main())
-"""
+CHILDREN = program_text(__file__, "lines_children.py")
 
 
 @in_loop

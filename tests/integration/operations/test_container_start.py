@@ -17,17 +17,11 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.tools.local.ports import free_ports
 from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.shell import plain_environment
+from tests.support.paths import program_text
 from tests.support.waiting import wait_until
 
 STARTED = "Kafka Server started"
-PROGRAM = """
-import os, pathlib
-from ottla_server.container import __main__, start, volumes
-start._SETTINGS_FOLDERS, volumes.KAFKA_DEFAULT_FOLDERS = (), ()
-volumes.OTTLA_VOLUME = pathlib.Path.cwd()
-{}
-__main__.main("kafka-server-start")
-"""
+PROGRAM = program_text(__file__, "container_start_main.py")
 
 
 class Container:
@@ -62,7 +56,7 @@ class Container:
             (self.folder / "stdout").open("w") as stdout,
             (self.folder / "stderr").open("w") as stderr,
             subprocess.Popen(
-                [sys.executable, "-P", "-c", PROGRAM.format(patch)],
+                [sys.executable, "-P", "-c", PROGRAM.replace("# PATCH", patch)],
                 cwd=self.folder,
                 env=plain_environment() | variables,
                 stdout=stdout,

@@ -7,35 +7,12 @@ import sys
 from pathlib import Path
 
 from ottla.testing import Cluster
+from tests.support.paths import program_text
 from tests.support.waiting import SECONDS_MAX, wait_until
 
-PLANTED = """
-import sys
-import broker.main
-from broker.coordinators.groups.group_coordinator import GroupCoordinator
+PLANTED = program_text(__file__, "node_stop_planted.py")
 
-async def run(self):
-    raise RuntimeError("a planted fault")
-
-GroupCoordinator.run = run
-broker.main.main(sys.argv[1:])
-"""
-
-SIGNALLED = """
-import signal, sys, uvloop
-import broker.main
-
-class Finalized:
-    def __del__(self):
-        signal.raise_signal(signal.SIGTERM)
-
-def run(main):
-    Finalized()
-    raise RuntimeError("the signal is lost")
-
-uvloop.run = run
-broker.main.main(sys.argv[1:])
-"""
+SIGNALLED = program_text(__file__, "node_stop_signalled.py")
 
 
 def marks(cluster: Cluster) -> set[str]:

@@ -15,17 +15,9 @@ from ottla.testing import Cluster
 from ottla.tools.local.plan import ClusterPlan
 from tests.support.cluster.shell import SECONDS_MAX, first_port
 from tests.support.machine.other_systems import MACOS_DESCRIPTORS_MAX, imitating
+from tests.support.paths import program_text
 
-APPLICATION = """
-from ottla.app import App
-
-app = App("echo")
-
-
-@app.listener("questions")
-async def show(text: str) -> None:
-    print(text, flush=True)
-"""
+APPLICATION = program_text(__file__, "other_systems_application.py")
 
 
 class System:
@@ -142,12 +134,5 @@ def test_commands_that_need_local_nodes_point_to_wsl_on_windows(windows, line):
 
 
 def test_windows_imports_every_module_and_refuses_a_test_cluster(windows):
-    code = """
-import importlib, pkgutil, django, django.conf, ottla
-django.conf.settings.configure(INSTALLED_APPS=["ottla.app.django"])
-django.setup()
-for module in pkgutil.walk_packages(ottla.__path__, "ottla."):
-    importlib.import_module(module.name)
-ottla.testing.Cluster().__enter__()
-"""
+    code = program_text(__file__, "other_systems_windows_imports_every.py")
     assert "OttlaError: a local cluster needs Linux" in windows.run("python -", code, code=1)

@@ -13,15 +13,10 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from ottla.testing import Cluster
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 from tests.support.waiting import wait_until
 
-SERVER = """
-import sys
-sys.path += [sys.argv.pop(1), sys.argv.pop(1)]
-import ottla_server
-ottla_server.main()
-"""
+SERVER = program_text(__file__, "replaced_files_server.py")
 COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "100"}
 REFUSAL = "was replaced or removed after this node started; restart the node"
 

@@ -13,27 +13,10 @@ import pytest
 from ottla.client import Admin, Producer
 from ottla.tools.local.ports import free_ports
 from tests.support.cluster.shell import Terminal, User, wait_gone
+from tests.support.paths import program_text
 from tests.support.waiting import wait_until
 
-SOURCE = """
-import contextlib, contextvars, os, time
-from ottla.app import App
-
-@contextlib.asynccontextmanager
-async def lifespan(app):
-    token = contextvars.ContextVar("pool").set(1)
-    yield
-    token.var.reset(token)  # fails in another task
-
-app = App("work", lifespan=lifespan)
-print("version 1 has pid", os.getpid(), "and is loaded", flush=True)
-
-@app.listener("jobs")
-def work(job: str) -> None:
-    print("began", job, flush=True)
-    while not os.path.exists(job):
-        time.sleep(0.01)
-"""
+SOURCE = program_text(__file__, "process_main.py")
 BLOCKS_THE_LOOP = (
     SOURCE.replace("def work", "async def work")
     + "from ottla.app.serving import process; process.CLOSE_SECONDS_MAX = 0.1\n"
@@ -108,14 +91,7 @@ def test_a_handler_that_never_ends_cannot_prevent_the_exit(start, cluster, sourc
 
 
 def test_native_code_that_keeps_the_gil_cannot_prevent_the_exit(start):
-    freezes = """
-import ctypes
-from ottla.app.serving import process
-process.CLOSE_SECONDS_MAX = 3.0
-def freeze(entry):
-    return "is stopping" not in entry.msg or ctypes.PyDLL(None).sleep(600)
-process.logger.addFilter(freeze)
-"""
+    freezes = program_text(__file__, "process_native_code_keeps.py")
     terminal = start("--stop-timeout", "0", source=SOURCE + freezes)
     terminal.wait_for("is running")
     terminal.process.terminate()

@@ -2,24 +2,10 @@
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 from tests.support.plugins.failures import FOLDER
 
-FAILING = """
-import os
-from ottla.testing import Cluster
-
-def test_closed():
-    with Cluster(1):
-        assert "expected" == "found"
-
-def test_open(request):
-    request.addfinalizer(Cluster(1).__enter__().close)
-    assert "expected" == "found"
-
-def test_the_run_dies():
-    os._exit(1)
-"""
+FAILING = program_text(__file__, "failure_reports_failing.py")
 
 
 @pytest.fixture

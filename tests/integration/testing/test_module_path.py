@@ -4,15 +4,9 @@ import subprocess
 import sys
 import sysconfig
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
-PROGRAM = """
-import sys
-sys.path += sys.argv[1:]
-from ottla.testing import Cluster
-with Cluster(brokers=1) as cluster:
-    cluster.fresh_topic()
-"""
+PROGRAM = program_text(__file__, "module_path_main.py")
 
 
 def write_modules(folder, *names):

@@ -9,17 +9,10 @@ import pytest
 from packaging.requirements import Requirement
 
 from tests.support.machine.separate_server import client_environment
+from tests.support.paths import program_text
 
 SERVER = str(Path(sys.executable).parent)
-TEST = """
-import importlib.util
-
-def test_a_record_arrives(ottla_cluster):
-    assert importlib.util.find_spec("ottla_server") is None
-    ottla_cluster.restart(1)  # without the launcher
-    ottla_cluster.send("orders", {"id": 1})
-    assert ottla_cluster.wait_for_record("orders").value == {"id": 1}
-"""
+TEST = program_text(__file__, "separate_server_case.py")
 
 
 @pytest.fixture

@@ -8,34 +8,10 @@ import pytest
 
 from ottla.testing import Cluster
 from ottla.tools.local import processes
-from tests.support.paths import existing_module
+from tests.support.paths import existing_module, program_text
 
-COUNTING_SERVER = """
-import json, sys
-report, compiled = sys.argv.pop(1), []
-
-def count(event, arguments):
-    if event == "compile" and "def __create_fn__" in str(arguments[0])[:30]:
-        compiled.append(arguments)
-    elif event == "os.fork":
-        with open(report, "w") as file:
-            json.dump([len(compiled), list(sys.modules)], file)
-
-sys.addaudithook(count)
-import ottla_server
-ottla_server.main()
-"""
-PRELOAD_REPORTING_SERVER = """
-import pathlib, ottla_server
-ottla_server.add_to_path()
-import broker.api.handlers as handlers
-
-async def preload():
-    pathlib.Path({report!r}).touch()
-
-handlers.preload_handlers = preload
-ottla_server.main()
-"""
+COUNTING_SERVER = program_text(__file__, "start_cost_counting_server.py")
+PRELOAD_REPORTING_SERVER = program_text(__file__, "start_cost_preload_reporting_server.py")
 
 
 @pytest.fixture
@@ -70,7 +46,7 @@ def test_only_a_node_of_a_launcher_skips_the_preloading(has_launcher, tmp_path, 
     if sys.platform != "linux":
         pytest.skip("only Linux has a launcher")
     report = tmp_path / "report"
-    command = [sys.executable, "-Ic", PRELOAD_REPORTING_SERVER.format(report=str(report))]
+    command = [sys.executable, "-Ic", PRELOAD_REPORTING_SERVER, str(report)]
     monkeypatch.setattr("ottla.tools.local.processes.server_command", lambda: command)
     if not has_launcher:
         monkeypatch.setattr("ottla.tools.local.cluster.shared_launcher", lambda: None)

@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from ottla.app import Answer, App, Record, Reject, SendError, Sent
 from ottla.client.admin import Admin
+from tests.support.paths import program_text
 from tests.support.waiting import async_wait_until, attempts
 
 SECONDS_MAX = 60
@@ -117,29 +118,7 @@ def assert_complete_and_in_key_order(numbers, count, keys):
     assert sorted(numbers, key=lambda n: n % keys) == sorted(range(count), key=lambda n: n % keys)
 
 
-ZOMBIE = """
-import asyncio, os, signal, sys
-from ottla.app import App, Reject
-name, bootstrap, exactly_once = sys.argv[1:]
-app = App(name, bootstrap=bootstrap, config={"session.timeout.ms": 3000})
-
-@app.listener(name, to=f"{name}.out", exactly_once=exactly_once == "True")
-async def handle(n: int):
-    if n == 0:
-        print(flush=True)
-        os.kill(os.getpid(), signal.SIGSTOP)
-        raise Reject
-    if n == 3:
-        finished.set()
-    return n
-
-async def main():
-    async with app:
-        await asyncio.wait_for(finished.wait(), 90)
-
-finished = asyncio.Event()
-asyncio.run(main())
-"""
+ZOMBIE = program_text(__file__, "app_stories_zombie.py")
 
 
 @in_both_modes

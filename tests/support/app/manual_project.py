@@ -5,29 +5,10 @@ import sys
 
 from tests.support.app.first_application import write_files
 from tests.support.cluster.shell import User
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
 MANUAL = ROOT / "docs/develop/applications.md"
-TYPES = """
-from typing import assert_type
-
-from starlette.applications import Starlette
-
-from billing import Invoice, Order, app, bill
-from ottla.app import Sent
-from ottla.testing import Cluster
-
-Starlette(lifespan=app.lifespan)
-
-
-async def types_are_kept(cluster: Cluster, order: Order) -> None:
-    assert_type(await bill(order), Invoice)
-    assert_type(await app.send("orders", order), Sent)
-    with app.on(cluster) as run:
-        assert_type(run.next("invoices", Invoice).value, Invoice)
-    async with app.on(cluster) as awaited:
-        assert_type((await awaited.next("invoices", Invoice)).value, Invoice)
-"""
+TYPES = program_text(__file__, "manual_project_types.py")
 
 
 def project(folder):

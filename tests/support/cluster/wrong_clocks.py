@@ -5,20 +5,11 @@ from unittest.mock import patch
 
 from ottla.testing import Cluster
 from ottla.tools.local import processes
+from tests.support.paths import program_text
 
 YEAR_SECONDS = 365 * 86_400
 _LINK = "clock-shift"
-_SERVER = f"""
-import os, runpy, time
-real_ns = time.time_ns
-def time_ns():
-    try:  # a node runs in its own folder
-        return real_ns() + int(os.readlink({_LINK!r})) * 10**9
-    except OSError:
-        return real_ns()
-time.time_ns = time_ns
-runpy.run_module("ottla_server", run_name="__main__")
-"""
+_SERVER = program_text(__file__, "wrong_clocks_server.py")
 
 
 def shiftable_clocks():

@@ -11,66 +11,12 @@ import sys
 from pathlib import Path
 
 from tests.support.cluster.shell import first_port
+from tests.support.paths import program_text
 
 VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PYENV = Path.home() / ".pyenv/versions"
-TEST = """
-import re
-from http.client import HTTPConnection
-
-import broker
-import controller
-import storage
-
-from ottla.client import Consumer, Producer
-
-
-def test_records_arrive_and_our_own_packages_are_ours(ottla_cluster):
-    assert [one.OURS for one in (broker, controller, storage)] == [True] * 3
-    with Producer(ottla_cluster.bootstrap) as producer:
-        producer.send("arrivals", b"one")
-    with Consumer(ottla_cluster.bootstrap) as consumer:
-        consumer.assign_topic("arrivals", "earliest")
-        assert [record.value for record in consumer.records(idle_seconds=1.0)] == [b"one"]
-    http = HTTPConnection(ottla_cluster.http_address(1), timeout=30)
-    for path in ("/console/topics/arrivals/records", "/v1/topics/arrivals/records"):
-        http.request("GET", path)
-        assert re.search(b'[>"]one[<"]', http.getresponse().read())
-"""
-FAILOVER = """
-from ottla.client import Consumer, Producer
-from ottla.testing import Cluster
-
-COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "segment.ms": 3_600_000}
-
-
-def write(cluster, topic, keys, value):
-    with Producer(cluster.bootstrap, compression="lz4") as producer:
-        for key in keys:
-            producer.send(topic, value, b"%d" % key)
-    return {b"%d" % key: value for key in keys}
-
-
-with Cluster(brokers=3) as cluster:
-    topic = cluster.fresh_topic(partitions=1, replication_factor=3, settings=COMPACTED)
-    acknowledged = write(cluster, topic, range(600), b"first")
-    acknowledged |= write(cluster, topic, range(300), b"second")
-    leader = cluster.leader(topic, 0)
-    cluster.kill(leader)
-    acknowledged |= write(cluster, topic, range(500, 700), b"third")
-    cluster.start(leader)
-    cluster.wait_in_sync(topic)
-    cluster.advance(hours=2)  # compacts the topic
-    records = []
-    with Consumer(cluster.bootstrap) as consumer:
-        consumer.assign_topic(topic, "earliest")
-        for record in consumer.records(idle_seconds=60.0):
-            records.append((record.key, record.value))
-            if record.key == b"699":
-                break
-    assert sorted(records) == sorted(acknowledged.items())
-    print(*(cluster.log(node) for node in cluster.node_ids))
-"""
+TEST = program_text(__file__, "installed_case.py")
+FAILOVER = program_text(__file__, "installed_failover.py")
 
 
 def pythons():

@@ -7,18 +7,11 @@ import sys
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
 pytestmark = pytest.mark.process
 
-BENCHMARK = """
-import signal
-try:
-    signal.raise_signal(signal.SIGTERM)
-finally:
-    signal.raise_signal(signal.SIGTERM)
-    print("the nodes are stopped")
-"""
+BENCHMARK = program_text(__file__, "sigterm_benchmark.py")
 
 
 def run_sample(folder, *arguments):

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.support.paths import existing_module
+from tests.support.paths import existing_module, program_text
 
 pytestmark = pytest.mark.process
 
@@ -62,18 +62,7 @@ def test_the_handler_of_a_rare_api_is_loaded_when_it_is_used() -> None:
 
 @pytest.mark.slow
 def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
-    program = (
-        "import asyncio, sys, broker.api.handlers as h\n"
-        "import broker.coordinators.groups.all_kinds as kinds, broker.shares.lazy as lazy\n"
-        "kinds.register_kind(lazy.load_share_kind)\n"
-        "h.PRELOAD_DELAY_SECONDS = h.PRELOAD_PAUSE_SECONDS = 0\n"
-        "asyncio.run(h.preload_handlers())\n"
-        "before = set(sys.modules)\n"
-        "h.load_all_handlers()\n"
-        "import broker.shares.groups.share_groups\n"
-        "kinds.all_kinds()\n"
-        "print(set(sys.modules) - before)"
-    )
+    program = program_text(__file__, "start_imports_nothing_left_load.py")
     found = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )

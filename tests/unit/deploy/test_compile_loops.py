@@ -21,7 +21,7 @@ from hatchling.builders.wheel import WheelBuilder
 from packaging.tags import mac_platforms
 
 from storage.loops.binary import module_name
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.process
@@ -32,12 +32,7 @@ FILES = """
     controller/__init__.py deploy/package/build_hook.py deploy/package/ottla_server/__init__.py
     storage/loops/binary.py storage/loops/batches.py storage/loops/batches.pxd
 """
-CYTHON = """
-import pathlib, sys
-source = pathlib.Path(sys.argv[-1])
-assert source.with_suffix(".pxd").exists()
-source.with_suffix(".c").touch()
-"""
+CYTHON = program_text(__file__, "compile_loops_cython.py")
 WRITE_OUTPUT = 'for output; do :; done; echo binary >"$output"'
 REAL_LOAD = compile_loops._LOAD
 

@@ -20,6 +20,7 @@ from broker.http.readiness import Readiness, health_routes
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
+from tests.support.paths import program_text
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 KUBERNETES = Path(__file__).parents[3] / "deploy" / "kubernetes"
@@ -53,20 +54,7 @@ def container(kind: str) -> Any:
     return one
 
 
-FAKE_KUBECTL = """#!/usr/bin/env python3
-import pathlib, shutil, sys
-if sys.argv[1] == "apply":
-    assert sys.argv[2:] == ["-n", "streams", "-f", "-"], sys.argv
-    sys.exit(sys.stdin.read() != "a secret")
-assert sys.argv[1:4] == ["create", "secret", "generic"], sys.argv
-folder = pathlib.Path(__file__).parents[1] / "stored" / sys.argv[4]
-folder.mkdir(parents=True, exist_ok=True)
-for option in sys.argv[5:]:
-    if option.startswith("--from-file="):
-        _, name, source = option.split("=")
-        shutil.copy(source, folder / name)
-print("a secret", end="")
-"""
+FAKE_KUBECTL = program_text(__file__, "kubernetes_fake_kubectl.py")
 
 
 def run_certificates(root: Path) -> None:

@@ -8,30 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-START = """
-import runpy, sys
-
-def report(event, arguments):
-    if event == "compile" and "def __create_fn__" in str(arguments[0])[:30]:
-        print("dataclass")
-    elif event == "compile" and str(arguments[1]).endswith(".py"):
-        print(arguments[1])
-
-sys.addaudithook(report)
-import ottla_server
-
-ottla_server.add_to_path()
-import broker.main, ottla_server.container.start, ottla_server.container.tools
-
-print("node")
-import broker.node.launcher
-
-broker.node.launcher.preload_server_modules()
-"""
+START = program_text(__file__, "precompile_start.py")
 
 
 def test_after_the_build_a_node_compiles_no_module_and_few_dataclasses(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ def test_only_the_shown_jump_is_confirmed_and_read_back(
         return ClusterTime(20_000 * DAY_MS, jump_ms=next(jumps, days[-1]) * DAY_MS)
 
     monkeypatch.setattr(Admin, "confirm_clock", confirm_clock)
-    monkeypatch.setattr("ottla.cli.cluster.clock.sleep", lambda _: None, raising=False)
+    monkeypatch.setattr("ottla.cli.cluster.clock.sleep", lambda _: None)
     done = ottla("clock", "confirm")
     assert (done.code, calls.count(False)) == (bool(error), confirmations)
     assert error in done.errors

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from ottla.cli.terminal.output import RetryReporter, fail, note, print_json, print_table, say
+from tests.support.paths import program_text
 
 
 def test_errors_are_one_line(capsys: pytest.CaptureFixture[str]) -> None:
@@ -32,19 +33,10 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("call", ["write(b'x' * 1_000_000)", "say('x' * 1_000_000)"])
-def test_a_reader_that_leaves_ends_it_quietly(call: str) -> None:
-    code = f"""
-import typer
-from ottla.cli.terminal import output
-app = typer.Typer()
-@app.command()
-def go():
-    while True:
-        output.{call}
-        output.flush()
-app()
-"""
+@pytest.mark.parametrize("call", ["write", "say"])
+def test_a_reader_that_leaves_ends_it_quietly(call: str, monkeypatch) -> None:
+    monkeypatch.setenv("CALL", call)
+    code = program_text(__file__, "output_reader_leaves_ends.py")
     process = subprocess.Popen(
         [sys.executable, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     )

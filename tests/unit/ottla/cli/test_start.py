@@ -7,32 +7,12 @@ import sys
 
 import pytest
 
+from tests.support.paths import program_text
+
 pytestmark = pytest.mark.process
 
-COUNTING = """
-import atexit, sys
-
-compiled = []
-def count(event, arguments):
-    if event == "compile" and "def __create_fn__" in str(arguments[0])[:30]:
-        compiled.append(arguments)
-
-sys.addaudithook(count)
-atexit.register(lambda: print(len(compiled)))
-from ottla.cli.{module} import main
-main()
-"""
-REPORTING = """
-import dataclasses, gc, ottla.cli.main, ottla.cli.start
-
-usual = gc.get_threshold()
-def run(arguments):
-    print("exec" in vars(dataclasses), gc.get_threshold() != usual)
-    return 7
-
-ottla.cli.main.run = run
-ottla.cli.start.main()
-"""
+COUNTING = program_text(__file__, "start_counting.py")
+REPORTING = program_text(__file__, "start_reporting.py")
 
 
 def run(program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -55,7 +35,6 @@ def test_only_a_command_without_code_of_the_user_is_tuned(
 def test_a_repeated_command_compiles_fewer_dataclasses() -> None:
     arguments = ("topic", "list", "--bootstrap", "no:port")
     without_cache, _, repeated = (
-        int(run(COUNTING.format(module=module), *arguments).stdout)
-        for module in ("main", "start", "start")
+        int(run(COUNTING, module, *arguments).stdout) for module in ("main", "start", "start")
     )
     assert repeated < without_cache / 2

@@ -9,35 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, program_text
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-START = """
-import os, shutil, subprocess, sys, tempfile
-from pathlib import Path
-sys.path[:0] = [os.path.abspath("site")]
-from ottla.core.system import operating_system
-from ottla.core.system.child_process import ChildProcess, python_command
-from ottla.core.system.installed_files import *
-
-def keep():
-    keep_installed_files(["ottla", "product"])
-
-def in_child(code):
-    with ChildProcess(python_command(code), stderr=subprocess.STDOUT) as child:
-        return child.stdout.read().decode().splitlines()[-1]
-
-def attempt(code):
-    try:
-        exec(code)
-    except (ImportError, OSError) as error:
-        print(error)
-
-def upgrade():
-    os.rename("site", "old")
-    os.rename("new", "site")
-"""
+START = program_text(__file__, "installed_files_start.py")
 REFUSAL = "{} was replaced or removed after this node started; restart the node"
 
 

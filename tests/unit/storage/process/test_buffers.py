@@ -7,6 +7,7 @@ import pytest
 
 from storage.process.buffers import retain_or_copy, single_use_buffer
 from storage.process.memory_use import process_bytes
+from tests.support.paths import program_text
 
 
 @pytest.mark.parametrize("size", [1_000, 9_000_000])
@@ -24,18 +25,7 @@ def test_a_very_large_buffer_takes_no_memory_until_its_bytes_arrive() -> None:
     assert process_bytes(os.getpid()) - before < len(buffer) // 2
 
 
-_PAGE_FAULTS = """
-from resource import RUSAGE_SELF, getrusage
-from storage.process.buffers import let_malloc_keep_freed_memory, single_use_buffer
-let_malloc_keep_freed_memory()
-batch = b"x" * 1_000_000
-before = getrusage(RUSAGE_SELF).ru_minflt
-for _ in range(50):
-    waiting = [single_use_buffer(len(batch)) for _ in range(5)]
-    while waiting:
-        waiting.pop()[:] = batch
-print(getrusage(RUSAGE_SELF).ru_minflt - before)
-"""
+_PAGE_FAULTS = program_text(__file__, "buffers_page_faults.py")
 
 
 @pytest.mark.process
@@ -45,33 +35,7 @@ def test_large_batches_reuse_the_pages_of_earlier_ones() -> None:
     assert faults < 6_000  # of 61,000 pages
 
 
-_KEPT_MIB = """
-import os
-import threading
-from storage.process.memory_use import process_bytes
-from broker.main import main
-from storage.process.buffers import return_freed_memory, let_malloc_keep_freed_memory
-
-try:
-    main(["--version"])
-except SystemExit:
-    pass
-let_malloc_keep_freed_memory()
-before = process_bytes(os.getpid())
-all_have_one = threading.Barrier(8)
-
-def use_a_buffer():
-    buffer = b"x" * (6 << 20)
-    all_have_one.wait()
-
-threads = [threading.Thread(target=use_a_buffer) for _ in range(all_have_one.parties)]
-for thread in threads:
-    thread.start()
-for thread in threads:
-    thread.join()
-return_freed_memory()
-print((process_bytes(os.getpid()) - before) >> 20)
-"""
+_KEPT_MIB = program_text(__file__, "buffers_kept_mib.py")
 
 
 @pytest.mark.process

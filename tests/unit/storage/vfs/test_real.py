@@ -9,6 +9,7 @@ import pytest
 
 from ottla.core.system.operating_system import _mount_of
 from storage.vfs import OpenMode, OsVfs
+from tests.support.paths import program_text
 
 
 def test_permissions_are_for_the_owner_only(tmp_path: Path) -> None:
@@ -43,13 +44,7 @@ def test_a_file_that_did_not_open_is_dropped_silently(tmp_path: Path) -> None:
 @pytest.mark.process
 def test_a_lock_is_seen_by_another_process_and_ends_with_it(tmp_path: Path) -> None:
     path = str(tmp_path / "lock")
-    code = (
-        "import sys\n"
-        "from storage.vfs import OsVfs\n"
-        "try:\n    lock = OsVfs().lock(sys.argv[1])\n"
-        "except BlockingIOError:\n    print('held')\n"
-        "else:\n    print('free')\n"
-    )
+    code = program_text(__file__, "real_lock_seen_by.py")
     command = [sys.executable, "-c", code, path]
     lock = OsVfs().lock(path)
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "held\n"

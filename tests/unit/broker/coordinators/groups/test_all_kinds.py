@@ -12,25 +12,17 @@ from broker.coordinators.groups import records
 from broker.coordinators.groups.all_kinds import register_kind
 from broker.coordinators.groups.modern.records import TargetEpochRecord
 from broker.shares.lazy import load_share_kind
+from tests.support.paths import program_text
 
-PROGRAM = """
-import sys
-from broker.coordinators.groups.group_coordinator import GroupStateMachine, GroupSettings
-from broker.coordinators.groups.all_kinds import register_kind
-from broker.shares.lazy import load_share_kind
-register_kind(load_share_kind)
-machine = GroupStateMachine(GroupSettings())
-assert "broker.shares.groups.kind" not in sys.modules
-machine.replay(machine.decode(*{stored}))
-assert machine.groups["g"].kind == "share"
-assert "broker.shares.groups.kind" in sys.modules
-"""
+PROGRAM = program_text(__file__, "all_kinds_main.py")
 
 
 @pytest.mark.process
 def test_a_new_process_loads_a_rare_kind_when_its_log_has_one() -> None:
     register_kind(load_share_kind)
-    program = PROGRAM.format(stored=records.encode(TargetEpochRecord("g", 1, "share")))
+    stored = [part.hex() for part in records.encode(TargetEpochRecord("g", 1, "share"))]
     root = Path(records.__file__).parents[3]
-    done = subprocess.run([sys.executable, "-c", program], cwd=root, check=False, timeout=60)
+    done = subprocess.run(
+        [sys.executable, "-c", PROGRAM, *stored], cwd=root, check=False, timeout=60
+    )
     assert done.returncode == 0

@@ -2,16 +2,9 @@ import subprocess
 import sys
 
 from ottla.tools.local.temporary import TemporaryFolder
+from tests.support.paths import program_text
 
-TERMINATED = """
-import signal, sys
-from ottla.tools.local.temporary import TemporaryFolder
-
-abandoned, kept = TemporaryFolder("a-", sys.argv[1]), TemporaryFolder("a-", sys.argv[1])
-kept.keep()
-print(abandoned.path.name, kept.path.name, flush=True)
-signal.raise_signal(signal.SIGTERM)
-"""
+TERMINATED = program_text(__file__, "temporary_terminated.py")
 
 
 def test_a_new_folder_removes_only_those_whose_owner_was_killed(tmp_path):
