@@ -582,13 +582,18 @@ class Admin(ClientContext):
     def find_hanging_transactions(
         self, producers: Sequence[transactions.ActiveProducer], older_than_ms: int
     ) -> list[transactions.ActiveProducer]:
-        """Select the producers whose open transaction is unknown to every coordinator."""
+        """Select the producers whose open transaction is unknown to every coordinator.
+
+        A transaction that has ended since `describe_producers` is left out.
+        """
         now_ms = self._options.clock.timestamp_ms()
         hanging = transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
         # A transaction in a mirrored topic has its coordinator in the source cluster. It is unknown
         # to this cluster's coordinators, but does not hang.
         mirrored = {*filter(self.mirror_of, {producer.topic for producer in hanging})}
-        return [producer for producer in hanging if producer.topic not in mirrored]
+        return transactions.still_open(
+            self._cluster, [producer for producer in hanging if producer.topic not in mirrored]
+        )
 
     def abort_transaction(self, producer: transactions.ActiveProducer) -> None:
         """Write an abort marker for a producer's transaction in one partition."""

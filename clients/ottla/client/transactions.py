@@ -231,6 +231,19 @@ def find_hanging(
     return hanging
 
 
+def still_open(cluster: Cluster, producers: Collection[ActiveProducer]) -> list[ActiveProducer]:
+    """Select the producers whose transaction the partition's leader still has as open.
+
+    A coordinator also lacks a transaction that has just ended. An abort for that one would end the
+    producer's next transaction.
+    """
+    if not producers:
+        return []
+    current = describe_producers(cluster, sorted({(p.topic, p.partition) for p in producers}))
+    starts = {(p.topic, p.partition, p.transaction_start_offset) for p in current}
+    return [p for p in producers if (p.topic, p.partition, p.transaction_start_offset) in starts]
+
+
 def _transactional_ids_by_producer(cluster: Cluster) -> dict[int, str]:
     """Return the transactional id of each producer id, from all coordinators."""
     listed = _retry_until_coordinators_stable(cluster, lambda: list_transactions(cluster))

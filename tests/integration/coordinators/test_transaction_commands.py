@@ -313,3 +313,17 @@ def test_offsets_are_forgotten(cluster: Cluster) -> None:
     assert "Deleted." in ottla(cluster, *delete, "--execute")
     (left,) = ottla_json(cluster, "group", "describe", "forgetful")["offsets"]
     assert left["partition"] == 0
+
+
+def test_a_transaction_that_ends_during_the_search_does_not_hang(cluster: Cluster) -> None:
+    producer = ck.Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "quick"})
+    producer.init_transactions(WAIT_S)
+    producer.begin_transaction()
+    producer.produce("orders", b"one", partition=0)
+    producer.flush(WAIT_S)
+    with Admin(cluster.bootstrap) as admin:
+        producers = admin.describe_producers([("orders", 0)])
+        assert any(one.transaction_start_offset is not None for one in producers)
+        producer.commit_transaction(WAIT_S)
+        wait_until(lambda: not admin.describe_transaction("quick").partitions)
+        assert admin.find_hanging_transactions(producers, 0) == []

@@ -306,7 +306,7 @@ def _hanging_transaction_at(
     if not admin.find_hanging_transactions(matches, 0):
         raise ProtocolError(
             ErrorCode.INVALID_TXN_STATE,
-            f"producer {matches[0].producer_id}'s coordinator knows this transaction and will "
+            f"producer {matches[0].producer_id}'s coordinator has ended this transaction or will "
             "end it; this command only aborts hanging ones",
         )
     return matches

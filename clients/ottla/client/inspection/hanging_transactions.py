@@ -31,10 +31,4 @@ def hanging_transactions(
     blocked = [key for key in partitions if stable[key].offset != latest[key].offset]
     if not blocked:
         return []
-    suspects = admin.find_hanging_transactions(admin.describe_producers(blocked), 0)
-    if not suspects:
-        return []
-    # A coordinator also lacks a transaction that has ended since the first look.
-    producers = admin.describe_producers(sorted({(p.topic, p.partition) for p in suspects}))
-    still_open = {(p.topic, p.partition, p.transaction_start_offset) for p in producers}
-    return [p for p in suspects if (p.topic, p.partition, p.transaction_start_offset) in still_open]
+    return admin.find_hanging_transactions(admin.describe_producers(blocked), 0)
