@@ -69,7 +69,7 @@ def project(request, tmp_path_factory):
     return run
 
 
-def test_the_application_of_the_readme_works_or_names_the_missing_extra(project, tmp_path):
+def test_the_application_of_the_manual_works_or_names_the_missing_extra(project, tmp_path):
     if project.source == "wheels":
         assert " install 'confluent-kafka" in project("ottla", "run", "billing:app", code=1)
         return

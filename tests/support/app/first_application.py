@@ -8,6 +8,8 @@ import re
 import subprocess
 from pathlib import Path
 
+from tests.support.paths import ROOT
+
 SECONDS_MAX = 120
 
 
@@ -17,6 +19,12 @@ def write_files(page: Path, folder: Path) -> list[str]:
     for name, text in files:
         (folder / name).write_text(text, "utf-8")
     return [name for name, _ in files]
+
+
+def write_billing(folder: Path) -> None:
+    """Save the README's billing.py, which the manual's examples import."""
+    for name in set(write_files(ROOT / "README.md", folder)) - {"billing.py"}:
+        (folder / name).unlink()
 
 
 def session(page: Path) -> list[tuple[str, str]]:
