@@ -1,6 +1,6 @@
 """Workarounds for known bugs of librdkafka, which would otherwise stall that client.
 
-docs/develop/clients.md describes the bugs for users. The workarounds do not apply to other clients.
+The workarounds do not apply to other clients.
 """
 
 from __future__ import annotations
