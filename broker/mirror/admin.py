@@ -1,7 +1,6 @@
 """Sends the controller the commands that change links and mirrored topics.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
-controller applies the commands in controller/decisions/mirror_commands.py. Each stored link and
+The controller applies the commands in controller/decisions/mirror_commands.py. Each stored link and
 mirrored topic has a *revision*. A change is a compare-and-set: it fails if the stored revision
 differs from the one in the command.
 """

@@ -1,7 +1,6 @@
 """The types and the encoding of the calls that a broker's mirroring code serves.
 
-A *call* is a request that is not part of the Kafka protocol. It comes from an administrator (`ottla
-mirror ...`) or from another broker of this cluster.
+A call comes from an administrator (`ottla mirror ...`) or from another broker of this cluster.
 
 A call between brokers is the JSON array ``[name, arguments]``, and its response is any JSON.
 Dataclasses travel as objects, and bytes as hexadecimal text.

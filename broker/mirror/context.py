@@ -1,9 +1,4 @@
-"""The broker components and the messaging between brokers that all mirroring code shares.
-
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
-*runner* is the one broker that runs the periodic tasks of all links. A *call* is a request outside
-the Kafka protocol, and an *action* is a call from an administrator.
-"""
+"""The broker components and the messaging between brokers that all mirroring code shares."""
 
 from __future__ import annotations
 

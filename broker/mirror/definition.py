@@ -1,8 +1,7 @@
 """Builds a link from an administrator's request, and describes a link without its secrets.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. Its
-definition has the source's addresses, the credentials, and the patterns that select topics and
-groups. The module does no I/O.
+A link's definition has the source's addresses, the credentials, and the patterns that select topics
+and groups. The module does no I/O.
 """
 
 from __future__ import annotations

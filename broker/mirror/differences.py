@@ -1,8 +1,6 @@
 """Collects what differs between a mirror and its source cluster, for the status of a link.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*remedy* is the command or advice that resolves a difference, and the functions here build such
-commands. The module does no I/O.
+The functions also build the commands that resolve a difference. The module does no I/O.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Serves the administrators' requests that create, list, change, pause, resume and delete links.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. A copy is *stopped*
-after an error that no retry can fix. The *runner* is the one broker that runs the periodic tasks of
-all links. A *reversal* makes the former source mirror the promoted cluster. A *trial* is a dry run.
+A copy is *stopped* after an error that no retry can fix. A *trial* is a dry run.
 """
 
 from __future__ import annotations
@@ -55,8 +52,7 @@ class LinkAdminHandlers:
 
     Only a new link, address, credential or pattern needs a call to the source.
 
-    An *action* is a call from an administrator. `tails` reads the ends of local logs from their
-    leaders, and can abort their open transactions.
+    `tails` reads the ends of local logs from their leaders, and can abort their open transactions.
     """
 
     def __init__(self, context: MirrorContext, tails: LogEndStateReader) -> None:

@@ -1,9 +1,9 @@
 """Lets a mirror command outlast its request, since a slow source cluster may delay it indefinitely.
 
-The command's handler (the *action*) runs as a background task. After CALLER_WAIT_SECONDS the
-caller receives CallPendingError, and repeats its call to wait for the same task. The task is
-cancelled when no caller has waited for ABANDONED_SECONDS_MAX. If the source does not respond at
-all, the timeouts of `Source` end the task.
+The command's handler runs as a background task. After CALLER_WAIT_SECONDS the caller receives
+CallPendingError, and repeats its call to wait for the same task. The task is cancelled when no
+caller has waited for ABANDONED_SECONDS_MAX. If the source does not respond at all, the timeouts of
+`Source` end the task.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Prevents the automatic creation of a topic that a mirror link is about to create.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. If a
-client's request created the topic first, it would be an ordinary topic. The link would never copy
-into it, and its clients would not see the source's records.
+If a client's request created the topic first, it would be an ordinary topic. The link would never
+copy into it, and its clients would not see the source's records.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Assembles a broker's mirror components, and runs their tasks for each link.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. Every
-broker copies the mirrored partitions that it leads. One broker, the *runner*, also runs the tasks
-of each link: synchronizing topics, group offsets and ACLs, finishing promotions and failovers, and
+Every broker copies the mirrored partitions that it leads. The runner also runs the tasks of each
+link: synchronizing topics, group offsets and ACLs, finishing promotions and failovers, and
 monitoring.
 """
 

@@ -1,7 +1,6 @@
-"""The read-only client for a cluster that is mirrored (the *source*).
+"""The read-only client for a cluster that is mirrored.
 
-It runs the blocking `ottla.client` in a thread. A *link* is the stored definition of the mirror,
-with the source's addresses and credentials.
+It runs the blocking `ottla.client` in a thread.
 
 A source may be far away. A function therefore asks all brokers at once (`Cluster.for_brokers`), and
 sends many requests before it waits (`Connection.request_all`).

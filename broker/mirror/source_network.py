@@ -1,13 +1,13 @@
-"""The sockets to a mirrored cluster (the *source*). They send only requests that change nothing.
+"""The sockets to a mirrored cluster. They send only requests that change nothing.
 
 The check inspects the bytes of each request, so it covers every function of the client.
 FindCoordinator is not allowed, because it makes a cluster create an internal topic.
 
-A *link* is one mirror of a source, and has several connections. On a slow network, a large response
-fills the routers' queues, and delays the link's other connections. Fetches therefore request only
-as many bytes as the network carries in a second. A single batch can still be larger. While such a
-batch arrives, the other connections keep waiting beyond their timeouts. A read times out only if no
-bytes arrive, however long the whole response takes.
+A link has several connections. On a slow network, a large response fills the routers' queues, and
+delays the link's other connections. Fetches therefore request only as many bytes as the network
+carries in a second. A single batch can still be larger. While such a batch arrives, the other
+connections keep waiting beyond their timeouts. A read times out only if no bytes arrive, however
+long the whole response takes.
 
 No socket sets its receive buffer, because the kernel would then stop adapting the buffer to the
 latency.

@@ -1,9 +1,7 @@
 """Builds the status of a mirror link from the reports of the partition leaders, and finds its
 problems.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. A *problem* is a fault
-that a node reports to `ottla doctor`. The module does no I/O.
+The module does no I/O.
 
 A lag of zero is reported only while the source responds. Otherwise a dead link would look as if it
 kept up.

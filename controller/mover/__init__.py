@@ -1,1 +1,1 @@
-"""Turns goals, such as draining a broker, into reassignments (*moves*). Start at rounds.py."""
+"""Turns goals, such as draining a broker, into moves. Start at rounds.py."""

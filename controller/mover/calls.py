@@ -1,9 +1,7 @@
 """Serves the calls of `ottla.protocol.calls.moves` on the active controller.
 
-The *mover* (mover.py) turns *goals*, such as draining a broker, into partition reassignments
-(*moves*). Operators set and inspect goals with these calls. The broker that forwards a call has
-already authorized it. Parsing and planning grow with the number of partitions, so they run in a
-thread.
+Operators set and inspect goals with these calls. The broker that forwards a call has already
+authorized it. Parsing and planning grow with the number of partitions, so they run in a thread.
 """
 
 from __future__ import annotations

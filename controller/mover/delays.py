@@ -1,12 +1,11 @@
 """Explains to operators why a reassignment is waiting or blocked. Pure.
 
-A *move* is the reassignment of one partition. A *delay* is a reason why it has not ended: either a
-plain text, if waiting is enough, or an `Obstacle`, which also lists the steps that an operator must
-take (the *remedy*). Each text contains `{}`, which is later replaced by the names of the affected
-partitions.
+A *delay* is a reason why a move has not ended: either a plain text, if waiting is enough, or an
+`Obstacle`, which also lists the steps that an operator must take. Each text contains `{}`, which is
+later replaced by the names of the affected partitions.
 
 Before a replica is removed, a remaining replica (the *verifier*) checks that it has all committed
-records. That check is the *proof* (decisions/removal_commands.py). `current` is always the current
+records. decisions/removal_commands.py describes that proof. `current` is always the current
 planning round (planning.py).
 """
 

@@ -1,11 +1,8 @@
 """Self-healing: plans moves that replace dead brokers' replicas and fill new brokers. Pure.
 
-A *move* is the reassignment of one partition. A broker is *down* while it is not live, and counts
-as *dead* once it has been down for the healing delay. To *fill* a broker is to move its fair share
-of replicas onto it.
+A broker is *down* while it is not live.
 
-The active controller plans in *rounds* (rounds.py). In each round, healing does the first of these
-that applies:
+In each round, healing does the first of these that applies:
 
 1. Cancel the moves of healing that cannot end, or are not needed any more.
 2. Replace the replicas of dead brokers.
@@ -43,9 +40,7 @@ COPY_BYTES_PER_BROKER_MAX bytes, left to copy.
 class HealingPlanner:
     """Plans the self-healing moves of one planning round.
 
-    `current` is that round (planning.py). A *delay* is a reason why healing waits, and an
-    `Obstacle` is a delay that needs an operator (delays.py). In their texts, `{}` stands for the
-    names of the affected partitions.
+    `current` is that round (planning.py). delays.py explains delays and obstacles.
     """
 
     def __init__(self, current: PlanningRound) -> None:
@@ -93,8 +88,7 @@ class HealingPlanner:
         A new active controller restarts its timers, and would otherwise wait the whole healing
         delay again.
 
-        A *goal* is a stored target for the placement of replicas. This one says that the broker's
-        replicas are to be replaced.
+        The goal says that the broker's replicas are to be replaced.
         """
         if finalized_level(self._state) >= Level.GOALS:
             for broker_id in sorted(self._dead - self._round.brokers_with_goal(GoalKind.REPLACE)):

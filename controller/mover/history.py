@@ -1,8 +1,5 @@
 """The timers that the mover keeps between planning rounds, such as a broker's absence. Pure.
 
-The *mover* is the active controller's task that plans partition reassignments (*moves*) in periodic
-*rounds*. Among them are the moves of *healing*, which replaces the replicas of dead brokers.
-
 Nothing here is stored. A new active controller restarts all timers, so a failover can delay
 healing, but never makes it start earlier.
 """
@@ -44,10 +41,7 @@ class MoverHistory:
         self.progress_ms = 0
         """When a move last began, ended or came closer to its end."""
         self.proof_progress_ms: dict[int, int] = {}
-        """When each verifier last made progress, by broker id.
-
-        A *verifier* is a replica that checks its log (a *proof*) before another replica is removed.
-        """
+        """When each verifier last made progress, by broker id."""
         self.retry_at_ms: dict[int, int] = {}
         """When each broker that could not store a new replica may receive replicas again
         (`RETRY_MS`).

@@ -1,9 +1,8 @@
 """The active controller's task that periodically plans and commits replica moves.
 
-A *move* is the reassignment of one partition. A *goal* is a stored target, such as draining a
-broker. Operators set goals, and so does *healing*, the automatic replacement of a dead broker's
-replicas. In each *round*, the mover compares the goals with the metadata and the brokers' disk
-reports, and proposes the next moves. rounds.py contains the planning itself.
+Operators set goals, and so does healing. In each round, the mover compares the goals with the
+metadata and the brokers' disk reports, and proposes the next moves. rounds.py contains the planning
+itself.
 """
 
 from __future__ import annotations

@@ -1,17 +1,12 @@
 """Plans the moves for operators' goals, such as drains and rebalances, in one round. Pure.
 
-A *goal* is a stored target for the placement of replicas, and a *move* is the reassignment of one
-partition. A *drain* moves all replicas off a broker. A *fill* moves a fair share of replicas onto a
-broker. The active controller plans again in each *round* (planning.py), which the code calls
-`current`. A broker is *gone* if it is dead or unregistered.
+`current` is always the current round (planning.py).
 
 Goals of one kind are planned together, so that one drain does not move replicas onto another
 drained broker. The order is: replication factors, drains, fills, and a rebalance. Replication
 factors come first, because a lower factor may make a drain possible.
 
-`Wishes` are the options of the placement planner. A *delay* is a reason why a goal waits, and an
-`Obstacle` is a delay that needs an operator (delays.py). In their texts, `{}` stands for the names
-of the affected partitions.
+delays.py explains delays and obstacles.
 """
 
 from __future__ import annotations

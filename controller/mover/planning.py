@@ -1,8 +1,6 @@
 """The state of one planning round: its view of the cluster, and the command it builds. Pure.
 
-The active controller plans partition reassignments (*moves*) in periodic *rounds* (rounds.py). The
-moves serve *goals*: a *drain* moves all replicas off a broker, and a *fill* moves a fair share onto
-one. Terms for brokers:
+Terms for brokers:
 
 - *absent*: has replicas, and is not live.
 - *dead*: absent for longer than the delay after which its replicas are replaced automatically.
@@ -10,8 +8,8 @@ one. Terms for brokers:
 - *silent*: live, but has sent no recent disk report.
 - *cordoned*: all its log directories are closed to new replicas by `cordoned.log.dirs`.
 
-A *report* lists a broker's disks and the sizes of its logs. A `SpaceLimit` returns how many bytes
-moves may add to a disk (space.py). `Wishes` are the options of the placement planner.
+A `SpaceLimit` returns how many bytes moves may add to a disk (space.py). `Wishes` are the options
+of the placement planner.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Checks what an operator asks for, and turns it into goals and commands. Pure.
 
-A *goal* is a stored target for the placement of replicas, such as draining a broker. The controller
-reaches it through partition reassignments (*moves*). To *give up* a replica or folder is to accept
-the loss of records that only it may have.
+To *give up* a replica or folder is to accept the loss of records that only it may have.
 
 Each function raises ProtocolError if a part of the request is wrong. Nothing has changed then.
 """

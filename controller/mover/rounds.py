@@ -1,13 +1,11 @@
 """Decides which moves begin next, and which goals end. Pure.
 
-A *move* is the reassignment of one partition, and a *goal* is a stored target such as draining a
-broker. The active controller calls `decide_round` periodically. Each such *round* plans from
-scratch, from the metadata and the brokers' latest disk reports. No plan is kept between rounds, so
-a failover, a pause or a user's change cannot leave a stale plan behind.
+The active controller calls `decide_round` periodically. Each round plans from scratch, from the
+metadata and the brokers' latest disk reports. No plan is kept between rounds, so a failover, a
+pause or a user's change cannot leave a stale plan behind.
 
-*Healing*, the automatic replacement of dead brokers' replicas, plans first, because its partitions
-lack a replica. An operator's new goal is planned in a round too, and a dry run is that round
-without its commit.
+Healing plans first, because its partitions lack a replica. An operator's new goal is planned in a
+round too, and a dry run is that round without its commit.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How much each disk may receive, and which disk receives which new replica. Pure.
 
-The planner of partition reassignments (*moves*) uses this module, with the disk reports that
-brokers send. Several log directories can share one file system, which is one `Disk`.
+The planner of moves uses this module, with the disk reports that brokers send. Several log
+directories can share one file system, which is one `Disk`.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Converts the batches fetched from a mirrored cluster (the *source*) for the local log (the
-*copy*).
+"""Converts the batches fetched from a mirrored cluster for the local log.
 
 The module does no I/O, and decompresses nothing. A *piece* is the part of a response that is
 written in one append.

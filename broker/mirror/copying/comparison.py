@@ -1,4 +1,4 @@
-"""Compares batches of a mirrored cluster (the *source*) with those of the local log (the *copy*).
+"""Compares batches of a mirrored cluster with those of the local log.
 
 The comparison ignores what mirroring changes: leader epochs, renumbered producer ids and empty
 batches. Each cluster compacts independently, so two matching batches may contain different subsets

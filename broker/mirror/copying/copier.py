@@ -1,8 +1,7 @@
 """Copies the mirrored partitions that this broker leads, for all links.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. Each copy has a
-`PartitionCopy`, and each link has a `SourceLeaderRouter` that fetches for its copies.
+Each copy has a `PartitionCopy`, and each link has a `SourceLeaderRouter` that fetches for its
+copies.
 """
 
 from __future__ import annotations

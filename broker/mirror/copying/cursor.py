@@ -1,7 +1,6 @@
 """Chooses the next fetch offset of a mirrored partition, and interprets each response.
 
-The *source* is the partition in the other cluster, and the *copy* is the local log. The module does
-no I/O.
+The module does no I/O.
 
 The copy's log end is the only stored position. After an election or a lost connection, the source
 may have been truncated and may contain different records. The cursor then compares both logs before

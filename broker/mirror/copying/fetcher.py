@@ -1,8 +1,6 @@
 """Fetches mirrored partitions from one broker of the source cluster, one request at a time.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local partition that receives the source's records. It is *complete* if it has all
-records that the source last reported.
+A copy is *complete* if it has all records that the source last reported.
 
 A *full request* lists all partitions. When all copies are complete and no records arrive, the full
 request also opens a fetch session (KIP-227). The following requests list no partition, and only

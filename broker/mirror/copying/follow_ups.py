@@ -1,8 +1,8 @@
 """Adds missing log start offsets and diverging epochs to a source's Fetch response.
 
-The *source* is the cluster that is mirrored. Each function sends it one more request, and writes
-the results into `responses`, the partitions of the Fetch response. `fetch_topics` are the topics of
-the Fetch request. The functions block, and run in the thread of the `Source` client.
+Each function sends the source one more request, and writes the results into `responses`, the
+partitions of the Fetch response. `fetch_topics` are the topics of the Fetch request. The functions
+block, and run in the thread of the `Source` client.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Measures in time how far a mirrored partition (the *copy*) lags behind its source.
+"""Measures in time how far a mirrored partition lags behind its source.
 
 The lag also reveals that the copy may have missed deletions. Compaction at the source removes a
 tombstone or a transaction marker `delete.retention.ms` after the records that it applies to. A copy

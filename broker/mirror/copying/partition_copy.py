@@ -1,10 +1,9 @@
 """Builds the fetch requests for one mirrored partition that this broker leads, and applies the
 responses.
 
-The *source* is the cluster that is mirrored, and the *copy* is the local log. A copy is *verified*
-once it is known to match the source's log since the last election or lost connection. An
-*interruption* makes it unverified, and it then compares and retries. A *stop* lasts until an
-operator intervenes.
+A copy is *verified* once it is known to match the source's log since the last election or lost
+connection. An *interruption* makes it unverified, and it then compares and retries. A *stop* lasts
+until an operator intervenes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Assigns the partitions of one link to the fetchers of their leaders at the source.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local partition that receives the source's records. Its *route* is the source's leader,
-leader epoch and topic id for that partition.
+A copy's *route* is the source's leader, leader epoch and topic id for that partition.
 """
 
 from __future__ import annotations

@@ -1,11 +1,8 @@
 """Collects the status of each mirror link, for `ottla mirror status`, the metrics and `ottla
 doctor`.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. The *runner* is the
-one broker that runs the periodic tasks of all links. The runner asks all brokers for the lag of the
-partitions that they lead. A *problem* is a fault that a node reports to `ottla doctor`. A link's
-*clients* are the applications that still use the source.
+The runner asks all brokers for the lag of the partitions that they lead. A link's *clients* are the
+applications that still use the source.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Serves `ottla mirror verify`, which compares the mirrored topics with the source cluster.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. The client sends many
-short calls, and keeps track of how far the comparison has come. Both clusters are read again, so
-the result does not depend on the link's own record of what it has copied.
+The client sends many short calls, and keeps track of how far the comparison has come. Both clusters
+are read again, so the result does not depend on the link's own record of what it has copied.
 """
 
 from __future__ import annotations

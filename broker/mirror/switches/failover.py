@@ -1,10 +1,6 @@
 """Fails over: makes mirrored topics writable without waiting for the source cluster.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. switch_state.py
-describes the stored states. A *tail* describes the end of a partition's log, with its open
-transactions. A *fault* is the reason why a partition is not ready. A topic's *note* is the record
-of its promotion in the metadata.
+switch_state.py describes the stored states.
 
 A failover aborts the open transactions. It stores their list and the end offsets before it writes
 any abort marker, so the report is the same after a crash at any step. A topic whose partitions are

@@ -1,14 +1,10 @@
 """Detects that clients still write to the source cluster after its mirror was promoted.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*promotion* or *failover* makes the mirrored topics writable, and stores their end offsets. Records
-that the source has beyond those offsets are *late*: this cluster lacks them. After a *reversal*,
-the former source *follows* (mirrors) this cluster, and the link's *generation* rises by one. A
-*switch* changes which cluster accepts writes: it is a promotion, a failover or a reversal.
+A promotion or failover stores the end offsets of the mirrored topics. Records that the source has
+beyond those offsets are *late*: this cluster lacks them.
 
-The *runner* is the one broker that runs the periodic tasks of all links. The check uses only the
-stored end offsets, so a new runner gets the same result. A source that does not respond is normal
-after a switch, and the late records found earlier stay reported.
+The check uses only the stored end offsets, so a new runner gets the same result. A source that does
+not respond is normal after a switch, and the late records found earlier stay reported.
 """
 
 from __future__ import annotations

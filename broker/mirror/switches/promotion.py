@@ -1,10 +1,5 @@
 """Promotes mirrored topics: makes them writable, but only if they equal an idle source cluster.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*copy* is a local topic or partition that receives the records of the source. A *sample* is a
-reading of the source's end offsets and group offsets. An *obstacle* is a sentence that explains why
-the promotion is refused. A *fault* is the reason why one partition is not ready.
-
 1. Sample the source twice, SAMPLE_INTERVAL_MS apart.
 2. Wait until each copy has committed exactly the source's records.
 3. Copy the settings, the ACLs and the offsets of groups a last time.

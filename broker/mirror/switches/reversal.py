@@ -1,9 +1,8 @@
 """Reverses a link: this cluster, the former source, starts to mirror the cluster that was promoted.
 
-A *link* is the connection through which one cluster mirrors (*follows*) another. Its *generation*
-counts the reversals. To *adopt* a topic is to turn an existing local topic into a mirrored one. A
-topic has *diverged* if its log cannot be continued with the other cluster's records. It is then
-*set aside*: renamed and kept.
+A link's *generation* counts the reversals. To *adopt* a topic is to turn an existing local topic
+into a mirrored one. A topic has *diverged* if its log cannot be continued with the other cluster's
+records. It is then set aside.
 
 1. Read the other cluster's promotion, and compare this cluster's logs with the end offsets stored
    there.

@@ -1,9 +1,7 @@
 """Previews how a reversal changes this cluster's topics, ACLs and settings, before it stores
 anything.
 
-In a *reversal*, this cluster starts to mirror the cluster that was promoted in its place. The
-promoted cluster is then the *source*, and the *link* is the connection to it. A *diverged* topic
-cannot be continued with the source's records, so the reversal renames it.
+This cluster is the former source, and the promoted cluster becomes its source.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Checks that clients have stopped using a mirrored cluster (the *source*) before a promotion.
+"""Checks that clients have stopped using a mirrored cluster before a promotion.
 
 A *sample* is a reading of the source's end offsets and group offsets. The source is idle if two
 samples are equal and no transaction is open. A producer that pauses for longer than the time

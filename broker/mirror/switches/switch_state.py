@@ -1,9 +1,6 @@
 """Stores the progress of a promotion or failover, so that any broker can continue it.
 
-Both make mirrored topics writable. A *promotion* first waits until they equal the source cluster,
-and a *failover* does not. The *runner* is the one broker that runs the periodic tasks of all links.
-A *note* is a named text in the metadata of a mirrored topic. The table shows what a new runner does
-with a topic in each stored state.
+The table shows what a new runner does with a topic in each stored state.
 
 state        note of the topic     meaning                        a new runner
 promoting    none                  a promotion's last check       lets it mirror again

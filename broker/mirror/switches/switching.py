@@ -1,9 +1,7 @@
 """Serves `ottla mirror promote`, `failover` and `reverse`, and finishes interrupted switches.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*switch* changes which cluster accepts writes: it is a promotion, a failover or a reversal. The
-*runner* is the one broker that runs the periodic tasks of all links. It performs promotions and
-failovers, one at a time for each link, and other brokers forward these requests to it.
+The runner performs promotions and failovers, one at a time for each link, and other brokers forward
+these requests to it.
 
 A refused switch returns a normal report with *obstacles*, which are sentences for the operator. An
 error with a retriable code makes the client repeat its call.

@@ -2,8 +2,7 @@
 writable.
 
 A *tail* describes the end of one log, with its open transactions. On request, the leaders also
-abort those transactions. A *fault* is the reason why a partition is not ready for a *switch* (a
-promotion, failover or reversal of a mirror).
+abort those transactions. A *fault* is the reason why a partition is not ready for a switch.
 
 Before a broker responds, it waits until its metadata is as recent as the caller's. If a topic is
 neither being copied nor writable in that metadata, nothing more is appended. A committed end offset

@@ -1,15 +1,13 @@
 """Copies the settings of groups and the client quotas from a mirrored cluster.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*round* is one pass of the periodic synchronization. A *mark* is a short digest that identifies a
-set of values (link_notes.py).
+link_notes.py explains marks.
 
 If this cluster only mirrors one source, its values become equal to the source's. If it also serves
 other topics, it keeps the values that its own clients may need. Values that the link cannot read or
 store are reported, and do not prevent a promotion or failover.
 
-After a *reversal*, the former source mirrors the promoted cluster. It may have values that were
-never copied to that cluster. Such a value is kept until someone changes it at the new source.
+After a reversal, the former source may have values that were never copied to the promoted cluster.
+Such a value is kept until someone changes it at the new source.
 """
 
 from __future__ import annotations

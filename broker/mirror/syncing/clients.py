@@ -1,4 +1,4 @@
-"""Finds the clients that still use the topics of a mirrored cluster (the *source*).
+"""Finds the clients that still use the topics of a mirrored cluster.
 
 An operator needs this list to move all applications before promoting the mirror.
 

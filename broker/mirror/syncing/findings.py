@@ -1,9 +1,7 @@
 """Turns the results of a link's latest sync rounds into the list of differences in its status.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*round* is one pass that copies topics, ACLs (*rights*), settings or group offsets. A *finding* is
-something that a round could not make equal. Findings are kept while the source is unreachable,
-because a failover must report them. The module does no I/O.
+A *finding* is something that a round could not make equal. Findings are kept while the source is
+unreachable, because a failover must report them. The module does no I/O.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
 """Copies the committed offsets of a mirrored cluster's groups to their coordinators in this
 cluster.
 
-The mirrored cluster is the *source*. A *copy* is a local topic or partition that receives the
-records of the source. The *runner* is the one broker that runs the periodic tasks of all links. A
-*round* is one pass of this task.
-
 A round sends the groups whose offsets have changed, and all groups every FULL_ROUND_INTERVAL_MS. A
 coordinator writes only what differs, and does not overwrite offsets that local consumers have
 committed (broker/coordinators/groups/mirrored_offsets.py).

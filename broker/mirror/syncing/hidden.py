@@ -1,4 +1,4 @@
-"""Detects whether a mirrored cluster (the *source*) hides topics or groups from the mirror's user.
+"""Detects whether a mirrored cluster hides topics or groups from the mirror's user.
 
 A listing omits what the user may not describe, and reports no error. The mirror would then be
 incomplete without anybody noticing.

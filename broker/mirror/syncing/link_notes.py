@@ -1,8 +1,6 @@
 """Stores sync results in a link's metadata, because a failover needs them without the source.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*note* is a named text in the link's metadata. In a *reversal*, the former source starts to mirror
-the promoted cluster. The *other link* is then the promoted cluster's link.
+After a reversal, the *other link* is the promoted cluster's link.
 
     note                      content
     findings.KIND             the latest differences, as JSON

@@ -1,4 +1,4 @@
-"""Finds the mirrored topics that were deleted or recreated in the mirrored cluster (the *source*).
+"""Finds the mirrored topics that were deleted or recreated in the mirrored cluster.
 
 If the source was rebuilt from scratch, it lacks ACLs and settings that nobody has revoked, and the
 mirror must not remove them here. The synchronization therefore checks for lost topics after it has

@@ -1,8 +1,7 @@
 """Compares this cluster with a link's source without changing anything.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
-commands `ottla mirror create`, `update`, `verify` and `reverse` use the result to show what the
-link would copy, and what would still differ. *Rights* are ACLs.
+The commands `ottla mirror create`, `update`, `verify` and `reverse` use the result to show what the
+link would copy, and what would still differ.
 """
 
 from __future__ import annotations

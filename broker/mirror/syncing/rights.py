@@ -1,8 +1,6 @@
-"""Copies the ACLs (*rights*) of a mirrored cluster to this cluster.
+"""Copies the ACLs of a mirrored cluster to this cluster.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. This
-module reads the source's ACLs, and applies the plan that rights_plan.py computes. A *denial* is a
-DENY entry. A mirrored topic is *set aside* when it is renamed to make way for a new copy.
+This module reads the source's ACLs, and applies the plan that rights_plan.py computes.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
 """Plans which ACL entries to add and remove, so that mirrored resources have the source's ACLs.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
-*right* is an ALLOW entry, a *denial* is a DENY entry, and an entry *opens* a topic if it grants
-access to it. In a *reversal*, the former source starts to mirror the promoted cluster. The module
-does no I/O.
+A *right* is an ALLOW entry, a *denial* is a DENY entry, and an entry *opens* a topic if it grants
+access to it. The module does no I/O.
 
 The plan compares the two clusters as they are. It does not matter who added an entry. Only a
-reversed link needs to know the past: it receives *marks*, the digests of the entries that the
+reversed link needs to know the past: it receives marks, the digests of the entries that the
 promoted cluster's link did not copy (link_notes.py). In the table, "local" means that the entry is
 neither copied nor removed, and "equal" means that it is added or removed to match the source.
 

@@ -1,9 +1,5 @@
 """Periodically copies topics, ACLs, settings and group offsets from a link's source.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
-*runner* is the one broker that runs the periodic tasks of all links. A *round* is one pass of one
-such task, and its *findings* are what it could not make equal.
-
 Each round compares both clusters afresh. A new runner therefore needs no state except what is
 stored in the link (link_notes.py). Group offsets have their own rounds and connections, because a
 failover needs recent offsets even if a round of topics takes long.

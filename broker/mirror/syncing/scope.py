@@ -1,9 +1,7 @@
 """Divides this cluster's topics into those that a link mirrors and all others.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
-synchronization of ACLs and settings uses this division to leave the other topics' applications
-undisturbed. In a *reversal*, the former source starts to mirror the promoted cluster. A topic is
-*set aside* when it is renamed to make way for a new copy. The module does no I/O.
+The synchronization of ACLs and settings uses this division to leave the other topics' applications
+undisturbed. The module does no I/O.
 """
 
 from __future__ import annotations

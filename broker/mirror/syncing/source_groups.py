@@ -1,4 +1,4 @@
-"""Reads the groups and committed offsets of a mirrored cluster (the *source*).
+"""Reads the groups and committed offsets of a mirrored cluster.
 
 The functions block, and run in the thread of a `Source` client. The *link's user* is the principal
 with which the mirror logs in. A *fault* is a sentence that explains why some offsets may be

@@ -1,8 +1,7 @@
 """Creates a local copy of each selected topic of a mirrored cluster, and keeps its definition in
 step.
 
-A *link* is the connection through which this cluster mirrors another cluster, the *source*. A copy
-*follows* its source topic: each periodic *round* updates its partition count and settings.
+A copy *follows* its source topic: each round updates its partition count and settings.
 
 A copy is created together with its settings, and is not created if the settings cannot be read.
 Settings that the source topic inherits from its cluster's defaults are considered too. Otherwise
