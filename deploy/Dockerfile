@@ -28,7 +28,7 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
- && rm -r authlib/integrations authlib/oauth1 pydantic/v1 \
+ && rm -r authlib/integrations authlib/oauth1 grpc/beta grpc/framework pydantic/v1 \
  && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete
 # Zig's C compiler comes from the package index too, so the build needs no other source.
 RUN python -m pip install -q -c constraints.txt --no-compile --target /compiler ziglang
