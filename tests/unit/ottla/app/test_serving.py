@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 import sys
+from types import SimpleNamespace
 from urllib.request import urlopen
 
 import pytest
@@ -19,6 +20,7 @@ from ottla.app.stalls import NeedsRestart
 from ottla.cli.main import run
 from ottla.cli.run import load_app
 from ottla.client.settings import target
+from ottla.core import rate_limited_log
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
 
@@ -125,10 +127,11 @@ def test_a_record_cannot_imitate_an_event_or_control_the_terminal():
     assert lines[1:] == ["    ValueError: ü\\x1b[2J\\r", "    2026 INFO forged"]
 
 
-def test_an_error_that_librdkafka_repeats_is_logged_once_in_30_seconds():
+def test_an_error_that_librdkafka_repeats_is_logged_once_in_30_seconds(monkeypatch):
     def passes(second, port):
+        monkeypatch.setattr(rate_limited_log, "time", SimpleNamespace(monotonic=lambda: second))
         text = f"FAIL [a#consumer-{second}] b:{port}: refused (after {second}ms in state CONNECT)"
-        entry = logging.makeLogRecord({"msg": text, "levelno": logging.ERROR, "created": second})
+        entry = logging.makeLogRecord({"msg": text, "levelno": logging.ERROR})
         return bool(logging.getLogger("ottla.app.librdkafka").filter(entry))
 
     events = [(100, 1), (129, 1), (129, 2), (130, 1)]
