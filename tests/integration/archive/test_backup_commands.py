@@ -25,7 +25,8 @@ def test_a_topic_and_then_the_whole_cluster_return_from_the_archive(
     user.well("backup", "create", "three")
     assert "--as" in user.ottla("restore", "--topic", "orders").error
     assert "restored only into an empty one" in user.ottla("restore").error
-    user.well("restore", "--topic", "orders", "--as", "old", "--point", "two")
+    restored = user.well("restore", "--topic", "orders", "--as", "old", "--point", "two")
+    assert "ottla consume old --to-end" in restored.output
     user.well("produce", "old", stdin="next\n")
     assert user.well("consume", "old", "--from-beginning", "-n", "3").output == "a\nb\nnext\n"
     assert user.well("backup", "release", "--json").json["topics"] == ["old"]

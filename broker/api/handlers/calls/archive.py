@@ -167,8 +167,8 @@ async def _create_restore_point(
     if await _find_restore_point(archive, name) is not None:
         raise ProtocolError(
             ErrorCode.DUPLICATE_RESOURCE,
-            f"the restore point '{shown(name)}' already exists: choose another name, or run 'ottla "
-            "backup forget' first",
+            f"the restore point '{shown(name)}' already exists: choose another name, or first "
+            "remove it with 'ottla backup forget NAME'",
         )
     if validate_only:
         return []

@@ -10,7 +10,6 @@ cluster is to delete all its restore points.
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import asdict
 from typing import Annotated, Final
 
@@ -29,6 +28,7 @@ from ottla.cli.options.safeguards import (
     must_ask,
 )
 from ottla.cli.recovery.offline_archive import offline_archive
+from ottla.cli.terminal import next_steps
 from ottla.cli.terminal.backup_view import counted, expiry_text, moment, print_points, print_status
 from ottla.cli.terminal.output import fail, print_json, say, suggest
 from ottla.cli.terminal.progress import bytes_progress
@@ -149,7 +149,7 @@ def create(
         say(f"Would create the restore point '{name}'.")
     else:
         say(f"Created the restore point '{name}' of {moment(point.timestamp_ms)}.")
-        say(f"It is kept until you run: ottla backup forget {shlex.quote(name)}")
+        say(f"It is kept until you run: {next_steps.command('backup', 'forget', name)}")
 
 
 @app.command()

@@ -459,7 +459,7 @@ def _print_next_steps(plan: RestorePlan, bootstrap: str, data: Path | None) -> N
             say(f"  {line}")
     names = [topic.name for topic in plan.topics if not topic.name.startswith("__")]
     if names:
-        say(f"  {next_steps.command('consume', names[0], '--from-beginning')}  # check the records")
+        say(f"  {next_steps.command('consume', names[0], '--to-end')}  # check the records")
     # Without a name, the command would also release topics that nobody has checked yet.
     to_release = [plan.topics[0].name] if len(plan.topics) == 1 else []
     say(f"  {next_steps.command('backup', 'release', *to_release)}  # let retention apply again")

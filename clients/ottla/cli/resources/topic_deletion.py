@@ -506,8 +506,8 @@ def _select_deleted_topic(
     if not by_id:
         raise ProtocolError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-            f"no deleted topic '{name}' is kept: the cluster keeps one only for the time in the "
-            "controllers' setting ottla.topic.undelete.ms, and only if it is not purged",
+            f"no deleted topic '{name}' is kept: it was not deleted, is undeleted already, was "
+            "purged, or was deleted longer ago than the controllers' ottla.topic.undelete.ms",
         )
     choices = ", ".join(
         f"--id {text} (deleted at {_time_text(topic.deleted_timestamp_ms)})"

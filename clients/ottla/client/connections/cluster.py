@@ -196,7 +196,7 @@ class Cluster(ClientContext):
         return Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
 
     def _no_cluster_error(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
-        remedy = "start one with 'ottla up', or name another with --bootstrap"
+        remedy = "start one with 'ottla up', or name another with --bootstrap or --cluster"
         network = self.options.network
         if isinstance(network, SocketNetwork) and network.uses_tls:
             # CLOSED is the reason text for a connection that the other side has closed.

@@ -267,12 +267,13 @@ def named_cluster(name: str) -> ClusterSettings:
                 f"bootstrap address, or a name in {path}"
             )
         return settings
+    hint = f"; for the folder, write './{name}'" if Path(name, CLIENT_FILE).exists() else ""
     if not path.exists():
-        raise ConfigError(f"there is no cluster '{name}', since there is no file {path}")
+        raise ConfigError(f"there is no cluster '{name}', since there is no file {path}{hint}")
     clusters = read_clusters_file(path)
     if name not in clusters:
         known_names = ", ".join(sorted(clusters)) or "no cluster"
-        raise ConfigError(f"there is no cluster '{name}' in {path}, which has {known_names}")
+        raise ConfigError(f"there is no cluster '{name}' in {path}, which has {known_names}{hint}")
     if "bootstrap" not in clusters[name]:
         raise ConfigError(f"{path} [{name}] has no bootstrap address")
     return clusters[name]

@@ -49,7 +49,7 @@ def test_no_cluster(ottla: CommandLine) -> None:
     assert done.code == 1
     assert done.errors == (
         "error: no cluster answers at broker:9001 (connection refused): "
-        "start one with 'ottla up', or name another with --bootstrap\n"
+        "start one with 'ottla up', or name another with --bootstrap or --cluster\n"
     )
 
 

@@ -112,6 +112,14 @@ def test_a_named_cluster_ignores_variables(monkeypatch: pytest.MonkeyPatch) -> N
     assert found() == ("staging:1", "bob", False)
 
 
+def test_a_clusters_folder_without_a_slash_gets_a_hint(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("live").mkdir()
+    Path("live/client.toml").write_text('bootstrap = "live:1"')
+    monkeypatch.setattr(target, "typed", {"cluster": "live"})
+    with pytest.raises(ConfigError, match=r"for the folder, write '\./live'"):
+        find_target()
+
+
 def test_an_unknown_cluster_is_named_with_the_known_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(target, "typed", {"cluster": "live"})
     with pytest.raises(ConfigError, match="no cluster 'live' in .*, which has open, staging"):

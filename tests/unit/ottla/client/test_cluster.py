@@ -52,7 +52,7 @@ def test_no_broker_responds() -> None:
         cluster_of(kafka).retry("asking", cluster_of(kafka).control)
     assert str(caught.value) == (
         "no cluster answers at broker:9001, broker:9002 (connection refused): "
-        "start one with 'ottla up', or name another with --bootstrap"
+        "start one with 'ottla up', or name another with --bootstrap or --cluster"
     )
     assert kafka.retries == []
 
