@@ -224,11 +224,22 @@ def find_hanging(
         if transactional_id is not None:
             if transactional_id not in descriptions:
                 descriptions[transactional_id] = describe_transaction(cluster, transactional_id)
-            # The coordinator still has this partition, and will write the marker itself.
-            if (suspect.topic, suspect.partition) in descriptions[transactional_id].partitions:
+            if _coordinator_will_end(descriptions[transactional_id], suspect):
                 continue
         hanging.append(suspect)
     return hanging
+
+
+def _coordinator_will_end(known: TransactionDescription, producer: ActiveProducer) -> bool:
+    """Return whether the coordinator's marker will end the producer's open transaction.
+
+    After a power cut, a coordinator may have only an earlier transaction with the same partition.
+    The partition refuses the marker of that one, because its producer epoch is too low.
+    """
+    is_earlier = (
+        known.producer_id == producer.producer_id and known.producer_epoch < producer.producer_epoch
+    )
+    return (producer.topic, producer.partition) in known.partitions and not is_earlier
 
 
 def still_open(cluster: Cluster, producers: Collection[ActiveProducer]) -> list[ActiveProducer]:

@@ -88,3 +88,20 @@ def test_a_coordinator_that_moves_meanwhile_is_asked_anew(monkeypatch: pytest.Mo
 def test_young_and_ended_transactions_are_not_asked_about() -> None:
     cluster = cast(Cluster, FakeCluster((-1, 0)))
     assert find_hanging(cluster, [OPEN], 501, 1_500) == []
+
+
+@pytest.mark.parametrize(
+    ("producer_id", "producer_epoch", "hangs"),
+    [(7, 0, True), (7, 1, False), (7, 2, False), (8, 0, False)],
+)
+def test_a_transaction_hangs_if_its_coordinator_has_only_an_earlier_one(
+    monkeypatch: pytest.MonkeyPatch, producer_id: int, producer_epoch: int, hangs: bool
+) -> None:
+    known = TransactionDescription(
+        "x", 1, producer_id, producer_epoch, "Ongoing", 9, 1, (("t", 0),)
+    )
+    listed = [TransactionListing("x", 1, 7, "Ongoing")]
+    monkeypatch.setattr(transactions, "list_transactions", lambda _: listed)
+    monkeypatch.setattr(transactions, "describe_transaction", lambda _, name: known)
+    found = find_hanging(cast(Cluster, FakeCluster((1, 4))), [OPEN], 500, 1_500)
+    assert found == ([OPEN] if hangs else [])
