@@ -58,6 +58,7 @@ TOOLS = (
     "asyncpg",
     "fastapi",
     "freezegun",
+    "httpx",  # the test client of starlette 1.0 does not know httpx2
     "hypothesis",
     "kafka-python[lz4,snappy,zstd]",
     "kio",
@@ -72,5 +73,5 @@ TOOLS = (
 )
 """What these tests import. The whole group `test` would demand newer libraries."""
 
-OLDER_TOOLS = {"click": Version("8.1.8"), "fastapi": Version("0.163.2")}
-"""Tools whose version in constraints.txt demands newer libraries, or breaks older ones."""
+OLDER_TOOLS = {"click": Version("8.1.8"), "fastapi": Version("0.163.2"), "httpx": Version("0.28.1")}
+"""Tools that constraints.txt lacks, or has in a version that does not fit the older libraries."""

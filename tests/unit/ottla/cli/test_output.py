@@ -4,8 +4,10 @@ import io
 import json
 import subprocess
 import sys
+from importlib.metadata import version
 
 import pytest
+from packaging.version import Version
 
 from ottla.cli.terminal.output import RetryReporter, fail, note, print_json, print_table, say
 from tests.support.paths import program_text
@@ -104,6 +106,11 @@ def test_a_name_cannot_forge_a_row(capsys) -> None:
     assert "a\\nb" in capsys.readouterr().out
 
 
+@pytest.mark.xfail(
+    Version(version("rich")) < Version("14.3"),
+    reason="this version of rich can pad the first column of a short table with one more space",
+    strict=True,
+)
 def test_a_long_table_looks_like_a_short_one_without_the_cost_of_wrapping(capsys, monkeypatch):
     columns = ["Name", "#Count", "Note"]
     rows = [["注文 ä", "7", ""], [HOSTILE, "1234567", "[bold]two words"], ["a\nb", "", "x"]]
