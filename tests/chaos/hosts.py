@@ -104,13 +104,13 @@ class HostedCluster(AddressedCluster):
             },
         )
         self.disks = {n: Tmpfs(folder / f"disk-{n}", DISK_MB) for n in SMALL_DISKS}
-        self._network = network
+        self._namespaces = network
         self._jumping_clock = jumping_clock
         self._run_folder = folder
         self._mounts = contextlib.ExitStack()
 
     def start(self, node_id: int, *, wait: bool = True) -> None:
-        with self._network.inside(node_id), self._clock(node_id):
+        with self._namespaces.inside(node_id), self._clock(node_id):
             super().start(node_id, wait=False)
         with contextlib.suppress(FileNotFoundError):
             (self._group(node_id) / "cgroup.procs").write_text(str(self.pid(node_id)))
@@ -157,7 +157,7 @@ class HostedCluster(AddressedCluster):
         for disk in self.disks.values():
             self._mounts.enter_context(disk.mounted())
         if CONTROL_GROUPS.is_dir():
-            for node_id in self._network.hosts:
+            for node_id in self._namespaces.hosts:
                 self._group(node_id).mkdir(exist_ok=True)
         self.set_clock(0)
         super()._start()
@@ -173,10 +173,10 @@ class HostedCluster(AddressedCluster):
                 shutil.copytree(disk.path, f"{disk.path}-kept", ignore_dangling_symlinks=True)
 
     def log_directories(self) -> list[Path]:
-        return [self._run_folder / f"disk-{n}" / "log" for n in self._network.hosts]
+        return [self._run_folder / f"disk-{n}" / "log" for n in self._namespaces.hosts]
 
     def _group(self, node_id: int) -> Path:
-        return CONTROL_GROUPS / f"{self._network.run}-{node_id}"
+        return CONTROL_GROUPS / f"{self._namespaces.run}-{node_id}"
 
 
 def faketime_library() -> Path | None:
