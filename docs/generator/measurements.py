@@ -132,9 +132,15 @@ def _campaigns_table(results: Results) -> str:
 
 def _runs_tables(results: Results) -> str:
     """Return the tables of benchmark runs, one for each release and machine."""
-    machines: dict[str, set[tuple[str, ...]]] = {}
+    machines: dict[str, dict[tuple[str, str, str], list[str]]] = {}
     for result in results.values():
-        row = f"`{result.command}`", str(result.rounds), result.date, ", ".join(result.software)
-        machines.setdefault(_release_and_hardware(result), set()).add(row)
+        runs = machines.setdefault(_release_and_hardware(result), {})
+        # One run can write several results, each with the software that it used.
+        software = runs.setdefault((f"`{result.command}`", str(result.rounds), result.date), [])
+        software += [program for program in result.software if program not in software]
     head = ["command", "rounds", "date", "software"]
-    return "\n".join(f"{name}:\n\n{table(head, sorted(rows))}" for name, rows in machines.items())
+    tables = []
+    for name, runs in machines.items():
+        rows = sorted((*run, ", ".join(software)) for run, software in runs.items())
+        tables.append(f"{name}:\n\n{table(head, rows)}")
+    return "\n".join(tables)
