@@ -108,7 +108,8 @@ def test_a_name_cannot_forge_a_row(capsys) -> None:
 
 @pytest.mark.xfail(
     Version(version("rich")) < Version("14.3"),
-    reason="this version of rich can pad the first column of a short table with one more space",
+    reason="With a version of rich before 14.3, the first column of a short table can be one "
+    "space too wide.",
     strict=True,
 )
 def test_a_long_table_looks_like_a_short_one_without_the_cost_of_wrapping(capsys, monkeypatch):
