@@ -154,5 +154,9 @@ class Level:
     OFFLINE_MOUNTS: Final = 31
     """The controller remembers the mount point of a log directory while that is offline."""
 
-    LATEST: Final = 31
+    # 0.9.0
+    LASTING_MARKS: Final = 32
+    """A log directory's mark stays valid across incarnations of a broker that never served."""
+
+    LATEST: Final = 32
     """The highest level that this release supports."""

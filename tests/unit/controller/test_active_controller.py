@@ -336,7 +336,7 @@ def test_preferred_leaders_are_restored(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.parametrize(
-    ("levels", "level"), [({}, 31), ({1: 26, 2: 26, 3: None}, 26), ({1: 26, 2: 25, 3: None}, 25)]
+    ("levels", "level"), [({}, 32), ({1: 26, 2: 26, 3: None}, 26), ({1: 26, 2: 25, 3: None}, 25)]
 )
 def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
     monkeypatch: pytest.MonkeyPatch, levels: dict[int, int | None], level: int
