@@ -1,8 +1,8 @@
 """Reports where logs end, so that the controller can elect a leader (SAFETY.md, rule 2).
 
 If every replica that could lead may have lost data, the controller waits for the log ends of all of
-them. It then elects the replica with the highest (last epoch, log end offset). A broker sees in its
-metadata that the controller waits for its report.
+them. It then elects the replica with the longest log (rule 68). A broker sees in its metadata that
+the controller waits for its report.
 
 Below `metadata.version` 27, the controller does not record the brokers' log directories. If disks
 are not mounted, all brokers may report empty logs, and the controller would elect one of them and
@@ -18,7 +18,9 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import LogEndPosition
+from controller.decisions.bounds import ITEMS_PER_COMMAND_MAX
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import epoch_start_messages
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import PARTITIONS_PER_RECORD, ClusterState, PartitionMetadata
 from controller.partitions.elections import awaited_directories, awaits_log_ends
@@ -33,6 +35,12 @@ SUGGESTED_ELECTIONS_MAX = 5
 """The most election commands that one problem report suggests to the operator.
 
 The report suggests the next ones after these have been run.
+"""
+EPOCHS_PER_LOG_MAX = 32
+"""How many of a log's newest leader epochs are reported.
+
+A replica outside `last_known_elr` can win only if these reach back to the end of the best member's
+log. A power cut takes only the last seconds of that log.
 """
 
 PartitionId = tuple[Uuid, int]
@@ -175,6 +183,7 @@ class LogEndReporter:
             if partition is None or not self._needs_report(partition):
                 self._pending.discard(key)
         report = pb.ReportLogEnds()
+        has_history = finalized_level(state) >= Level.EPOCH_HISTORIES
         for position in self._positions(sorted(self._pending)):
             partition = state.partition(position.topic_id, position.partition)
             if partition is None or (
@@ -183,6 +192,7 @@ class LogEndReporter:
                 continue
             if position.is_unreadable and finalized_level(state) < Level.UNREADABLE_LOGS:
                 continue
+            newest_epochs = position.epoch_starts[-EPOCHS_PER_LOG_MAX:] if has_history else ()
             report.partitions.add(
                 topic_id=position.topic_id,
                 index=position.partition,
@@ -190,7 +200,11 @@ class LogEndReporter:
                 log_end_offset=position.log_end_offset,
                 directory_id=position.directory_id if partition.former_directories else b"",
                 is_unreadable=position.is_unreadable,
+                log_start_offset=position.log_start_offset if has_history else 0,
+                epoch_starts=epoch_start_messages(newest_epochs),
             )
+            if len(report.partitions) == ITEMS_PER_COMMAND_MAX:
+                break  # the next report has the other partitions
         if not report.partitions:
             return
         try:

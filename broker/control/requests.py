@@ -75,11 +75,14 @@ class LogEndPosition:
     topic_id: Uuid
     partition: int
     last_epoch: int
-    """Leader epoch of the last batch, -1 for an empty log."""
+    """Leader epoch of the last batch, even if it is deleted. It is -1 if the log knows none."""
     log_end_offset: int
     directory_id: Uuid = b""
     is_unreadable: bool = False
     """Whether the log is too damaged to open. Such a log is reported like an empty log."""
+    log_start_offset: int = 0
+    epoch_starts: tuple[tuple[int, int], ...] = ()
+    """The log's (leader epoch, start offset) entries, ascending."""
 
 
 class ReplicaState(Enum):

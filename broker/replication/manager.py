@@ -262,8 +262,15 @@ class ReplicaManager:
                 log = self.partition_by_id(*key).usable_log
             except ProtocolError:
                 continue
-            epoch = -1 if log.last_epoch is None else log.last_epoch
-            positions.append(LogEndPosition(*key, epoch, log.log_end_offset, log.directory_id))
+            position = LogEndPosition(
+                *key,
+                last_epoch=-1 if log.last_epoch is None else log.last_epoch,
+                log_end_offset=log.log_end_offset,
+                directory_id=log.directory_id,
+                log_start_offset=log.log_start_offset,
+                epoch_starts=log.epochs.entries,
+            )
+            positions.append(position)
         return positions
 
     def unreachable_brokers(self) -> frozenset[int]:

@@ -21,7 +21,7 @@ from controller.decisions.decision import (
 )
 from controller.decisions.set_aside_commands import with_reported_folders
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.codec import partition_message
+from controller.metadata.codec import epoch_starts_from_messages, partition_message
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, LogEnd, PartitionMetadata
 from controller.partitions.elections import (
@@ -195,7 +195,7 @@ def _check_eligible(
 def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
     """Store where a broker's logs end, for partitions that have neither in-sync nor eligible
     replicas. When the last awaited report of a partition arrives, the replica with the longest log
-    is elected (SAFETY.md, rule 2).
+    is elected (SAFETY.md, rules 2 and 68).
     """
     broker = current_registration(state, command.broker_id, command.broker_epoch)
     electorate = ElectionBrokers.of(state)
@@ -213,6 +213,8 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
             report.last_epoch,
             report.log_end_offset,
             report.is_unreadable,
+            report.log_start_offset,
+            epoch_starts_from_messages(report.epoch_starts),
         )
         located = partition
         # A log with records shows in which directory the replica is.

@@ -687,11 +687,16 @@ class LogEnd(_message.Message):
     LAST_EPOCH_FIELD_NUMBER: _builtins.int
     LOG_END_OFFSET_FIELD_NUMBER: _builtins.int
     IS_UNREADABLE_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    EPOCH_STARTS_FIELD_NUMBER: _builtins.int
     broker_id: _builtins.int
     broker_epoch: _builtins.int
     last_epoch: _builtins.int
     log_end_offset: _builtins.int
     is_unreadable: _builtins.bool
+    log_start_offset: _builtins.int
+    @_builtins.property
+    def epoch_starts(self) -> _containers.RepeatedCompositeFieldContainer[Global___EpochStart]: ...
     def __init__(
         self,
         *,
@@ -700,14 +705,40 @@ class LogEnd(_message.Message):
         last_epoch: _builtins.int = ...,
         log_end_offset: _builtins.int = ...,
         is_unreadable: _builtins.bool = ...,
+        log_start_offset: _builtins.int = ...,
+        epoch_starts: _abc.Iterable[Global___EpochStart] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "epoch_starts", b"epoch_starts", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LogEnd: _TypeAlias = LogEnd  # noqa: Y015
+
+@_typing.final
+class EpochStart(_message.Message):
+    """A leader epoch, and the offset at which its records begin in a log."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    leader_epoch: _builtins.int
+    start_offset: _builtins.int
+    def __init__(
+        self,
+        *,
+        leader_epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EpochStart: _TypeAlias = EpochStart  # noqa: Y015
 
 @_typing.final
 class PartitionRecord(_message.Message):
@@ -3763,6 +3794,8 @@ class PartitionLogEnd(_message.Message):
     LOG_END_OFFSET_FIELD_NUMBER: _builtins.int
     DIRECTORY_ID_FIELD_NUMBER: _builtins.int
     IS_UNREADABLE_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    EPOCH_STARTS_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     index: _builtins.int
     last_epoch: _builtins.int
@@ -3771,6 +3804,10 @@ class PartitionLogEnd(_message.Message):
     """Where the log is. Set only if the partition has `former_directories`."""
     is_unreadable: _builtins.bool
     """The log is damaged and cannot be opened, so it has no known end. From level 29 on."""
+    log_start_offset: _builtins.int
+    """The log's start and its newest leader epochs, ascending (SAFETY.md, rule 68). From level 32 on."""
+    @_builtins.property
+    def epoch_starts(self) -> _containers.RepeatedCompositeFieldContainer[Global___EpochStart]: ...
     def __init__(
         self,
         *,
@@ -3780,10 +3817,12 @@ class PartitionLogEnd(_message.Message):
         log_end_offset: _builtins.int = ...,
         directory_id: _builtins.bytes = ...,
         is_unreadable: _builtins.bool = ...,
+        log_start_offset: _builtins.int = ...,
+        epoch_starts: _abc.Iterable[Global___EpochStart] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "index", b"index", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "epoch_starts", b"epoch_starts", "index", b"index", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -116,6 +116,8 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
             last_epoch=end.last_epoch,
             log_end_offset=end.log_end_offset,
             is_unreadable=end.is_unreadable,
+            log_start_offset=end.log_start_offset,
+            epoch_starts=epoch_start_messages(end.epoch_starts),
         )
     if partition.offline_replicas or partition.full_replicas:
         message.offline_replicas.extend(partition.offline_replicas)
@@ -182,8 +184,22 @@ def partition_from_message(
 
 def _log_end_from_message(end: pb.LogEnd) -> LogEnd:
     return LogEnd(
-        end.broker_id, end.broker_epoch, end.last_epoch, end.log_end_offset, end.is_unreadable
+        end.broker_id,
+        end.broker_epoch,
+        end.last_epoch,
+        end.log_end_offset,
+        end.is_unreadable,
+        end.log_start_offset,
+        epoch_starts_from_messages(end.epoch_starts),
     )
+
+
+def epoch_start_messages(entries: Iterable[tuple[int, int]]) -> list[pb.EpochStart]:
+    return [pb.EpochStart(leader_epoch=epoch, start_offset=start) for epoch, start in entries]
+
+
+def epoch_starts_from_messages(messages: Iterable[pb.EpochStart]) -> tuple[tuple[int, int], ...]:
+    return tuple((message.leader_epoch, message.start_offset) for message in messages)
 
 
 def _former_directory_from_message(message: pb.FormerDirectory) -> FormerDirectory:

@@ -183,12 +183,16 @@ class LogEnd:
     broker_id: int
     broker_epoch: int
     last_epoch: int
-    """Leader epoch of the last batch, -1 for an empty log."""
+    """Leader epoch of the last batch, even if it is deleted. It is -1 if the log knows none."""
     log_end_offset: int
     is_unreadable: bool = False
     """Whether the log is damaged and cannot be opened, so that its end is unknown. Set from level
     29 on.
     """
+    log_start_offset: int = 0
+    """Set from level 32 on."""
+    epoch_starts: tuple[tuple[int, int], ...] = ()
+    """The newest (leader epoch, start offset) entries of the log, ascending. From level 32 on."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,8 @@ Pure. `elect` tries the steps below in order, and the first step that finds a le
 ELR (KIP-966): while fewer than min(min.insync.replicas, |replicas|) members are in sync, the high
 watermark stops advancing. A member that was in sync at that moment has all committed records. It
 stays eligible until its broker may have lost data. Members that may have lost data are
-*last-known*. The last-known member with the highest (last epoch, log end offset) has every
-committed record that any of them still has, since the logs of one leader epoch are prefixes of each
-other (SAFETY.md, rules 1 and 2).
+*last-known*. If only such members remain, the replicas report their logs, and longest_log.py
+chooses among them (SAFETY.md, rules 2 and 68).
 
 A last-known member that restarts without its log directory is treated as still absent, because the
 disk may only be unmounted (rule 21). Step 5 proceeds anyway if exactly one member is in that state
@@ -54,6 +53,7 @@ from controller.metadata.state import (
     PartitionMetadata,
 )
 from controller.partitions.demotion import demoted_brokers, possible_leaders, preferred_leader
+from controller.partitions.longest_log import highest_epoch_and_end, longest_log
 from ottla.core.levels import Level
 
 NO_BROKERS: Final[frozenset[int]] = frozenset()
@@ -126,6 +126,8 @@ class ElectionRules:
     """Whether a replica is removed only after another is verified, as from level 29 on."""
     moves_in_steps: bool = True
     """Whether a move waits only for the replicas that it adds: from level 30 on."""
+    compares_histories: bool = True
+    """Whether the election of the longest log follows rule 68 of SAFETY.md: from level 32 on."""
     loss_accepted: bool = False
     """Whether an operator has accepted a loss of records. Only an operator's command sets it, from
     level 27 on.
@@ -140,6 +142,7 @@ class ElectionRules:
             tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
             verifies_before_removal=finalized_level(state) >= Level.PROOFS,
             moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
+            compares_histories=finalized_level(state) >= Level.EPOCH_HISTORIES,
         )
 
 
@@ -285,7 +288,7 @@ def _choose_leader(
         or _elect_first_in_sync(candidates)
         or _elect_first_eligible(candidates)
         or _elect_first_live(candidates, rules)
-        or _elect_longest_log(candidates)
+        or _elect_longest_log(candidates, rules)
         or _elect_with_least_loss(candidates, rules)
         or NO_LEADER
     )
@@ -322,7 +325,7 @@ def _elect_first_live(candidates: Candidates, rules: ElectionRules) -> ElectionR
     return None
 
 
-def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
+def _elect_longest_log(candidates: Candidates, rules: ElectionRules) -> ElectionResult | None:
     """Elect the replica with the longest log, once all last-known members have reported."""
     partition, log_ends = candidates.partition, candidates.log_ends
     if candidates.complete_replicas or not partition.last_known_elr:
@@ -333,7 +336,7 @@ def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
     without_log = partition.replicas_missing_directory | candidates.unreadable
     if awaits_log_ends(partition) and _awaited_last_known_elr(partition, without_log):
         return None
-    longest = _replica_with_longest_log(candidates)
+    longest = _replica_with_longest_log(candidates, rules)
     is_sure = without_log.isdisjoint(partition.last_known_elr)
     return ElectionResult(longest, (longest,), may_lack_records=True, has_longest_log=is_sure)
 
@@ -343,7 +346,7 @@ def _elect_with_least_loss(candidates: Candidates, rules: ElectionRules) -> Elec
     if not rules.loss_accepted or not candidates.available:
         return None
     if candidates.log_ends:
-        best = _replica_with_longest_log(candidates)
+        best = _replica_with_longest_log(candidates, rules)
     else:
         best = min(
             candidates.available, key=lambda r: r in candidates.partition.replicas_missing_directory
@@ -351,22 +354,9 @@ def _elect_with_least_loss(candidates: Candidates, rules: ElectionRules) -> Elec
     return ElectionResult(best, (best,), may_lack_records=True)
 
 
-def _replica_with_longest_log(candidates: Candidates) -> int:
-    """Return the replica that reported the highest (last epoch, log end offset). Among equal logs,
-    the last leader wins as in Kafka, unless its directory is missing.
-    """
-    partition = candidates.partition
-    favoured = {partition.last_leader_id} - partition.replicas_missing_directory
-    longest = max(
-        candidates.log_ends,
-        key=lambda end: (
-            end.last_epoch,
-            end.log_end_offset,
-            end.broker_id in favoured,
-            -partition.replicas.index(end.broker_id),
-        ),
-    )
-    return longest.broker_id
+def _replica_with_longest_log(candidates: Candidates, rules: ElectionRules) -> int:
+    choose = longest_log if rules.compares_histories else highest_epoch_and_end
+    return choose(candidates.partition, candidates.log_ends).broker_id
 
 
 # ---- other changes of a partition

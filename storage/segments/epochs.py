@@ -138,8 +138,11 @@ class LeaderEpochCache:
             self._set(self.entries[:-1])
 
     def forget_below(self, log_start_offset: int) -> None:
-        """Drop the epochs that end at or below `log_start_offset`, but never the newest one."""
-        while len(self.entries) > 1 and self.entries[1].start_offset <= log_start_offset:
+        """Drop the epochs before that of the last deleted record.
+
+        That epoch stays, because an emptied log reports it in an election (SAFETY.md, rule 68).
+        """
+        while len(self.entries) > 1 and self.entries[1].start_offset < log_start_offset:
             self._set(self.entries[1:])
 
     def clear(self) -> None:

@@ -476,10 +476,10 @@ class LogMachine(RuleBasedStateMachine):
                 found = log.offset_for_timestamp(header.max_timestamp, self.model.end)
                 assert found is not None
                 assert found[1] <= header.last_offset
-        epochs.forget_below(first)
+        epochs.forget_below(first + 1)
         if not self.deleted and self.model.end > first:
             known = LeaderEpochCache(log.epochs.entries)
-            known.forget_below(first)
+            known.forget_below(first + 1)
             assert [(e, max(s, first)) for e, s in known.entries] == [
                 (e, max(s, first)) for e, s in epochs.entries
             ]

@@ -155,6 +155,8 @@ class Level:
     """The controller remembers the mount point of a log directory while that is offline."""
 
     # 0.9.0
+    EPOCH_HISTORIES: Final = 32
+    """Replicas report their leader epochs for the election of the longest log."""
     LASTING_MARKS: Final = 32
     """A log directory's mark stays valid across incarnations of a broker that never served."""
 

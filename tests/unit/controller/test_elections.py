@@ -163,7 +163,7 @@ def test_the_longest_log_of_all_last_known_members_leads() -> None:
         ([(1, 4, 100), (2, 5, 1)], 2),
         ([(1, 4, 100), (2, 4, 100)], 1),
         ([(1, -1, 0), (2, -1, 0)], 1),
-        ([(1, 4, 100), (2, 4, 100), (3, 6, 200)], 3),
+        ([(1, 4, 100), (2, 4, 100), (3, 4, 200)], 3),
     ],
 )
 def test_the_last_epoch_counts_before_the_length(

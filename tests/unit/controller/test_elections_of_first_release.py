@@ -1,8 +1,8 @@
-"""Elections are decided as the first release decided them (controller/metadata/rules.py).
+"""Elections are decided as earlier releases decided them (controller/metadata/rules.py).
 
 Each story is a random log of brokers that fail and return, of ISR changes and of reassignments. Its
-fingerprint was made by the first release, from every refusal and every record. If this test fails,
-a decision has changed: let it depend on the cluster's rules.
+fingerprint was made by the release of its level, from every refusal and every record. If this test
+fails, a decision has changed: let it depend on the cluster's rules.
 """
 
 from __future__ import annotations
@@ -54,8 +54,12 @@ class Story:
             self._digest.update(record_message(record).SerializeToString(deterministic=True))
         self.leaders.update(partition.leader_id for partition in self._partitions())
 
-    def begin(self) -> None:
-        self.do(activate_controller=pb.ActivateController(controller_id=1, cluster_id="c"))
+    def begin(self, level: int = 0) -> None:
+        self.do(
+            activate_controller=pb.ActivateController(
+                controller_id=1, cluster_id="c", level_of_new_cluster=level
+            )
+        )
         for broker_id in BROKERS:
             self._register(broker_id)
             self._unfence(broker_id)
@@ -212,4 +216,16 @@ def test_elections_of_the_first_release_have_the_same_outcome(seed: int, fingerp
     for _ in range(1_500):
         story.step()
     assert story.leaders == {None, *BROKERS}
+    assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [(1, "99b1ee6aaf80f0e8"), (2, "4df15873a0a011a5"), (3, "786b4e5fd8d4873f")],
+)
+def test_elections_of_level_31_have_the_same_outcome(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(31)
+    for _ in range(1_500):
+        story.step()
     assert story.fingerprint() == fingerprint

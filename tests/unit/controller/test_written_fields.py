@@ -222,6 +222,16 @@ SINCE = {
         }
     ),
     31: frozenset({"BrokerRecord.offline_mounts", "RegisterBroker.offline_paths"}),
+    32: frozenset(
+        {
+            "EpochStart.leader_epoch",
+            "EpochStart.start_offset",
+            "LogEnd.epoch_starts",
+            "LogEnd.log_start_offset",
+            "PartitionLogEnd.epoch_starts",
+            "PartitionLogEnd.log_start_offset",
+        }
+    ),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})

@@ -28,11 +28,13 @@ class Harness:
         self.cache = MetadataCache()
         self.open = True
         self.failures = 0
+        self.epoch_starts = ((0, 0), (1, 5), (3, 40))
         self.sent: list[pb.ReportLogEnds] = []
         self.reports = LogEndReporter(1, self.cache, self.positions, self.send)
 
     def positions(self, wanted: Sequence[PartitionId]) -> list[LogEndPosition]:
-        return [LogEndPosition(topic, index, 3, 44) for topic, index in wanted] if self.open else []
+        history = {"log_start_offset": 2, "epoch_starts": self.epoch_starts}
+        return [LogEndPosition(*key, 3, 44, **history) for key in wanted] if self.open else []
 
     async def send(self, report: pb.ReportLogEnds) -> None:
         if self.failures:
@@ -104,6 +106,38 @@ def test_who_is_asked_tells_once() -> None:
         (told,) = report.partitions
         assert (told.index, told.last_epoch, told.log_end_offset) == (0, 3, 44)
 
+    run_on_virtual_time(test())
+
+
+@pytest.mark.parametrize(
+    ("level", "start", "epoch_starts"), [(31, 0, ()), (32, 2, ((1, 5), (3, 40)))]
+)
+def test_the_start_and_the_newest_epochs_are_reported_from_level_32_on(
+    level: int, start: int, epoch_starts: tuple, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test() -> None:
+        harness = Harness()
+        harness.cluster.state.features["metadata.version"] = level
+        harness.tell()
+        await harness.run_until_sent()
+        (end,) = harness.cluster.partition().log_ends
+        assert (end.log_start_offset, end.epoch_starts) == (start, epoch_starts)
+
+    monkeypatch.setattr(log_end_reports, "EPOCHS_PER_LOG_MAX", 2)
+    run_on_virtual_time(test())
+
+
+def test_many_partitions_are_reported_in_several_commands(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test() -> None:
+        harness = Harness()
+        harness.cluster.topic("u", [1, 2], [1, 2])
+        for broker_id in (1, 2):
+            harness.cluster.start(broker_id, stop=pb.STOP_STATE_UNCLEAN)
+        harness.tell()
+        await harness.run_until_sent()
+        assert [len(report.partitions) for report in harness.sent] == [2, 1]
+
+    monkeypatch.setattr(log_end_reports, "ITEMS_PER_COMMAND_MAX", 2)
     run_on_virtual_time(test())
 
 

@@ -215,6 +215,17 @@ def test_removed_files_go_after_the_delay() -> None:
     assert set(disk.files()) == {"10.log", "manifest", "partition.metadata"}
 
 
+def test_an_emptied_log_keeps_its_last_epoch_under_a_new_leader_and_after_a_restart() -> None:
+    disk = Disk(LogConfig(retention_ms=100))
+    log = disk.open()
+    fill(log, 12)
+    log.begin_epoch(1, 12)
+    delete_old_segments(log, 10**9, high_watermark=12)
+    assert (log.log_start_offset, log.size_bytes, log.last_epoch) == (12, 0, 0)
+    log.close()
+    assert disk.open().last_epoch == 0
+
+
 def test_retention_moves_the_start_and_rolls_when_everything_is_old() -> None:
     disk = Disk(LogConfig(segment_bytes=1000, retention_ms=100))
     log = disk.open()

@@ -69,11 +69,11 @@ def test_truncating_drops_what_starts_at_or_above() -> None:
     assert not cache.entries
 
 
-def test_forgetting_keeps_the_epoch_of_the_start_and_the_newest() -> None:
+def test_forgetting_keeps_the_epoch_of_the_last_deleted_record() -> None:
     cache = LeaderEpochCache(ENTRIES)
-    cache.forget_below(9)
-    assert list(cache.entries) == list(ENTRIES)
     cache.forget_below(10)
+    assert list(cache.entries) == list(ENTRIES)
+    cache.forget_below(11)
     assert list(cache.entries) == list(ENTRIES[1:])
     cache.forget_below(99)
     assert list(cache.entries) == list(ENTRIES[2:])

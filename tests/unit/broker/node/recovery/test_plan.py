@@ -92,6 +92,27 @@ def test_the_longest_log_leads_whatever_the_old_isr_says() -> None:
     assert cluster.partition().leader_id == 3
 
 
+@pytest.mark.xfail(
+    strict=True,
+    reason="After `ottla recover`, a former leader's uncommitted record can replace a committed "
+    "one.",
+)
+def test_a_former_leader_with_an_uncommitted_record_of_a_higher_epoch_does_not_lead() -> None:
+    cluster, topic_id = with_topic((1, 2, 3))
+    cluster.set_isr(1, 2)
+    plan = plan_of(*all_with_log(cluster, topic_id))
+
+    cluster.state, cluster.index = plan.state, plan.index
+    for broker_id, starts in ((1, [0]), (2, [0]), (3, [0, 1])):
+        cluster.start(broker_id)
+        report = pb.ReportLogEnds(broker_id=broker_id, broker_epoch=cluster.epoch(broker_id))
+        end = report.partitions.add(topic_id=topic_id, last_epoch=len(starts) - 1, log_end_offset=2)
+        for leader_epoch, start_offset in enumerate(starts):
+            end.epoch_starts.add(leader_epoch=leader_epoch, start_offset=start_offset)
+        cluster.do(report_log_ends=report)
+    assert cluster.partition().leader_id in (1, 2)
+
+
 @pytest.mark.parametrize("is_undeleted", [False, True])
 def test_a_recovery_keeps_the_state_of_the_archive(is_undeleted: bool) -> None:
     cluster = restored_and_deleted(100)
