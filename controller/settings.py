@@ -42,17 +42,18 @@ class ControllerSettings:
         minimum=1,
         role=ANY_ROLE,
     )
-    default_replication_factor: int = setting(
+    default_replication_factor: int | None = setting(
         "default.replication.factor",
-        1,
+        None,
         "How many replicas each partition of a topic gets if nobody names a number. A value on a "
         "broker applies to the topics that it creates automatically, and the controller's to all "
-        "others.",
+        "others. If it is not set, topics get 3 replicas, or fewer in a smaller cluster. In a "
+        "cluster that was created before 0.9.0, they get 1.",
         minimum=1,
         maximum=32767,
         role=ANY_ROLE,
     )
-    min_insync_replicas: int = run_time_setting(TOPIC_DEFAULTS["min.insync.replicas"])
+    min_insync_replicas: int | None = value_of("min.insync.replicas", None)
     keeps_min_insync_replicas: bool = setting(
         "ottla.keep.min.insync.replicas",
         False,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
 from typing import Final
 
@@ -18,7 +18,8 @@ from broker.control.requests import NewPartitions, NewTopic, TopicResult, TopicT
 from controller.decisions.bounds import check_config_sizes
 from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.state import TOPIC
+from controller.metadata.rules import replicates_by_default
+from controller.metadata.state import MIN_INSYNC_REPLICAS, TOPIC
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import (
     canonical_topic_configs,
@@ -27,6 +28,7 @@ from ottla.core.configs.topic_configs import (
     topic_defaults,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.definitions import default_min_isr
 from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
 from storage.process.slicing import paced
 
@@ -42,7 +44,9 @@ class TopicAdmin:
     change, or when the timeout expires. This broker has then applied the change too, unless it is
     cut off from the controller.
 
-    `topic_defaults` maps names of topic settings to this node's defaults."""
+    `topic_defaults` maps names of topic settings to this node's defaults.
+    `default_replication_factor` returns the factor that applies if the controller has none set.
+    """
 
     def __init__(
         self,
@@ -50,12 +54,14 @@ class TopicAdmin:
         commands: CommandSender,
         cache: MetadataCache,
         topic_defaults: Mapping[str, str],
+        default_replication_factor: Callable[[], int],
         rng: random.Random,
     ) -> None:
         self._broker_id = broker_id
         self._commands = commands
         self._cache = cache
         self._topic_defaults = topic_defaults
+        self._default_replication_factor = default_replication_factor
         self._rng = rng
 
     async def create_topics(
@@ -63,6 +69,8 @@ class TopicAdmin:
     ) -> list[TopicResult]:
         results: list[TopicResult] = []
         command = pb.Command(create_topics=pb.CreateTopics(validate_only=validate_only))
+        if replicates_by_default(self._cache.state):
+            command.create_topics.default_replication_factor = self._default_replication_factor()
         # Append the topics one by one. A protobuf constructor would copy all of them in one call,
         # and block the event loop meanwhile.
         messages = command.create_topics.topics
@@ -241,6 +249,7 @@ class TopicAdmin:
             return _failed_topic_result(result.name, ErrorCode(result.error_code), result.message)
         state = self._cache.state
         dynamic = topic_defaults(state.dynamic_broker_configs(self._broker_id))
+        derived = {MIN_INSYNC_REPLICAS: str(default_min_isr(result.replication_factor))}
         return TopicResult(
             result.name,
             ErrorCode.NONE,
@@ -250,7 +259,7 @@ class TopicAdmin:
             result.replication_factor,
             # The active controller's values take precedence over this node's settings file.
             effective_topic_configs(
-                configs, dynamic, state.election_defaults(), self._topic_defaults
+                configs, dynamic, state.election_defaults(), derived, self._topic_defaults
             ),
         )
 

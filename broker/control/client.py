@@ -112,7 +112,8 @@ class ControllerClient:
     `ready` is set when this broker can serve clients. Until then, the broker stays fenced.
     `log_positions` returns where logs end, if the controller asks. `replica_states` returns the
     replicas that do not work, and `replicas_changed` is set when they change. `set_aside` reports
-    the log folders that this broker has renamed out of use. `channels` replaces gRPC in tests.
+    the log folders that this broker has renamed out of use. `default_replication_factor` returns
+    this broker's default for new topics. `channels` replaces gRPC in tests.
     """
 
     def __init__(
@@ -128,6 +129,7 @@ class ControllerClient:
         replica_states: GetUnhealthyReplicaStates | None = None,
         replicas_changed: asyncio.Event | None = None,
         set_aside: SetAsideFolderReporter | None = None,
+        default_replication_factor: Callable[[], int] = lambda: 1,
         rng: random.Random | None = None,
         channels: OpenChannel | None = None,
     ) -> None:
@@ -157,8 +159,14 @@ class ControllerClient:
             identity.broker_id,
         )
         self.commands = CommandSender(identity.cluster_id, settings, clock, rng)
+        self.default_replication_factor = default_replication_factor
         self._admin = TopicAdmin(
-            identity.broker_id, self.commands, cache, settings.topic_defaults, rng
+            identity.broker_id,
+            self.commands,
+            cache,
+            settings.topic_defaults,
+            default_replication_factor,
+            rng,
         )
         self.configs = ConfigAdmin(self.commands, cache, settings.topic_defaults)
         self.quotas = QuotaAdmin(self.commands, cache)

@@ -61,7 +61,6 @@ class MirrorContext:
     """Raises INVALID_CONFIG if changes of a group's settings exceed this broker's bounds."""
     topic_defaults: Mapping[str, str]
     """The defaults of topic settings from the node's settings file."""
-    default_replication_factor: int
     schemas_topic: str
     audit_topic: str | None
     actions: dict[str, AdminHandler] = field(default_factory=dict)

@@ -100,7 +100,7 @@ class OkToStopCheck:
         """
         partitions, count = [], 0
         for topic in [*state.topics.values()]:
-            needed = state.min_insync_replicas(topic.name)
+            min_insync_replicas = state.min_insync_replicas(topic.name)
             partitions += [
                 PartitionState(
                     topic.name,
@@ -108,7 +108,7 @@ class OkToStopCheck:
                     partition.leader_id,
                     partition.replicas,
                     partition.isr,
-                    needed,
+                    partition.required_in_sync(min_insync_replicas),
                     partition.adding_replicas,
                 )
                 for partition in topic.partitions

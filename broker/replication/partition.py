@@ -53,6 +53,7 @@ from broker.replication.traffic import TopicTraffic
 from ottla.core import checked
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.definitions import effective_min_isr
 from ottla.core.identifiers import Uuid
 from ottla.record.control import end_transaction_batch
 from storage.lookups import DataNotAvailableYet
@@ -427,7 +428,7 @@ class Partition:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 f"in-sync replicas {list(machine.isr)}; min.insync.replicas is "
-                f"{machine.min_insync_replicas}",
+                f"{machine.min_insync_replicas or effective_min_isr(machine, None)}",
             )
         log = self.usable_log
         if log.config.is_mirrored:  # mirroring may have begun since the handler's own check
@@ -632,7 +633,7 @@ class Partition:
     def brokers_changed(self, brokers: Mapping[int, BrokerView]) -> None:
         self.run(self.machine.on_brokers(brokers, self.host.clock.now_ms()))
 
-    def set_min_insync_replicas(self, value: int) -> None:
+    def set_min_insync_replicas(self, value: int | None) -> None:
         self.run(self.machine.on_min_insync_replicas(value, self.host.clock.now_ms()))
 
     def tick(self) -> None:

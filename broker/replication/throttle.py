@@ -116,7 +116,7 @@ def throttled_replicas(configs: Mapping[str, str], index: int) -> ThrottledRepli
 
 
 def effective_throttled_replicas(
-    configs: Mapping[str, str], partition: PartitionMetadata, min_insync_replicas: int
+    configs: Mapping[str, str], partition: PartitionMetadata, min_insync_replicas: int | None
 ) -> ThrottledReplicas:
     """Return which replicas of a partition are throttled.
 

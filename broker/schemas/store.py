@@ -89,7 +89,6 @@ class SchemaStore:
         *,
         topic: str,
         ignored_groups: Collection[str],
-        replica_count_min: int,
         node_id: int,
         metadata: MetadataCache,
         replicas: ReplicaManager,
@@ -110,7 +109,6 @@ class SchemaStore:
         self._confirmation = confirmation
         self.topic = topic
         self._ignored_groups = ignored_groups
-        self._replica_count_min = replica_count_min
         self._node_id = node_id
         self._metadata = metadata
         self._replicas = replicas
@@ -289,7 +287,8 @@ class SchemaStore:
     async def _create_topic(self) -> None:
         broker_count = len(self._metadata.state.brokers)
         replication_factor = max(
-            self._replica_count_min, min(_PREFERRED_REPLICATION_FACTOR, broker_count)
+            self._controller.default_replication_factor(),
+            min(_PREFERRED_REPLICATION_FACTOR, broker_count),
         )
         new_topic = NewTopic(
             self.topic,

@@ -140,6 +140,7 @@ class Broker:
             replica_states=lambda: {**self.replicas.replica_states(), **self._unproven.states()},
             replicas_changed=replicas_changed,
             set_aside=SetAsideFolderReporter(settings.node_id, cache, logs.diverged),
+            default_replication_factor=lambda: settings.default_replication_factor(cache.state),
         )
         self.replicas = ReplicaManager(
             logs,
@@ -344,7 +345,7 @@ class Broker:
 
             topic = AuditTopic(
                 settings.audit.topic,
-                settings.controller.default_replication_factor,
+                self.client.default_replication_factor,
                 node_id,
                 self.replicas,
                 cache,
@@ -497,7 +498,6 @@ class Broker:
                 allows_if_no_acl=settings.access.allow_if_no_acl,
                 check_group_settings=GroupBounds(settings).check,
                 topic_defaults=settings.replication.topic_defaults,
-                default_replication_factor=settings.controller.default_replication_factor,
                 schemas_topic=settings.web.schemas_topic,
                 audit_topic=settings.audit.topic,
             )

@@ -41,6 +41,7 @@ _CONFIG_TYPE_BY_HINT: Final[Mapping[object, ConfigType]] = {
     bool: ConfigType.BOOLEAN,
     bool | None: ConfigType.BOOLEAN,
     int: ConfigType.LONG,  # LONG fits every number; the setting declares its own range
+    int | None: ConfigType.LONG,
     str: ConfigType.STRING,
     str | None: ConfigType.STRING,
 }

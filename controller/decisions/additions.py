@@ -74,7 +74,10 @@ def _clear_unsupported_registration_fields(
 def fill_in_create_topics(command: pb.CreateTopics, proposer: ProposalContext) -> None:
     """Add the controller's defaults, the inputs of the replica placement, and missing topic ids."""
     command.default_partition_count = proposer.settings.num_partitions
-    command.default_replication_factor = proposer.settings.default_replication_factor
+    # The broker proposes a factor, because a controller cannot know how many brokers are planned.
+    command.default_replication_factor = (
+        proposer.settings.default_replication_factor or command.default_replication_factor or 1
+    )
     add_placement_inputs(command, proposer)
     for topic in command.topics:
         topic.topic_id = topic.topic_id or random_uuid(proposer.rng)

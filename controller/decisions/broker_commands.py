@@ -32,7 +32,12 @@ from controller.decisions.removal_commands import may_have_only_copy
 from controller.decisions.set_aside_commands import set_aside_folder_obstacle
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoints_from_messages, scram_credential_from_message
-from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
+from controller.metadata.rules import (
+    METADATA_VERSION_FEATURE,
+    REPLICATED_DEFAULTS_FEATURE,
+    finalized_level,
+    replicates_by_default,
+)
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -103,12 +108,16 @@ def activate_controller(
             f"controller {state.controller_id} is in office with epoch {state.controller_epoch}",
         )
     records: list[Record] = []
+    derives_defaults = replicates_by_default(state)
     if not state.cluster_id:
         records.append(ClusterCreated(command.cluster_id))
         if command.level_of_new_cluster > Level.FIRST:
             records.append(FeatureChanged(METADATA_VERSION_FEATURE, command.level_of_new_cluster))
             if command.level_of_new_cluster >= Level.NODE_NAMES:
                 records.append(FeatureChanged(NODE_NAMES_FEATURE, 1))
+            if command.level_of_new_cluster >= Level.REPLICATED_DEFAULTS:
+                records.append(FeatureChanged(REPLICATED_DEFAULTS_FEATURE, 1))
+                derives_defaults = True
             records += [
                 ScramCredentialChanged(
                     credential.user,
@@ -117,19 +126,18 @@ def activate_controller(
                 )
                 for credential in command.first_credentials
             ]
+    min_isr = command.default_min_insync_replicas
     active = ControllerActivated(
         command.controller_id,
         controller_epoch,
-        max(1, command.default_min_insync_replicas),
+        None if derives_defaults and not min_isr else max(1, min_isr),
         command.default_unclean_leader_election,
     )
     topic_configs = {name: state.configs.get((TOPIC, name), {}) for name in state.topic_ids}
     if command.keeps_min_insync_replicas and finalized_level(state) >= Level.KEPT_MIN_ISR:
-        for name in _topics_keeping_old_min_isr(state, active.default_min_insync_replicas):
-            topic_configs[name] = {
-                **topic_configs[name],
-                MIN_INSYNC_REPLICAS: str(state.default_min_insync_replicas),
-            }
+        kept = _min_isr_to_keep(state, active.default_min_insync_replicas)
+        for name in sorted(kept):
+            topic_configs[name] = {**topic_configs[name], MIN_INSYNC_REPLICAS: str(kept[name])}
             records.append(ConfigsChanged(TOPIC, name, topic_configs[name]))
     records.append(active)
     # Replicas are eligible only while the ISR is below min.insync.replicas, which stops the high
@@ -141,25 +149,25 @@ def activate_controller(
     return Decision(pb.Result(), records)
 
 
-def _topics_keeping_old_min_isr(state: ClusterState, new_default: int) -> list[str]:
-    """Return the topics that keep the old default of `min.insync.replicas`, as their own setting.
+def _min_isr_to_keep(state: ClusterState, new_default: int | None) -> dict[str, int]:
+    """Return the old default of `min.insync.replicas` for each topic that keeps it as its own.
 
     These topics accept writes while one replica is down, and would stop doing so with
     `new_default`.
     """
     old_default = state.default_min_insync_replicas
-    cluster_configs = state.configs.get((BROKER, ALL_BROKERS), {})
-    if new_default <= old_default or MIN_INSYNC_REPLICAS in cluster_configs:
-        return []
-    return sorted(
-        topic.name
-        for topic in state.topics.values()
-        if MIN_INSYNC_REPLICAS not in state.configs.get((TOPIC, topic.name), {})
-        and any(
-            old_default < len(partition.replicas) - len(partition.adding_replicas) <= new_default
-            for partition in topic.partitions
-        )
-    )
+    if new_default is None or MIN_INSYNC_REPLICAS in state.configs.get((BROKER, ALL_BROKERS), {}):
+        return {}
+    kept = {}
+    for topic in state.topics.values():
+        if MIN_INSYNC_REPLICAS in state.configs.get((TOPIC, topic.name), {}):
+            continue
+        for partition in topic.partitions:
+            required = partition.required_in_sync(old_default)
+            if required < len(partition.replicas) - len(partition.adding_replicas) <= new_default:
+                kept[topic.name] = required
+                break
+    return kept
 
 
 def register_broker(

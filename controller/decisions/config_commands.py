@@ -210,7 +210,7 @@ def elections_after_config_change(
 
 def _election_rules(state: ClusterState, values: ConfigValues) -> ElectionRules:
     return ElectionRules(
-        int(values[MIN_INSYNC_REPLICAS]),
+        int(values[MIN_INSYNC_REPLICAS]) if MIN_INSYNC_REPLICAS in values else None,
         values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
         tracks_unmatched_replicas=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
         tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,

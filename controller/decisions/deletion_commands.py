@@ -298,10 +298,10 @@ def _with_elected_leaders(
     """Yield the partitions with leaders among the brokers that are live now. Unclean elections are
     not used, even if the topic allows them, so that an undeletion never truncates a log.
     """
-    default = state.min_insync_replicas(name)
+    min_isr = undeletion.configs.get(MIN_INSYNC_REPLICAS)
     rules = replace(
         ElectionRules.of(state, name),
-        min_insync_replicas=int(undeletion.configs.get(MIN_INSYNC_REPLICAS, default)),
+        min_insync_replicas=state.min_insync_replicas(name) if min_isr is None else int(min_isr),
         unclean_allowed=False,
     )
     electorate = ElectionBrokers.of(state)

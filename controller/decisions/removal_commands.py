@@ -40,6 +40,7 @@ from controller.partitions.elections import (
     maybe_complete_reassignment,
     with_replicas,
 )
+from ottla.core.health.definitions import default_min_isr
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
@@ -83,19 +84,22 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
     return tuple(sorted(partition.outgoing_original_replicas, key=usefulness)[: len(added)])
 
 
-def _surplus_replicas(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
+def _surplus_replicas(
+    partition: PartitionMetadata, min_insync_replicas: int | None
+) -> tuple[int, ...]:
     """Return the old replicas that are removed without a replacement, because the replication
     factor is lowered. Returns none while too few target replicas are in sync.
     """
     target, surplus = partition.target_replicas, partition.outgoing_original_replicas
     in_sync_count = sum(r in partition.isr for r in target)
     shrinks_isr = any(r in partition.isr for r in surplus)
-    required_count = min(min_insync_replicas, len(target)) if shrinks_isr else 1
+    min_isr = min_insync_replicas or default_min_isr(len(target))
+    required_count = min(min_isr, len(target)) if shrinks_isr else 1
     return surplus if in_sync_count >= required_count else ()
 
 
 def _removable_abandoned_replicas(
-    partition: PartitionMetadata, old: Sequence[int], min_insync_replicas: int
+    partition: PartitionMetadata, old: Sequence[int], min_insync_replicas: int | None
 ) -> tuple[int, ...]:
     """Return the replicas that a cancelled move added and that can be removed.
 

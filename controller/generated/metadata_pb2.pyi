@@ -276,7 +276,9 @@ class ControllerRecord(_message.Message):
     controller_id: _builtins.int
     controller_epoch: _builtins.int
     default_min_insync_replicas: _builtins.int
-    """min.insync.replicas of topics that set none."""
+    """min.insync.replicas of topics that set none. From level 32 on, 0 means that it follows each
+    partition's replica count.
+    """
     default_unclean_leader_election: _builtins.bool
     """unclean.leader.election.enable of topics that set none."""
     def __init__(
@@ -1939,6 +1941,7 @@ class ActivateController(_message.Message):
     controller_id: _builtins.int
     cluster_id: _builtins.str
     default_min_insync_replicas: _builtins.int
+    """0 if the controller's settings have no value."""
     default_unclean_leader_election: _builtins.bool
     level_of_new_cluster: _builtins.int
     """The level of metadata.version with which a new cluster begins (controller/metadata/rules.py).
@@ -2297,6 +2300,7 @@ class CreateTopics(_message.Message):
     validate_only: _builtins.bool
     default_partition_count: _builtins.int
     default_replication_factor: _builtins.int
+    """A broker may propose a value. One in the active controller's settings replaces it."""
     placement_seed: _builtins.int
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___NewTopic]: ...

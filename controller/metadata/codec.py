@@ -478,7 +478,7 @@ def record_message(record: Record) -> pb.Record:
                 controller=pb.ControllerRecord(
                     controller_id=record.controller_id,
                     controller_epoch=record.controller_epoch,
-                    default_min_insync_replicas=record.default_min_insync_replicas,
+                    default_min_insync_replicas=record.default_min_insync_replicas or 0,
                     default_unclean_leader_election=record.default_unclean_election,
                 )
             )
@@ -587,7 +587,7 @@ def record_from_message(message: pb.Record) -> Record:
             return ControllerActivated(
                 message.controller.controller_id,
                 message.controller.controller_epoch,
-                message.controller.default_min_insync_replicas,
+                message.controller.default_min_insync_replicas or None,
                 message.controller.default_unclean_leader_election,
             )
         case "cluster":

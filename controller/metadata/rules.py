@@ -94,6 +94,17 @@ _ASSIGNMENT_INTERVAL_SETTINGS: Final = frozenset(
     {ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS}
 )
 _CLEANUP_POLICY_SETTINGS: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
+REPLICATED_DEFAULTS_FEATURE: Final = "ottla.replicated.defaults"
+"""A feature flag of clusters that were created at level 32 or later. Clients neither see nor change
+the flag.
+"""
+
+
+def replicates_by_default(state: ClusterState) -> bool:
+    """Return whether the cluster derives default.replication.factor and min.insync.replicas where
+    they are not set. In a cluster that was created below level 32, both default to 1.
+    """
+    return REPLICATED_DEFAULTS_FEATURE in state.features
 
 
 def finalized_level(state: ClusterState) -> int:

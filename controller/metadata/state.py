@@ -354,7 +354,7 @@ class PartitionMetadata(_GcUntracked):
         """The joining replicas that have yet to catch up."""
         return tuple(r for r in self.joining_replicas if r not in self.isr)
 
-    def required_in_sync(self, min_insync_replicas: int) -> int:
+    def required_in_sync(self, min_insync_replicas: int | None) -> int:
         """Return min(min.insync.replicas, replication factor), as in SAFETY.md, rule 6.
 
         During a reassignment the old replication factor counts, so that a topic with one replica
@@ -409,15 +409,16 @@ class ControllerActivated:
 
     controller_id: int
     controller_epoch: int
-    default_min_insync_replicas: int
+    default_min_insync_replicas: int | None
+    """None if the minimum follows each partition's replica count (`default_min_isr`)."""
     default_unclean_election: bool = False
 
     def election_defaults(self) -> dict[str, str]:
         """Return the default values that affect elections, by the names of their settings."""
-        return {
-            MIN_INSYNC_REPLICAS: str(self.default_min_insync_replicas),
-            UNCLEAN_LEADER_ELECTION: "true" if self.default_unclean_election else "false",
-        }
+        defaults = {UNCLEAN_LEADER_ELECTION: "true" if self.default_unclean_election else "false"}
+        if self.default_min_insync_replicas is not None:
+            defaults[MIN_INSYNC_REPLICAS] = str(self.default_min_insync_replicas)
+        return defaults
 
 
 @dataclass(frozen=True, slots=True)
@@ -804,7 +805,7 @@ class ClusterState:
         """The id of the cluster. It is empty until the first controller becomes active."""
         self.controller_epoch = 0
         self.controller_id: int | None = None
-        self.default_min_insync_replicas = 1
+        self.default_min_insync_replicas: int | None = 1
         self.default_unclean_election = False
         self.brokers: dict[int, BrokerRegistration] = {}
         self.topics: dict[Uuid, TopicMetadata] = {}
@@ -981,11 +982,11 @@ class ClusterState:
             default=0,
         )
 
-    def min_insync_replicas(self, topic_name: str) -> int:
+    def min_insync_replicas(self, topic_name: str) -> int | None:
         """Return min.insync.replicas for a topic.
 
         Precedence: the topic's own value, the value for all brokers, the active controller's
-        default.
+        default. Returns None if there is none. `effective_min_isr` then derives each partition's.
         """
         value = self._topic_or_cluster_setting(topic_name, MIN_INSYNC_REPLICAS)
         return self.default_min_insync_replicas if value is None else int(value)

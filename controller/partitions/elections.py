@@ -113,7 +113,7 @@ class ElectionRules:
     *level*, its `metadata.version`.
     """
 
-    min_insync_replicas: int
+    min_insync_replicas: int | None
     unclean_allowed: bool
     tracks_unmatched_replicas: bool = True
     """Whether partitions have `unmatched_replicas`: from level 27 on.

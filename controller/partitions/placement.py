@@ -122,7 +122,7 @@ def _live_and_fenced_rings(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"{refusal}: The target replication factor of {replication_factor} cannot be reached "
             f"because only {len(brokers)} broker(s) are registered. Start more brokers or ask for "
-            "fewer replicas.",
+            "fewer replicas. default.replication.factor sets the default.",
         )
     live = _rack_alternating_ring([broker for broker in brokers if broker.live], seed)
     if not live:

@@ -27,6 +27,9 @@ DEFAULTS = {
     "allow.plaintext": "true",
     # Kafka's default. With Ottla's 10 s, leaders move while a test still looks at them.
     "leader.imbalance.check.interval.seconds": "300",
+    # Kafka's defaults. Ottla's follow the size of the cluster.
+    "default.replication.factor": "1",
+    "min.insync.replicas": "1",
 }
 WAIT_SECONDS_MAX = 90
 _FILES_OF_KAFKAS_FORMATTER = ("meta.properties", "bootstrap.checkpoint")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewPartitions, NewTopic
@@ -64,13 +64,13 @@ class AuditTopic:
     memory (journal.py) until this broker leads again. An entry is written twice if its partition
     loses its leader before all in-sync replicas have it.
 
-    `replica_count` is used if the topic has to be created.
+    `replica_count` is called if the topic has to be created.
     """
 
     def __init__(
         self,
         name: str,
-        replica_count: int,
+        replica_count: Callable[[], int],
         node_id: int,
         replicas: ReplicaManager,
         metadata: MetadataCache,
@@ -167,7 +167,7 @@ class AuditTopic:
         if topic is None:
             new_topic = NewTopic(
                 self._name,
-                assignments={0: self._choose_replicas(self._replica_count)},
+                assignments={0: self._choose_replicas(self._replica_count())},
                 configs=AUDIT_TOPIC_CONFIGS,
             )
             results = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)

@@ -35,6 +35,8 @@ from ottla.core.configs.broker_configs import (
     RUN_TIME_BROKER_CONFIGS,
 )
 from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX, ConfigSpec, ConfigType
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
+from ottla.core.health.definitions import default_min_isr
 from ottla.core.levels import Level
 from ottla.core.text.redaction import without_secrets
 from ottla.protocol.messages.describe_configs_response import (
@@ -70,6 +72,7 @@ _CANONICAL_NAME_BY_ALIAS: Final = {
 """Maps Kafka's alternative names of numeric settings, such as log.retention.hours, to the canonical
 names. Monitoring tools read the alternative names.
 """
+_DEFAULT_FACTOR_SETTING: Final = "default.replication.factor"
 _THROTTLE_SETTINGS: Final = frozenset(
     config.name for config in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 )
@@ -144,18 +147,27 @@ class BrokerSetting:
 
 
 class BrokerConfigView:
-    """The settings that apply to this broker: those of its file, and those changed at run time."""
+    """The settings that apply to this broker: those of its file, and those changed at run time.
 
-    def __init__(self, node_id: int, settings: object, state: ClusterState) -> None:
+    `factor` is the default.replication.factor in effect, which is derived if it is not set.
+    """
+
+    def __init__(self, node_id: int, settings: object, state: ClusterState, factor: int) -> None:
         self._file_settings = broker_settings(settings)
+        factor_setting = self._file_settings[_DEFAULT_FACTOR_SETTING]
+        self._file_settings[_DEFAULT_FACTOR_SETTING] = dataclasses.replace(
+            factor_setting,
+            value=str(factor),
+            default=str(factor if factor_setting.value is None else 1),
+        )
         # The run-time values of this broker, and those for all brokers.
         self._broker_overrides = _dynamic_broker_values(state, str(node_id))
         self._cluster_values = _dynamic_broker_values(state, ALL_BROKERS)
         # As in Kafka (KIP-966), the cluster always has this default.
+        # If it follows the replica count, report that of a topic with the default factor.
         if finalized_level(state) >= Level.DEFAULT_MIN_ISR:
-            self._cluster_values.setdefault(
-                MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas)
-            )
+            min_isr = state.default_min_insync_replicas or default_min_isr(factor)
+            self._cluster_values.setdefault(MIN_INSYNC_REPLICAS, str(min_isr))
         for name in (*self._broker_overrides, *self._cluster_values, CORDONED_LOG_DIRS.name):
             # The file's settings lack a setting that exists only at run time, or only in Kafka. Add
             # it with its default.
@@ -195,6 +207,12 @@ class BrokerConfigView:
             config_type=config.config_type.value,
             documentation=config.documentation,
         )
+
+    def derived_min_isr_entry(self, replica_count: int) -> DescribeConfigsResourceResult:
+        """Return the min.insync.replicas entry of a topic for which nobody has set a value."""
+        entry = self.resource_entry(TOPIC_CONFIGS[MIN_INSYNC_REPLICAS], {}, SOURCE_TOPIC)
+        entry.value = entry.synonyms[0].value = str(default_min_isr(replica_count))
+        return entry
 
     def broker_entries(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Return the settings of this broker: all, or those of `names` that exist.

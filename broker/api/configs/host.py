@@ -21,7 +21,9 @@ _DISK_TIMEOUT_SECONDS: Final = 2.0
 _VOLATILE_FILE_SYSTEMS: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlayfs")
 
 
-async def host_report(folders: tuple[str, ...], settings: ControllerSettings) -> HostReport | None:
+async def host_report(
+    folders: tuple[str, ...], settings: ControllerSettings, min_isr_if_unset: int
+) -> HostReport | None:
     """Return the report about this node's host, or None if a disk does not respond."""
     done, _ = await asyncio.wait(
         [asyncio.wrap_future(_find_volatile_folders(folders))], timeout=_DISK_TIMEOUT_SECONDS
@@ -32,7 +34,7 @@ async def host_report(folders: tuple[str, ...], settings: ControllerSettings) ->
         platform=PLATFORM,
         volatile_directories=done.pop().result(),
         initializes="--initialize" in sys.argv,
-        min_insync_replicas=settings.min_insync_replicas,
+        min_insync_replicas=settings.min_insync_replicas or min_isr_if_unset,
         unclean_election=settings.unclean_leader_election,
     )
 

@@ -155,7 +155,9 @@ def _partition_count(topic: NewTopic, settings: ControllerSettings) -> int:
 
 def _default_config_sources(services: BrokerServices) -> dict[str, int]:
     """Return the source that DescribeConfigs reports for each setting that a topic does not set."""
-    view = BrokerConfigView(services.node_id, services.settings, services.metadata.state)
+    settings, state = services.settings, services.metadata.state
+    factor = settings.default_replication_factor(state)
+    view = BrokerConfigView(services.node_id, settings, state, factor)
     return {
         name: view.resource_entry(config, {}, SOURCE_TOPIC).config_source
         for name, config in TOPIC_CONFIGS.items()

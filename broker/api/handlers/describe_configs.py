@@ -47,12 +47,14 @@ from broker.api.security.visible_topics import TopicNameMasker
 from broker.control.commands import await_controller
 from broker.shares.state.interfaces import SharePartitionKey
 from controller.decisions.bounds import check_item_count
-from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
+from controller.metadata.rules import replicates_by_default
+from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.configs.group_configs import GROUP_CONFIGS
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.definitions import default_min_isr
 from ottla.core.health.host import HOST_SETTING
 from ottla.core.health.left_out_series import LEFT_OUT_SETTING
 from ottla.core.health.load import LOAD_SETTING
@@ -204,7 +206,10 @@ async def _add_host_report(
 
     (result,), node = response.results, services.settings.identity
     folders = (*node.log_dirs, node.metadata_log_dir) if node.is_controller else node.log_dirs
-    if not result.error_code and (host := await host_report(folders, services.settings.controller)):
+    settings, state = services.settings, services.metadata.state
+    factor = settings.default_replication_factor(state)
+    min_isr = default_min_isr(factor) if replicates_by_default(state) else 1
+    if not result.error_code and (host := await host_report(folders, settings.controller, min_isr)):
         result.configs = [node_status_entry(HOST_SETTING, host.encode())]
     return response
 
@@ -244,7 +249,9 @@ def _respond(
     request: DescribeConfigsRequest,
     voters: SoftwareAndProblemsByVoter,
 ) -> DescribeConfigsResponse:
-    view = BrokerConfigView(services.node_id, services.settings, services.metadata.state)
+    settings, state = services.settings, services.metadata.state
+    factor = settings.default_replication_factor(state)
+    view = BrokerConfigView(services.node_id, settings, state, factor)
     in_flight = ShareInFlightConfigEntries(services, context.session)
     defaults: DefaultConfigEntryCache = {}
     entries_left = RESPONSE_CONFIG_ENTRIES_MAX
@@ -379,6 +386,9 @@ def _describe(
     for key in setting_names:
         if key in values:
             entries.append(view.resource_entry(configs[key], values, source))
+        elif key == MIN_INSYNC_REPLICAS and state.min_insync_replicas(name) is None:
+            first_partition = state.topics[state.topic_ids[name]].partitions[0]
+            entries.append(view.derived_min_isr_entry(len(first_partition.original_replicas)))
         else:
             if (kind, key) not in defaults:
                 defaults[kind, key] = view.resource_entry(configs[key], {}, source)

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from broker.shares.lazy import LazyShareGroups, LazyShareLeader
     from broker.shares.state.interfaces import ShareStates
     from broker.shares.state.share_coordinator import ShareCoordinator
+    from controller.metadata.state import ClusterState
     from controller.settings import ControllerSettings
     from ottla.core.clock import Clock
     from storage.scrubbing.scrubber import Scrubber
@@ -71,6 +72,7 @@ class BrokerSettings(Protocol):
     def fetching(self) -> FetchSettings: ...
     @property
     def groups(self) -> GroupSettings: ...
+    def default_replication_factor(self, state: ClusterState) -> int: ...
 
 
 @dataclass(slots=True)

@@ -228,7 +228,6 @@ class Gateway:
             store = SchemaStore(
                 topic=settings.web.schemas_topic,
                 ignored_groups=settings.web.schemas_ignored_groups,
-                replica_count_min=settings.controller.default_replication_factor,
                 node_id=self._node_id,
                 metadata=services.metadata,
                 replicas=services.replicas,

@@ -88,8 +88,9 @@ def cluster_facts_from_metadata(
                 partition.replicas,
                 partition.isr,
             )
+            required = partition.required_in_sync(min_insync_replicas)
             partitions.append(
-                PartitionState(*partition_fields, min_insync_replicas, partition.adding_replicas)
+                PartitionState(*partition_fields, required, partition.adding_replicas)
             )
             if partition.leader_id is None:
                 eligible_leaders[topic.name, partition.index] = frozenset(

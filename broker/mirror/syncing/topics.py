@@ -577,7 +577,7 @@ def _local_replication_factor(context: MirrorContext, topic: TopicDescription) -
     Brokers that are down count too, so that an outage does not leave a topic with fewer replicas.
     """
     fitted = min(_replication_factor(topic), len(context.state.brokers))
-    return max(fitted, context.default_replication_factor)
+    return max(fitted, context.controller.default_replication_factor())
 
 
 def leader_epoch_above_source(topics: Iterable[TopicDescription]) -> int:

@@ -130,7 +130,7 @@ class PartitionMachine:
         *,
         high_watermark: int,
         log_end_offset: int,
-        min_insync_replicas: int,
+        min_insync_replicas: int | None,
         replica_lag_ms_max: int,
         brokers: Mapping[int, BrokerView],
     ) -> None:
@@ -374,7 +374,7 @@ class PartitionMachine:
             self._release_delete_records_waiters(effects)
         return effects
 
-    def on_min_insync_replicas(self, value: int, now_ms: int) -> Sequence[Effect]:
+    def on_min_insync_replicas(self, value: int | None, now_ms: int) -> Sequence[Effect]:
         self.min_insync_replicas = value
         self._refresh_cached_isr_state()
         return self.on_brokers(self._brokers, now_ms)

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from broker.api.audit.settings import AuditSettings
 from broker.api.fetching.settings import FetchSettings
@@ -41,6 +41,8 @@ from broker.settings.node import (
 )
 from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
 from broker.shares.state.settings import ShareStateSettings
+from controller.metadata.rules import replicates_by_default
+from controller.metadata.state import ClusterState
 from controller.settings import ControllerSettings
 from storage.config import StorageSettings
 from storage.process.setting_fields import (
@@ -53,6 +55,8 @@ from storage.process.setting_fields import (
     listener_values,
     section,
 )
+
+_REPLICAS_BY_DEFAULT_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,9 +113,29 @@ class NodeSettings:
         As in Kafka, the controller's value applies (-1) unless the broker was given its own.
         """
         count, factor = self.controller.num_partitions, self.controller.default_replication_factor
+        return count if "num.partitions" in self.given else -1, factor or -1
+
+    def default_replication_factor(self, state: ClusterState) -> int:
+        """Return this broker's default for the replication factor of new topics.
+
+        If none is set, it follows the planned size of the cluster, since brokers may start one
+        after another. offsets.topic.replication.factor states that size: a cluster with fewer
+        brokers must lower it. Registered brokers, also those that are down, only raise the result.
+        """
+        if self.controller.default_replication_factor is not None:
+            return self.controller.default_replication_factor
+        broker_count = len(state.brokers)
+        if not replicates_by_default(state) or (broker_count <= 1 and self._may_be_only_node()):
+            return 1
+        planned_count = self.groups.offsets_topic_replication_factor
+        return min(_REPLICAS_BY_DEFAULT_MAX, max(planned_count, broker_count))
+
+    def _may_be_only_node(self) -> bool:
+        """Return whether this broker is the only controller, and no setting plans more brokers."""
         return (
-            count if "num.partitions" in self.given else -1,
-            factor if "default.replication.factor" in self.given else -1,
+            self.identity.is_controller
+            and len(self.addresses.voters()) == 1
+            and "offsets.topic.replication.factor" not in self.given
         )
 
     def local_node_for_tls(self) -> LocalNode:

@@ -59,7 +59,7 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
     size_settings = [name for name in _NEW_TOPIC_DEFAULT_SETTINGS if name in settings.given]
     if size_settings and not (identity.is_controller or identity.is_shared_between_roles):
         warnings.append(
-            f"{', '.join(size_settings)}: on a broker, this applies only to topics that the broker "
+            f"{', '.join(size_settings)}: on a broker, this applies to topics that the broker "
             "creates by itself; for topics that clients create, set it on the controllers"
         )
     return warnings

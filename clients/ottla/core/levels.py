@@ -159,6 +159,8 @@ class Level:
     """Replicas report their leader epochs for the election of the longest log."""
     LASTING_MARKS: Final = 32
     """A log directory's mark stays valid across incarnations of a broker that never served."""
+    REPLICATED_DEFAULTS: Final = 32
+    """A cluster that is created at this level replicates its topics by default."""
 
     LATEST: Final = 32
     """The highest level that this release supports."""

@@ -250,6 +250,8 @@ class FakeState:
     check_not_mirrored = ClusterState.check_not_mirrored
     dynamic_broker_configs = ClusterState.dynamic_broker_configs
     election_defaults = ClusterState.election_defaults
+    min_insync_replicas = ClusterState.min_insync_replicas
+    _topic_or_cluster_setting = ClusterState._topic_or_cluster_setting
 
     def add_broker(self, broker_id: int, listeners: Iterable[str] = ("CLIENTS",)) -> Any:
         self.brokers[broker_id] = SimpleNamespace(

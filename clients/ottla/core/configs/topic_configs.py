@@ -426,7 +426,8 @@ _ALL_SETTINGS: Final = (
             "min.insync.replicas",
             1,
             "Replicas in sync below which acks=all is refused and nothing new becomes readable. A "
-            "partition with fewer replicas needs all of them.",
+            "partition with fewer replicas needs all of them. If it is not set, a partition with "
+            "three or more replicas needs 2, unless the cluster was created before 0.9.0.",
             minimum=1,
             broker_setting="min.insync.replicas",
         ),

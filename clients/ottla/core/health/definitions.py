@@ -60,9 +60,21 @@ def lagging_replicas(partition: AssignmentWithIsr) -> list[int]:
     ]
 
 
-def effective_min_isr(partition: Assignment, min_insync_replicas: int) -> int:
-    """Return the size of the smallest ISR that accepts writes with acks=all."""
-    return min(min_insync_replicas, len(partition.replicas) - len(partition.adding_replicas))
+def effective_min_isr(partition: Assignment, min_insync_replicas: int | None) -> int:
+    """Return the size of the smallest ISR that accepts writes with acks=all.
+
+    Replicas that a move is adding do not count. `min_insync_replicas` is None if nobody has set it.
+    """
+    replica_count = len(partition.replicas) - len(partition.adding_replicas)
+    return min(min_insync_replicas or default_min_isr(replica_count), replica_count)
+
+
+def default_min_isr(replica_count: int) -> int:
+    """Return the min.insync.replicas of a partition for which nobody has set one.
+
+    A record is acknowledged on two disks if that still allows one replica to be down.
+    """
+    return 2 if replica_count >= 3 else 1
 
 
 def is_voter_absent(silent_ms: int | None) -> bool:

@@ -23,6 +23,7 @@ def admin(controller: DecidingController) -> TopicAdmin:
         controller,  # type: ignore[arg-type]
         controller.cache,
         {"retention.ms": "5", "min.insync.replicas": "9"},
+        lambda: 1,
         random.Random(1),
     )
 

@@ -50,7 +50,7 @@ class Source:
 
 
 class Context:
-    node_id = default_replication_factor = 1
+    node_id = 1
     audit_topic, schemas_topic = None, "_schemas"
 
     def __init__(self):

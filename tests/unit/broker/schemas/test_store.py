@@ -19,7 +19,6 @@ def end_from_leader_in_doubt(verdict):
     store = SchemaStore(
         topic="_schemas",
         ignored_groups=(),
-        replica_count_min=1,
         node_id=1,
         metadata=SimpleNamespace(state=state, wait_offset=AsyncMock()),
         replicas=Mock(),

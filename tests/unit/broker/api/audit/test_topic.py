@@ -58,7 +58,7 @@ class Cluster:
         self.elect()
         self.topic = AuditTopic(
             "audit",
-            2,
+            lambda: 2,
             2,
             cast(Any, self),
             cast(Any, self),
