@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import TypeVar
 
@@ -91,16 +91,12 @@ class LogConfig:
     """
     is_mirrored: bool = False
     """Whether only a mirror may append. Users cannot set it."""
-    syncs_transactions: bool = False
-    """Whether transactional batches and markers count only when they are synced, as every batch
-    does with `flush.messages=1`. Users cannot set it.
-    """
     codec: Compression | None = field(init=False, compare=False)
     """The codec that `compression_type` names; None keeps the producer's codec."""
     compacts: bool = field(init=False, compare=False)
     """Whether compaction keeps only the last record of each key."""
     has_flush_limit: bool = field(init=False, compare=False)
-    """Whether `flush.messages`, `flush.ms` or `syncs_transactions` is set."""
+    """Whether `flush.messages` or `flush.ms` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
     """The threshold above which validation must parse the records of a produced batch.
 
@@ -117,13 +113,17 @@ class LogConfig:
                 raise ConfigError(f"compression.type: {error}") from None
         object.__setattr__(self, "codec", codec)
         object.__setattr__(self, "compacts", "compact" in self.cleanup_policy)
-        has_flush_limit = min(self.flush_messages, self.flush_ms) < NEVER or self.syncs_transactions
+        has_flush_limit = min(self.flush_messages, self.flush_ms) < NEVER
         object.__setattr__(self, "has_flush_limit", has_flush_limit)
         has_client_time = self.timestamp_type is TimestampType.CREATE_TIME
         ahead_ms = self.timestamp_after_max_ms if has_client_time else math.inf
         if self.compacts or (has_client_time and self.timestamp_before_max_ms != NEVER):
             ahead_ms = -math.inf
         object.__setattr__(self, "unread_ahead_ms_max", ahead_ms)
+
+    def syncing_every_batch(self) -> LogConfig:
+        """Return these settings for a node without write caching (SAFETY.md, rule 67)."""
+        return replace(self, flush_messages=1, flush_ms=NEVER)
 
     @property
     def deletes(self) -> bool:
@@ -254,6 +254,12 @@ class StorageSettings:
         "The free space that appends leave on the disk of each log directory. 0 leaves none, "
         "and keeps no ballast files there.",
         minimum=0,
+    )
+    has_write_caching: bool = setting(
+        "ottla.log.write.caching",
+        False,
+        "Acknowledge records before they are synced, as Kafka does. A power cut can then lose "
+        "acknowledged records and parts of transactions.",
     )
     scrub_interval_ms: int = setting(
         "ottla.scrub.interval.ms",

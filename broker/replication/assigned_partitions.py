@@ -15,7 +15,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.replication.durable_topics import COORDINATOR_CONFIG_KEYS, DurableTopics
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.missing_logs import MissingUndeletedLogs
 from broker.replication.interfaces import IsrController, partition_view_of
@@ -124,7 +123,6 @@ class AssignedPartitions:
         self._is_applying_delta = False
         """True while `on_delta` is in progress."""
         self._log_configs: dict[Uuid, LogConfig] = {}
-        self._durable_topics = DurableTopics()
         self._long_lived = GcFreezer(REPLICAS_PER_GC_FREEZE)
         self.missing_logs = MissingUndeletedLogs(
             settings.node_id, log_manager.unused, self.replica_logs.failed, replicas_changed
@@ -146,10 +144,7 @@ class AssignedPartitions:
             self._logs.start_recording_used_logs()
         self._is_applying_delta = True
         self.opening.note_work_pending()
-        changed_configs = delta.configs
-        if self._durable_topics.on_delta(state, delta):
-            changed_configs = changed_configs | COORDINATOR_CONFIG_KEYS
-        if changed_configs or delta.snapshot:
+        if delta.configs or delta.snapshot:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
             self._apply_brokers()
@@ -163,7 +158,7 @@ class AssignedPartitions:
         if delta.snapshot or not delta.configs.isdisjoint(self._default_resources):
             yield from self._apply_configs(state.topics.values())
         else:
-            names = (name for kind, name in changed_configs if kind == TOPIC)
+            names = (name for kind, name in delta.configs if kind == TOPIC)
             yield from self._apply_configs(filter(None, map(state.topic_named, names)))
         self._is_applying_delta = False
         self._update_opening_progress()
@@ -325,8 +320,7 @@ class AssignedPartitions:
             self._require_gap(partition)  # mirroring may have begun or ended
             partition.consumer_view.wake_fetchers()  # tiering changes the start offset
             partition.tick()  # durable mode has another disk delay
-            if partition.flush_due:
-                partition.request_flush()
+            partition.on_written()  # and another end counts
         if partition.machine.min_insync_replicas != min_insync:
             partition.set_min_insync_replicas(min_insync)
 
@@ -360,7 +354,8 @@ class AssignedPartitions:
             config = replace(config, roll_bytes=INTERNAL_TOPIC_SEGMENT_BYTES)
         if state.is_mirrored(topic.topic_id):  # the source topic's retention applies instead
             config = replace(config, is_mirrored=True, retention_ms=None, retention_bytes=None)
-        config = self._durable_topics.adjust(topic.name, config)
+        if not self._logs.has_write_caching:
+            config = config.syncing_every_batch()
         self._log_configs[topic.topic_id] = config
         return config
 

@@ -383,8 +383,8 @@ class LogDirectoryMover:
         """Replace the log with its copy, and rename the old log's folder for deletion. Return the
         renamed folder's path, or None if the copy is not ready and the caller must retry.
 
-        This blocks the event loop for a few writes and a rename. The copy must therefore be nearly
-        complete, and the caller must have checked that neither disk is stalled.
+        This blocks the event loop for a few writes, a sync and a rename. The copy must therefore be
+        nearly complete, and the caller must have checked that neither disk is stalled.
         """
         if log.damage.replay_offset is not None:  # the copy would inherit wrong producer state
             raise _CopyAbandoned
@@ -398,8 +398,11 @@ class LogDirectoryMover:
             copied_bytes += log_slice.size
             copy.append_as_follower(memoryview(log_slice.read()), is_checked=True)
         copy.write_queued()
-        if copy.recovery_point < log.recovery_point or copy.deleted_below < log.deleted_below:
+        if copy.deleted_below < log.deleted_below:
             return None
+        # What has counted must stay synced. Under load, a sync in a thread would never catch up.
+        if copy.synced_end_offset < log.synced_end_offset:
+            copy.flush()
         try:
             old_folder = self._logs.replace(log, copy)
         except OSError as error:
@@ -408,6 +411,5 @@ class LogDirectoryMover:
         self._pending.remove((log.topic_id, log.partition))
         prepare_copy_to_replace_log(copy, log)
         partition.use_log(copy)
-        if partition.flush_due:
-            partition.request_flush()
+        partition.request_flush_if_due()
         return old_folder

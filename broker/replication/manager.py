@@ -20,7 +20,6 @@ from broker.replication.assigned_partitions import AssignedPartitions
 from broker.replication.compaction import CompactionContext
 from broker.replication.feed import BatchCacheBudget
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
-from broker.replication.group_commit import FsyncBatcher, LogStartOffsetSaver
 from broker.replication.health.disk_watch import DiskLatencyMonitor
 from broker.replication.health.peer_watch import PeerLivenessMonitor
 from broker.replication.health.periodic_checks import PeriodicChecks
@@ -35,6 +34,7 @@ from broker.replication.leader.disputes import last_batch_mismatch_problems
 from broker.replication.leader.service import ReplicationService
 from broker.replication.leader.uncommitted_damage import Action, decide_damaged_range_action
 from broker.replication.log_moves import LogDirectoryMover
+from broker.replication.log_start_saver import LogStartOffsetSaver
 from broker.replication.logs.log_state import UnusableLogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
@@ -132,9 +132,6 @@ class ReplicaManager:
         self.on_damage: Callable[[Partition], object] = lambda _: None
         """Notifies broker/repair when damage is found or repaired in a replica's log."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
-        self._group_commit = FsyncBatcher(
-            log_manager.directories, Partition.on_written, log_manager.housekeeping.counts, clock
-        )
         self.log_moves = LogDirectoryMover(
             log_manager, self._partitions.get, Throttle(settings.log_dir_move_rate), clock
         )
@@ -396,7 +393,6 @@ class ReplicaManager:
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
-                group.create_task(self._group_commit.run())
                 group.create_task(self._replica_logs.run())
                 group.create_task(self._log_starts.run())
                 group.create_task(self.log_moves.run())
@@ -459,7 +455,8 @@ class ReplicaManager:
             listener(change)
 
     def request_flush(self, partition: Partition) -> None:
-        self._group_commit.request(partition)
+        if partition.log is not None:
+            partition.log.request_sync()
 
     def disk_delay(self, partition: Partition) -> DiskWriteLatency:
         return self._disks.write_latency_of(partition)

@@ -325,34 +325,23 @@ class Partition:
 
     @property
     def durable(self) -> bool:
-        """Whether all records (`flush.messages=1`), or those of transactions, are acknowledged only
-        after fsync.
-        """
-        log = self.log
-        return log is not None and (log.config.flush_messages == 1 or log.config.syncs_transactions)
+        """Whether records count only after their sync (SAFETY rule 67).
 
-    @property
-    def flush_due(self) -> bool:
-        """Whether `flush.messages` records are not synced, or a transaction waits for a sync."""
-        if (log := self.log) is None:
-            return False
-        if log.config.syncs_transactions and log.transactions_synced_below < log.log_end_offset:
-            return True
-        return log.log_end_offset - log.recovery_point >= log.config.flush_messages
+        That is false only on a node with write caching, for a topic without `flush.messages=1`.
+        """
+        return self.log is not None and self.log.config.flush_messages == 1
 
     @property
     def counted_end(self) -> int:
         """This replica's log end offset, as used to compute the high watermark.
 
-        Batches that are still queued for writing do not count. With `flush.messages=1`, only synced
-        batches count. With `syncs_transactions`, the count ends at the first unsynced transaction.
+        Batches that are still queued for writing do not count. If the replica is `durable`, only
+        synced batches count.
         """
         if (log := self.log) is None:
             return 0
         if log.config.flush_messages == 1:
-            return log.recovery_point
-        if log.config.syncs_transactions:
-            return min(log.transactions_synced_below, log.written_end_offset)
+            return min(log.synced_end_offset, log.written_end_offset)
         return log.written_end_offset
 
     # ---- clients' requests
@@ -459,8 +448,6 @@ class Partition:
             self.feed.recent.append(result.base_offset, end_offset, result.batch, now_ms)
         if acks == ACKS_ALL:
             self.feed.awaited_end_offset = end_offset
-        if log.config.has_flush_limit and self.flush_due:
-            self.request_flush()
         # Without a writer thread, the batch is already written.
         if not log.directory.writer.is_running:
             self.on_written()
@@ -675,11 +662,22 @@ class Partition:
         """Schedule an fsync of the log. When it completes, `self.on_written()` is called."""
         self.host.request_flush(self)
 
+    def request_flush_if_due(self) -> None:
+        """Schedule an fsync if `flush.messages` written records are not synced."""
+        log = self.log
+        if (
+            log is not None
+            and log.written_end_offset - log.synced_end_offset >= log.config.flush_messages
+        ):
+            self.host.request_flush(self)
+
     def on_written(self, has_dropped: bool = False) -> None:
         """Handle a completed write or fsync.
 
         `has_dropped` means that the disk is full and the log has discarded its unwritten batches.
         """
+        if self.log is not None and self.log.health.usable:
+            self.request_flush_if_due()
         if self.log is None or has_dropped or not self.log.health.usable:
             self._on_write_failed(has_dropped)
         elif self.machine.role is Role.LEADER:
@@ -814,9 +812,7 @@ class Partition:
         with contextlib.suppress(ProtocolError):  # the next append finds the log offline
             # An unclean election can choose a replica that was still copying the log.
             self.usable_log.deletions.note_no_deletions_missing_from(effect.start_offset)
-        if self.durable and self.counted_end < self.log_end_offset:
-            # The records from earlier epochs can be committed only once they are synced.
-            self.request_flush()
+        self.request_flush_if_due()  # the records of earlier epochs are committed once synced
         if any(self.host.disk_delay(self)):
             self.host.watch_disks(self)
         self._report_leadership(True)

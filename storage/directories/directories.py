@@ -54,8 +54,10 @@ class Directories:
         *,
         store: LmdbStore | None,
         owner: tuple[str, int],
+        has_write_caching: bool,
     ) -> None:
         self.all = tuple(directories)
+        self.has_write_caching = has_write_caching
         self.checkpoints = checkpoints
         self._locks = tuple(locks)
         # The directory with the checkpoints; None once it has failed.
@@ -88,6 +90,7 @@ class Directories:
         vfs: Vfs,
         checkpoints: Checkpoints | None,
         min_free_bytes: int,
+        has_write_caching: bool,
     ) -> Directories:
         """Lock and open the directories and the checkpoints. See `LogManager.open`."""
         directories, locks = open_directories(
@@ -109,7 +112,14 @@ class Directories:
                 lock.release()
             raise
         return cls(
-            directories, locks, checkpoints, home, vfs, store=store, owner=(cluster_id, node_id)
+            directories,
+            locks,
+            checkpoints,
+            home,
+            vfs,
+            store=store,
+            owner=(cluster_id, node_id),
+            has_write_caching=has_write_caching,
         )
 
     # Marks

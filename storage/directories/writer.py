@@ -11,6 +11,7 @@ begins at the end of the current turn. Under load it begins a few turns later
     small        batches and new segments of logs that have little to write
     large        batches of the other logs, up to WRITE_ROUND_BYTES_MAX per log and round
     changes      truncations, removals and other steps that sync or take long
+    sync         the syncs that replicas wait for. A slow sync therefore delays no write
     write-back   requests to the kernel to write dirty pages to the disk (write_queue.py)
 
 The threads start with their first work. Until `run` is called, and after it has ended, a log runs
@@ -25,11 +26,13 @@ import logging
 import os
 import sys
 import threading
+import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from io import FileIO
 from queue import SimpleQueue
-from typing import Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.system.operating_system import (
@@ -45,6 +48,7 @@ from storage.segments.write_queue import (
     QueuedFile,
     WriteQueue,
 )
+from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
 
@@ -98,6 +102,11 @@ class WritableLog(Protocol):
     @property
     def writes(self) -> WriteQueue: ...
     def note_written(self) -> None: ...
+
+
+SyncRound: TypeAlias = Callable[[Sequence[Any], Callable[[], object]], Sequence[WritableLog]]
+"""Syncs logs, and returns those whose sync has to be repeated (`sync_logs` in log/sync_round.py).
+"""
 
 
 class Worker(Protocol):
@@ -393,6 +402,66 @@ class _WriteBackScheduler:
             self._rounds.add(next(iter(self._files)))
 
 
+class _SyncScheduler:
+    """Runs the rounds of syncs, and measures how long the logs wait for them.
+
+    A wait lasts from the request to the end of its round. It includes the round that was running at
+    the time of the request, and the syncs of all other logs in both rounds.
+    """
+
+    def __init__(
+        self,
+        worker: Worker,
+        clock: Clock,
+        sync: SyncRound,
+        counts: WorkCounts,
+        crashed: asyncio.Future[None],
+    ) -> None:
+        self._rounds = _ThreadedBatchRunner(worker, clock, self._run, self._finish, crashed)
+        self._clock = clock
+        self._sync = sync
+        self._counts = counts
+        self._requested_ms: deque[int] = deque()
+        """When the first log asked for the running round, and for the next one."""
+        self._longest_wait_ms = 0
+        self._ended_ms = self._took_ns = 0
+        self._failed: Sequence[WritableLog] = ()
+        self._logs_to_retry: dict[WritableLog, None] = {}
+
+    def add(self, log: WritableLog) -> None:
+        if log not in self._logs_to_retry:
+            if not self._rounds.waiting:
+                self._requested_ms.append(self._clock.now_ms())
+            self._rounds.add(log)
+
+    def retry(self) -> None:
+        """Repeat the syncs that lacked descriptors or space."""
+        logs, self._logs_to_retry = self._logs_to_retry, {}
+        for log in logs:
+            self.add(log)
+
+    def take_sample(self) -> tuple[int, int]:
+        """Return the longest wait since the last call, and the age of the running system call."""
+        longest_ms, self._longest_wait_ms = self._longest_wait_ms, 0
+        if call_ms := self._rounds.meter.current_operation_age_ms:
+            longest_ms = max(longest_ms, self._clock.now_ms() - self._requested_ms[0])
+        return longest_ms, call_ms
+
+    def _run(self, logs: Sequence[WritableLog]) -> None:
+        began_ns = time.monotonic_ns()
+        self._failed = self._sync(logs, partial(self._rounds.meter.begin, self._clock))
+        self._ended_ms, self._took_ns = self._clock.now_ms(), time.monotonic_ns() - began_ns
+
+    def _finish(self, logs: Sequence[WritableLog]) -> None:
+        wait_ms = self._ended_ms - self._requested_ms.popleft()
+        self._longest_wait_ms = max(self._longest_wait_ms, wait_ms)
+        self._counts.note_flush(self._took_ns)
+        self._logs_to_retry.update(dict.fromkeys(self._failed))
+        self._failed = ()
+        for log in logs:
+            log.on_written(False)
+
+
 class DirectoryWriter:
     """Runs the write queues of a directory's logs. Only the event loop may call its methods."""
 
@@ -407,14 +476,13 @@ class DirectoryWriter:
         share_bytes = budget.byte_limit_for(BufferKind.UNWRITTEN) // budget.log_directories
         self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
         self._meters = (DiskLatencyMeter(), DiskLatencyMeter())
-        self.syncs = DiskLatencyMeter()
-        """Measures the syncs that producers wait for. The code that runs those syncs updates it."""
         self._logs_to_retry: dict[WritableLog, None] = {}
         self._progress = asyncio.Event()
         self._small: _ThreadedBatchRunner[WritableLog]
         self._large: _ThreadedBatchRunner[WritableLog]
         self._changes: _ThreadedBatchRunner[WritableLog]
         self._write_back: _WriteBackScheduler
+        self._syncs: _SyncScheduler
 
     def _update_backlog_flags(self) -> None:
         """Update `is_behind` and `is_overloaded`.
@@ -434,6 +502,12 @@ class DirectoryWriter:
     def take_sample(self) -> tuple[int, int]:
         """Return the time of the longest round of appends since the last call, and `stalled_ms`."""
         return max(meter.take_sample()[0] for meter in self._meters), self.stalled_ms
+
+    def take_sync_sample(self) -> tuple[int, int]:
+        """Return the longest wait for a sync since the last call, and for how long one system call
+        of a sync has been running.
+        """
+        return self._syncs.take_sample() if self.is_running else (0, 0)
 
     async def catch_up(self) -> None:
         """Return when the writer is not behind, or after BEHIND_WAIT_MS_MAX."""
@@ -461,13 +535,18 @@ class DirectoryWriter:
         return responded.is_set()
 
     async def run(
-        self, clock: Clock, probe: Callable[[], object], workers: Callable[[str], Worker]
+        self,
+        clock: Clock,
+        workers: Callable[[str], Worker],
+        *,
+        probe: Callable[[], object],
+        sync: SyncRound,
+        counts: WorkCounts,
     ) -> None:
         """Write until cancelled. `probe` makes one small write, which measures an idle disk."""
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        threads = [
-            *map(workers, (SMALL_WRITES_THREAD_NAME, "log-large", "log-changes", "log-write-back"))
-        ]
+        names = (SMALL_WRITES_THREAD_NAME, "log-large", "log-changes", "log-write-back", "log-sync")
+        threads = [*map(workers, names)]
         small = partial(_append_small, probe)
         self._small = _ThreadedBatchRunner(
             threads[0], clock, small, self._on_round_finished, crashed, APPEND_LINGER_LOOP_TURNS
@@ -479,12 +558,14 @@ class DirectoryWriter:
             threads[2], clock, _run_slow_steps, self._on_round_finished, crashed
         )
         self._write_back = _WriteBackScheduler(threads[3], clock, crashed)
+        self._syncs = _SyncScheduler(threads[4], clock, sync, counts, crashed)
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
                 logs_to_retry, self._logs_to_retry = self._logs_to_retry, {}
                 for log in logs_to_retry:
                     self.submit(log)
+                self._syncs.retry()
                 if not self._small.is_busy:
                     self._small.start()
             crashed.result()
@@ -514,6 +595,10 @@ class DirectoryWriter:
             self._changes.add(log)
         else:
             (self._small if writes.can_run_inline else self._large).add(log)
+
+    def submit_sync(self, log: WritableLog) -> None:
+        """Sync a log in the next round, and then call its `on_written`."""
+        self._syncs.add(log)
 
     def _update_unwritten_bytes(self, writes: WriteQueue) -> None:
         """Correct this queue's share of `unwritten_bytes`, which is kept in its `counted_bytes`."""

@@ -1,5 +1,7 @@
-"""Syncs a log, and raises the two points that say which part of it is durable (offsets.py).
+"""Syncs a log, and raises the offsets that say which part of it is durable (offsets.py).
 
+- The *synced end*: the batches below it survive a power cut. A round of syncs raises it
+  (sync_round.py), and so does a flush.
 - The *recovery point*: everything below it is synced. A flush raises it. A truncation below the
   recovery point first lowers the point. The lower value is written to the disk first if the
   checkpoints may contain a higher value.
@@ -9,7 +11,8 @@
 
 A flush syncs the files, then the folder, then the manifest, and then raises the points.
 
-`flush` runs in a worker thread, and all other methods run in the event loop's thread.
+`flush` and `lock_unsynced_appends` run in worker threads, and all other methods run in the event
+loop's thread.
 
 The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
 log's folder. The log's *manifest* is the file that lists its segments and its deliberate deletions.
@@ -21,7 +24,9 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
+from typing import NamedTuple
 
 from storage import names
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
@@ -30,7 +35,16 @@ from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
 from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.segment import Segment
-from storage.vfs import OpenMode
+from storage.vfs import OpenMode, VfsFile
+
+
+class UnsyncedAppends(NamedTuple):
+    """The batches of a log below `end_offset` are durable once `file` is synced."""
+
+    file: VfsFile
+    end_offset: int
+    truncations: int
+    """The log's count of truncations before `end_offset` was read."""
 
 
 class LogFlusher:
@@ -58,6 +72,31 @@ class LogFlusher:
         if self.names_dirty or self._recorder.is_dirty:
             return True
         return any(segment.dirty for segment in self._log.segment_list.rolled())
+
+    def lock_unsynced_appends(self, locks: ExitStack) -> UnsyncedAppends | None:
+        """Return the unsynced appends, and keep flushes out until `locks` is closed.
+
+        Returns None if the log needs a flush: more than its active segment's file has changed, or a
+        flush is under way. Two syncs of one file must not overlap, because the kernel reports a
+        failed write to only one of them.
+        """
+        log, offsets = self._log, self._offsets
+        if not log.health.usable or not self._flush_lock.acquire(blocking=False):
+            return None
+        locks.callback(self._flush_lock.release)
+        truncations = log.truncations
+        # Read the end first, so that the checks below notice each roll and new file before it.
+        end_offset = min(offsets.written_end_offset, log.log_end_offset)
+        active = log.segment_list.active
+        if (
+            self.names_dirty
+            or self._recorder.is_dirty
+            or self.extra_folder_to_sync is not None
+            or offsets.synced_end_offset < active.base_offset
+            or (file := active.files.log) is None
+        ):
+            return None
+        return UnsyncedAppends(file, end_offset, truncations)
 
     def take_recovery_snapshot(self, producers: bytes | None = None) -> Callable[[], None]:
         """Snapshot the log, so that recovery can begin at the present log end (replay_limit.py).
@@ -117,25 +156,44 @@ class LogFlusher:
             segments = log.segments
             log.write_queued()
             active_base_offset = segments[-1].base_offset  # of the active segment
-            for segment in segments if everything else segments[:-1]:
-                is_active = segment is segments[-1]  # only the active segment has unsaved indexes
-                if (segment.dirty or (closing and is_active)) and segment.flush(closing=closing):
-                    self.names_dirty = True
-            if self.names_dirty or closing or self._recorder.is_dirty:
-                tail = (
-                    segments[-1].entry
-                    if closing
-                    else self._recorder.active_segment_entry(active_base_offset)
-                )
-                self._sync_and_update_manifest(segments, tail, truncations)
-            else:
-                self._sync_folders()
             synced_offset = log_end_offset if everything else active_base_offset
+            try:
+                self._sync_segments(segments if everything else segments[:-1], closing=closing)
+                if self.names_dirty or closing or self._recorder.is_dirty:
+                    tail = (
+                        segments[-1].entry
+                        if closing
+                        else self._recorder.active_segment_entry(active_base_offset)
+                    )
+                    self._sync_and_update_manifest(segments, tail, truncations)
+                else:
+                    self._sync_folders()
+            except IndexesNotSaved:
+                # Recovery needs only the batches and their files' names, so a full disk does not
+                # keep them from counting. The next flush saves the rest.
+                self._sync_folders()
+                self.names_dirty = True
+                self._offsets.raise_synced_end_offset(synced_offset, truncations=truncations)
+                raise
             self._offsets.raise_recovery_point(
                 synced_offset,
                 index_point=synced_offset if closing else active_base_offset,
                 truncations=truncations,
             )
+
+    def _sync_segments(self, segments: list[Segment], *, closing: bool) -> None:
+        """Sync the changed segments. Raises IndexesNotSaved only after all batches are synced."""
+        unsaved: IndexesNotSaved | None = None
+        for segment in segments:
+            # Only the active segment can have unsaved indexes without being dirty.
+            if segment.dirty or (closing and segment is segments[-1]):
+                try:
+                    if segment.flush(closing=closing):
+                        self.names_dirty = True
+                except IndexesNotSaved as error:
+                    unsaved = error
+        if unsaved is not None:
+            raise unsaved
 
     def _save_indexes(
         self, segment: Segment, entry: ManifestSegmentEntry, truncations: int

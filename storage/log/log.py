@@ -30,7 +30,7 @@ sent to another broker.
 
 Invariants:
 
-- Everything below `recovery_point` is synced.
+- The batches below `synced_end_offset` survive a power cut.
 - The leader epochs and the producer state reflect all batches, including the queued batches.
 
 All methods run on the event loop's thread, except these, which block and run in worker threads:
@@ -171,8 +171,8 @@ class Log(LogOffsets):
         dictionary.
         """
         self.on_written: Callable[[bool], object] = lambda _: None
-        """Called when the directory's writer has run the queue. The argument is True if the disk
-        was full, so that the log has dropped its unwritten batches."""
+        """Called when the directory's writer has run the queue, or has synced the log. The argument
+        is True if the disk was full, so that the log has dropped its unwritten batches."""
         self.on_rewritten: Callable[[], object] = lambda: None
         """Called during any change, other than an append, that alters the result of a read."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
@@ -211,9 +211,6 @@ class Log(LogOffsets):
         self.epochs = loaded.epochs
         self._unconfirmed_epochs = loaded.unconfirmed_epochs
         self.producers = loaded.producers
-        # The transactional batches and markers that are not synced lie between these two offsets.
-        self._unsynced_transactions_start = 0
-        self._unsynced_transactions_end = self.log_end_offset if len(self.producers) else 0
         # How many bytes recovery has read.
         self.scanned_bytes = loaded.scanned_bytes
         self.cut_files = recovered.cut_files
@@ -651,16 +648,6 @@ class Log(LogOffsets):
             self.segment_list.active.transactions.append(aborted)
         if header.producer_id >= 0 and header.attributes & TRANSACTIONAL_BIT:
             self.skipped.note(header, is_abort=is_abort(marker))
-        if self.recovery_point >= self._unsynced_transactions_end:
-            self._unsynced_transactions_start = header.base_offset
-        self._unsynced_transactions_end = header.next_offset
-
-    @property
-    def transactions_synced_below(self) -> int:
-        """The offset below which every transactional batch and marker is synced (exclusive)."""
-        if self.recovery_point >= self._unsynced_transactions_end:
-            return self.log_end_offset
-        return max(self.recovery_point, self._unsynced_transactions_start)
 
     # Rolling
 
@@ -865,8 +852,6 @@ class Log(LogOffsets):
             self.rewrites.note_clean_offset(end_offset)
         self.epochs.truncate_to(end_offset)
         self.skipped.truncate_to(end_offset)
-        self._unsynced_transactions_start = 0
-        self._unsynced_transactions_end = min(self._unsynced_transactions_end, end_offset)
         self.reader.reset_log_end_samples(self.clock.now_ms(), end_offset)
         self.on_rewritten()
         self.snapshots.rebuild_producers()
@@ -881,6 +866,17 @@ class Log(LogOffsets):
         return self.clock.now_ms() + self.config.file_delete_delay_ms
 
     # Syncing and closing
+
+    def request_sync(self) -> None:
+        """Sync the written batches soon, and then call `on_written`.
+
+        Without a running writer, they are synced at once. `health` then reports a failure.
+        """
+        if self.directory.writer.is_running:
+            self.directory.writer.submit_sync(self)
+        else:
+            with contextlib.suppress(ProtocolError):
+                self.flush()
 
     def flush(self) -> None:
         """Sync everything up to the log end and move the recovery point there. Blocks."""

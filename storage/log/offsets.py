@@ -2,7 +2,7 @@
 
     deleted_below <= log_start_offset <= log_end_offset
                    written_end_offset <= log_end_offset
-                       recovery_point <= log_end_offset
+  recovery_point <= synced_end_offset <= log_end_offset
 
 The offsets only rise, except in a truncation or a reset. No other order holds:
 
@@ -14,8 +14,9 @@ The offsets only rise, except in a truncation or a reset. No other order holds:
 During an append, the writer's thread may raise `written_end_offset` before the event loop raises
 `log_end_offset`. Only the event loop compares these two, between appends.
 
-The *recovery point* and the *index point* ("the two points") are the offsets below which the
-batches and the index entries are synced. The *checkpoints* are the broker's database of each log's
+The batches below `synced_end_offset` survive a power cut. The *recovery point* and the *index
+point* ("the two points") follow later. Below them, recovery need not scan the batches or rebuild
+the indexes. The *checkpoints* are the broker's database of each log's
 offsets and leader epochs, outside the log's folder.
 """
 
@@ -59,8 +60,10 @@ class LogOffsets:
         """
         self.written_end_offset = log_end_offset
         """The files have all records below this offset."""
+        self.synced_end_offset = recovery_point
+        """The batches below this offset survive a power cut."""
         self.recovery_point = recovery_point
-        """Everything below this offset is synced."""
+        """Everything below this offset is synced, including the index of aborted transactions."""
         self.index_point = index_point
         """The index entries below this offset are saved and synced. It may lie within a segment."""
         self.truncations = 0
@@ -109,6 +112,12 @@ class LogOffsets:
         """
         return truncations == self.truncations and not self._is_truncating
 
+    def raise_synced_end_offset(self, offset: int, *, truncations: int) -> None:
+        """Raise the synced end in the thread of a sync, unless a truncation has overlapped it."""
+        with self._point_lock:
+            if offset > self.synced_end_offset and self.is_untruncated_since(truncations):
+                self.synced_end_offset = offset
+
     def raise_recovery_point(self, offset: int, *, index_point: int, truncations: int) -> None:
         """Raise both points in the thread of a flush, unless a truncation has overlapped it.
 
@@ -124,6 +133,7 @@ class LogOffsets:
                     index_point=index_point,
                     log_end_offset=self.log_end_offset,
                 )
+                self.synced_end_offset = max(self.synced_end_offset, offset)
                 self.recovery_point = max(self.recovery_point, offset)
                 self.index_point = max(self.index_point, index_point)
 
@@ -136,11 +146,14 @@ class LogOffsets:
     def lower_recovery_point(self, offset: int, *, is_truncating: bool = False) -> None:
         """Lower both points to `offset`. A flush that is under way does not raise them again.
 
-        With `is_truncating`, no later flush raises them either, until the next call.
+        With `is_truncating`, the synced end is lowered too, and no later flush raises any of them
+        until the next call.
         """
         with self._point_lock:
             self.truncations += 1
             self._is_truncating = is_truncating
+            if is_truncating:
+                self.synced_end_offset = min(self.synced_end_offset, offset)
             self.recovery_point = min(self.recovery_point, offset)
             self.index_point = min(self.index_point, offset)
 
@@ -190,11 +203,13 @@ class LogOffsets:
     def _check_offset_invariants(self) -> None:
         check(
             self.deleted_below <= self.log_start_offset <= self.log_end_offset
-            and max(self.written_end_offset, self.recovery_point) <= self.log_end_offset,
+            and self.written_end_offset <= self.log_end_offset
+            and self.recovery_point <= self.synced_end_offset <= self.log_end_offset,
             "the offsets of a log are out of order",
             deleted_below=self.deleted_below,
             log_start_offset=self.log_start_offset,
             recovery_point=self.recovery_point,
+            synced_end_offset=self.synced_end_offset,
             written_end_offset=self.written_end_offset,
             log_end_offset=self.log_end_offset,
         )

@@ -39,6 +39,7 @@ from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
 from storage.log.retention import ArchiveRetentionConstraint
+from storage.log.sync_round import sync_logs
 from storage.manager.absent_logs import LostLogDetector
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
@@ -77,6 +78,8 @@ class LogManager:
     ) -> None:
         self.directories = directories.all
         self.checkpoints = directories.checkpoints
+        self.has_write_caching = directories.has_write_caching
+        """Whether batches may count for the high watermark before they are synced."""
         self.vfs = vfs
         self.placement: Placement | None = None
         """The cluster's view of where the logs are. Only a broker with several directories sets it.
@@ -159,11 +162,13 @@ class LogManager:
         retention_interval_ms: int = RETENTION_INTERVAL_MS,
         producer_check_interval_ms: int = PRODUCER_CHECK_INTERVAL_MS,
         min_free_bytes: int = 0,
+        has_write_caching: bool = False,
     ) -> LogManager:
         """Lock and open the log directories `paths`.
 
         Without `checkpoints`, LMDB in the first usable directory stores them. Appends leave
-        `min_free_bytes` free on each disk; 0 reserves nothing.
+        `min_free_bytes` free on each disk; 0 reserves nothing. Without `has_write_caching`, the
+        caller promises to count only synced batches, and the marks of the directories say so.
 
         Raises ConfigError, with a message of one sentence, if a directory is locked, belongs to
         another cluster or node, or was written by a newer release. Also raises it if disk errors
@@ -177,6 +182,7 @@ class LogManager:
             vfs=vfs,
             checkpoints=checkpoints,
             min_free_bytes=min_free_bytes,
+            has_write_caching=has_write_caching,
         )
         return cls(
             directories,
@@ -210,8 +216,14 @@ class LogManager:
         """Change the files of the logs in threads, until cancelled."""
         async with asyncio.TaskGroup() as group:
             for directory in self.directories:
-                probe = partial(self._probe, directory)
-                group.create_task(directory.writer.run(self._clock, probe, workers))
+                writing = directory.writer.run(
+                    self._clock,
+                    workers,
+                    probe=partial(self._probe, directory),
+                    sync=sync_logs,
+                    counts=self.housekeeping.counts,
+                )
+                group.create_task(writing)
 
     async def find_hanging(self) -> None:
         """Probe each disk before logs are opened, and set `is_hanging`."""

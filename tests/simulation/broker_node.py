@@ -179,6 +179,7 @@ class BrokerNode:
     folders: tuple[str, ...] = (FOLDER,)
     rack: str | None = None
     min_free_bytes = 0
+    has_write_caching = True
     archive = None
 
     def __init__(
@@ -270,6 +271,7 @@ class BrokerNode:
             retention_interval_ms=self.retention_interval_ms,
             producer_check_interval_ms=self.retention_interval_ms,
             min_free_bytes=self.min_free_bytes,
+            has_write_caching=self.has_write_caching,
         )
 
     async def _serve(self, group: asyncio.TaskGroup, logs: LogManager) -> None:

@@ -355,10 +355,10 @@ class Ledger:
             log = other.log
             if log is None or other.broker_id not in ledger.electable:
                 continue
-            if ledger.durable and log.recovery_point < high_watermark:
+            if ledger.durable and log.synced_end_offset < high_watermark:
                 self.contradicted(
                     f"{ledger.name}: committed up to {high_watermark}, but broker "
-                    f"{other.broker_id} has synced only {log.recovery_point} (durable mode)"
+                    f"{other.broker_id} has synced only {log.synced_end_offset} (durable mode)"
                 )
             if log.written_end_offset < high_watermark:
                 self.contradicted(

@@ -95,6 +95,7 @@ class BrokerRole:
                 retention_interval_ms=settings.storage.retention_interval_ms,
                 producer_check_interval_ms=settings.storage.producer_check_interval_ms,
                 min_free_bytes=settings.storage.min_free_bytes,
+                has_write_caching=settings.storage.has_write_caching,
             )
 
         logs = await asyncio.to_thread(open_logs)

@@ -190,8 +190,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
-        if partition.flush_due:
-            partition.request_flush()
+        partition.request_flush_if_due()
 
     def delete_below(self, deleted_below: int) -> None:
         """Adopt the leader's `deleted_below`, up to the end of this follower's written batches.

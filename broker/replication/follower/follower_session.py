@@ -66,9 +66,9 @@ PartitionKey: TypeAlias = tuple[Uuid, int]
 class FollowerSession:
     """The follower's protocol logic for one replication stream, without network I/O.
 
-    The follower appends only at its log end offset. It acknowledges data only after the write, or
-    after the fsync if flush.messages=1. It ignores data that arrives for an unknown subscription,
-    such as one that has ended (SAFETY rule 10).
+    The follower appends only at its log end offset. It acknowledges data only after the sync, or
+    after the write if its node has write caching. It ignores data that arrives for an unknown
+    subscription, such as one that has ended (SAFETY rule 10).
 
     Each partition is in one of three states:
 
@@ -120,7 +120,7 @@ class FollowerSession:
         """Partitions that wait to subscribe until fewer than PENDING_SUBSCRIBES_MAX requests are
         pending."""
         self._awaiting_writes: dict[FollowedPartition, None] = {}
-        """Partitions that wait to subscribe until their queued writes are done."""
+        """Partitions that wait to subscribe until their queued writes or their sync are done."""
         self._unacknowledged: dict[FollowedPartition, None] = {}
         """Partitions whose acknowledgement waits for the throttle."""
         self._request_numbers = requests
@@ -254,6 +254,7 @@ class FollowerSession:
                 followed.leader_state = high_watermark, deleted_below
                 # Without a writer thread, the batches are already written.
                 if not log.directory.writer.is_running:
+                    followed.partition.request_flush_if_due()
                     self.note_written(followed.partition)
             else:
                 self._stop_replicating(followed, unsubscribe=True)
@@ -275,8 +276,6 @@ class FollowerSession:
         partition.traffic.replication_bytes_in += len(batches)
         if partition.consumer_view.has_readers:
             partition.consumer_view.cache_for_readers(batches)
-        if log.config.has_flush_limit and partition.flush_due:
-            partition.request_flush()
         if partition.throttled is not NOT_THROTTLED and self._is_throttled(followed):
             self._throttle.take(len(batches), self.heard_ms)
         self._writer = log.directory.writer
@@ -329,8 +328,6 @@ class FollowerSession:
         self._apply_leader_state(followed)
         if followed.partition.full and followed.subscription is not None:
             self._report_cannot_append(followed)
-        elif followed.partition.durable:
-            followed.partition.request_flush()
         else:
             self._acknowledge(followed)
 
@@ -538,7 +535,6 @@ class FollowerSession:
             self._subscribe(followed)
 
     def _acknowledge(self, followed: FollowedPartition) -> None:
-        # The end of the written batches, or of the synced ones if flush.messages=1.
         end_offset = followed.partition.counted_end
         if followed.subscription is None or end_offset == followed.acknowledged:
             return
@@ -579,11 +575,12 @@ class FollowerSession:
             self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
             return
         followed.reported_disk = partition.host.disk_delay(partition)
-        # Finish queued writes first: the leader treats the log end offset in SUBSCRIBE as written,
-        # unless the request reports a slow disk.
+        partition.request_flush_if_due()
+        # Finish the writes and the sync first. A leader with write caching counts the log end
+        # offset in SUBSCRIBE, unless the request reports a slow disk (SAFETY rule 67).
         #
         # `reported_disk.now_ms` is the disk's current write delay.
-        if _has_pending_writes(partition) and (
+        if (_has_pending_writes(partition) or _awaits_sync(partition)) and (
             followed.reported_disk.now_ms < SLOW_WRITE_MS
             or partition.usable_log.writes.has_slow_steps
         ):
@@ -634,3 +631,8 @@ class FollowerSession:
 def _has_pending_writes(partition: Partition) -> bool:
     log = partition.log
     return log is not None and log.directory.writer.is_running and len(log.writes) > 0
+
+
+def _awaits_sync(partition: Partition) -> bool:
+    log = partition.log
+    return log is not None and log.health.usable and partition.counted_end < log.written_end_offset

@@ -51,8 +51,6 @@ def append_mirrored(partition: Partition, batches: bytearray, record_count: int)
     partition.traffic.records_in += record_count
     partition.feed.on_appended(base_offset, log.log_end_offset, view)
     partition.feed.recent.clear()  # a copied marker may abort records that predate mirroring
-    if partition.flush_due:
-        partition.request_flush()
     if not log.directory.writer.is_running:
         partition.on_written()
 

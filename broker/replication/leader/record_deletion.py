@@ -1,7 +1,7 @@
 """DeleteRecords (KIP-107) on the leader.
 
 The leader advances its log start offset and sends it to the followers. The response waits until
-every live replica has saved the new offset to disk (group_commit.py).
+every live replica has saved the new offset to disk (log_start_saver.py).
 """
 
 from __future__ import annotations

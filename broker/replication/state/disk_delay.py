@@ -68,13 +68,15 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskWriteLatency], required_in
 
     Because delays are rounded down, each of `others` counts as twice its value, and as at least
     DELAY_STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or
-    more.
+    more. A slow disk counts with its peak delay until it has recovered. Otherwise, if all disks are
+    equally slow, the one that finishes a burst of syncs last would be removed.
     """
     if delay_ms < SLOW_WRITE_MS:
         return False
     # The real delay can be almost twice the rounded one.
     healthy = sum(
-        FAR_SLOWER_FACTOR * max(2 * other.now_ms, DELAY_STEP_MS_MIN) <= delay_ms for other in others
+        FAR_SLOWER_FACTOR * max(2 * other.recent_ms, DELAY_STEP_MS_MIN) <= delay_ms
+        for other in others
     )
     return healthy >= max(FAST_DISK_ISR_MEMBERS_MIN, required_in_sync)
 

@@ -76,8 +76,8 @@ class PartitionMachine:
     """Decides a partition's role, ISR and high watermark.
 
     `log_end_offset` is the end of this broker's written data. `counted_end` is the end of the data
-    that counts for the high watermark. It is the end of the fsynced data if flush.messages=1, and
-    otherwise equals `log_end_offset` (SAFETY rule 9).
+    that counts for the high watermark. It is the end of the synced data. With write caching it
+    equals `log_end_offset` (SAFETY rules 9 and 67).
 
     A follower does not fetch. It *subscribes* to the partition, and the leader then pushes batches.
 
@@ -400,8 +400,7 @@ class PartitionMachine:
     ) -> Sequence[Effect]:
         """Record the leader's own write progress, and recheck the high watermark.
 
-        `log_end_offset` is the end of the written data. `counted_end` caps the high watermark: it
-        is the end of the fsynced data if flush.messages=1, and otherwise equals `log_end_offset`.
+        `log_end_offset` is the end of the written data. `counted_end` caps the high watermark.
         """
         if self.role is not Role.LEADER:
             return ()

@@ -43,6 +43,7 @@ from ottla.tools.local.unpatched import monotonic, sleep
 if TYPE_CHECKING:
     from ottla.schemas.client import RegistryClient
 
+_WRITE_CACHING = "ottla.log.write.caching"
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
 _NEW_TOPIC_SECONDS_MAX = 5.0
@@ -53,7 +54,7 @@ class Cluster(Faults, Helpers):
 
     Use it in a ``with`` statement. The cluster is ready when the block begins. At the end of the
     block, the processes are killed and the temporary folder is removed. The processes also end if
-    the test process dies.
+    the test process dies. Logs in the temporary folder are not synced (`ottla.log.write.caching`).
 
     With `secure`, all connections use TLS, and clients need a user and rights. `client_config` then
     contains the identity of an administrator, who may do everything.
@@ -148,6 +149,8 @@ class Cluster(Faults, Helpers):
         local = self._cluster
         if self._temporary is not None:
             self._temporary.keep()
+            settings = {**local.plan.settings, _WRITE_CACHING: False}
+            local.plan = replace(local.plan, settings=settings)
         self._temporary = None
         local.stop_all()
         self.close()
@@ -296,8 +299,8 @@ class Cluster(Faults, Helpers):
         """
         previous_settings = self._cluster.plan.settings
         if self._initial_settings is None:
-            self._initial_settings = previous_settings
-        new_settings = {**self._initial_settings, **settings}
+            self._initial_settings = self._settings if self._temporary else previous_settings
+        new_settings = self._with_caching({**self._initial_settings, **settings})
         if new_settings == previous_settings:
             return
         check_listeners(replace(self._cluster.plan, settings=new_settings))
@@ -581,7 +584,12 @@ class Cluster(Faults, Helpers):
         self._fixed_ports.claim(self._brokers)
         on_free_ports = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
         nodes = tuple(map(self._fixed_ports.applied_to, on_free_ports))
-        return ClusterPlan(cluster_id, nodes, self._settings, self._secure)
+        return ClusterPlan(cluster_id, nodes, self._with_caching(self._settings), self._secure)
+
+    def _with_caching(self, settings: Mapping[str, SettingValue]) -> Mapping[str, SettingValue]:
+        """Add write caching to `settings` if `close` removes the logs."""
+        is_removed = self._temporary is not None and "log.dirs" not in settings
+        return {_WRITE_CACHING: True, **settings} if is_removed else settings
 
     def _wait_ready(self) -> None:
         all_nodes = set(self.node_ids)

@@ -125,7 +125,7 @@ def run(
 ) -> Result:
     """`records` are in each partition before the first move, `per_second` come in all."""
     began_s = time.monotonic()
-    with Cluster(brokers=len(BROKERS)) as cluster:
+    with Cluster(brokers=len(BROKERS), settings={"ottla.log.write.caching": False}) as cluster:
         with Admin(cluster.bootstrap) as admin:
             admin.create_topic(TOPIC, partitions=partitions, replication_factor=3)
         folder = Path(cluster.directory)

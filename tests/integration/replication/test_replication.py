@@ -241,17 +241,17 @@ def _only_for(target: object, replacement):  # type: ignore[no-untyped-def]
     return write
 
 
-def test_durable_topics_count_what_is_synced(tmp_path: Path) -> None:
+def test_an_acknowledged_record_is_synced_on_all_replicas(tmp_path: Path) -> None:
     async def story() -> None:
         async with cluster_of(tmp_path) as cluster:
-            await cluster.create_topic((1, 2, 3), configs={**MIN_ISR_2, "flush.messages": "1"})
+            await cluster.create_topic((1, 2, 3), configs=MIN_ISR_2)
             leader = cluster.nodes[1].partition
             for number in range(5):
                 appended = await produce(leader, b"%d" % number)
                 for node in cluster.nodes.values():
                     log = node.partition.log
                     assert log is not None
-                    assert log.recovery_point > appended.last_offset
+                    assert log.synced_end_offset > appended.last_offset
 
     asyncio.run(story())
 

@@ -7,14 +7,15 @@ from dataclasses import replace
 from typing import Any
 
 from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
-from broker.replication.durable_topics import DurableTopics
+from broker.replication.assigned_partitions import AssignedPartitions
 from controller.metadata import state
 from controller.metadata.state import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
+from storage.config import NEVER
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
 from tests.simulation.power.settings import POWER_FROM, TOPICS, draw_power
 
-_adjust = DurableTopics.adjust
+_log_config = AssignedPartitions.log_config
 _replay = state.ClusterState.replay
 
 
@@ -32,10 +33,11 @@ def _planted(
 
 
 def _leave_unsynced(topic: str) -> Patch:
-    def adjust(topics, name, config):
-        return config if name == topic else _adjust(topics, name, config)
+    def log_config(partitions, metadata):
+        config = _log_config(partitions, metadata)
+        return replace(config, flush_messages=NEVER) if metadata.name == topic else config
 
-    return (DurableTopics, "adjust", adjust)
+    return (AssignedPartitions, "log_config", log_config)
 
 
 def _replay_without_stale_ids(cluster, record):
@@ -47,13 +49,13 @@ def _replay_without_stale_ids(cluster, record):
 POWER_PLANTED = (
     _planted(
         "the coordinator's log is not synced",
-        "while a topic has flush.messages=1, __transaction_state is synced",
+        "__transaction_state is synced",
         lambda: _leave_unsynced(TRANSACTIONS_TOPIC),
         flushed=TOPICS,
     ),
     _planted(
         "transactional offsets are not synced",
-        "while a topic has flush.messages=1, transactional offsets are synced",
+        "transactional offsets are synced",
         lambda: _leave_unsynced(OFFSETS_TOPIC),
         flushed=TOPICS,
     ),

@@ -55,13 +55,12 @@ class PowerSettings(Settings):
 def draw_power(seed: int) -> PowerSettings:
     """Twelve consecutive seeds have each mix of flushed topics, protocol and cluster size."""
     chance, number = random.Random(seed), seed - POWER_FROM
-    some = tuple(chance.sample(TOPICS, chance.choice((1, 2))))
     brokers = (1, 3)[number // 6 % 2]
     sequels = (None, SECOND_CUT, CRASH, RESTART)
     return PowerSettings(
         brokers=brokers,
         controllers=brokers,
-        flushed=(TOPICS, (), some)[number % 3],
+        flushed=(TOPICS, (), TOPICS)[number % 3],
         protocol=(1, 2)[number // 3 % 2],
         sequels=tuple(chance.choices(sequels, k=chance.choice((2, 3)))),
         survival_share=chance.choice((0.0, 0.5)),

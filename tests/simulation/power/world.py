@@ -105,6 +105,7 @@ class PowerWorld(World):
     def new_broker(self, *arguments: Any) -> PowerNode:
         node = PowerNode(*arguments)
         node.world = self
+        node.has_write_caching = not self.settings.flushed
         return node
 
     def new_controller(self, *arguments: Any) -> ControllerNode:

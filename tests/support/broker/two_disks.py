@@ -32,13 +32,12 @@ class FakePartition:
 
     def __init__(self, log: Log) -> None:
         self.log = log
-        self.flush_due = False
 
     @property
     def usable_log(self) -> Log:
         return self.log
 
-    def request_flush(self) -> None: ...
+    def request_flush_if_due(self) -> None: ...
 
 
 class Broker:

@@ -32,6 +32,8 @@ INTERNAL_TOPICS = {
     "share.coordinator.state.topic.num.partitions": 6,
 }
 """Every broker still coordinates. The default of 50 doubles the CPU time of an idle cluster."""
+SYNCED_FOLDERS = ("advice", "chaos", "distance", "faults", "load", "scenarios")
+"""Their clusters sync as in production, also in a temporary folder."""
 FIRST = (
     *("manual", "local_commands", "python_shop", "prometheus"),
     *("mistaken_directories", "becoming_secure", "recover", "reassign_commands"),
@@ -68,6 +70,8 @@ def _test_settings(request: pytest.FixtureRequest) -> Iterator[None]:
     is_about_fencing = request.node.get_closest_marker("default_leases")
     if _is_in(request, LONG_LEASE_FOLDERS) and not is_about_fencing:
         defaults = defaults | LONG_LEASE
+    if _is_in(request, SYNCED_FOLDERS):
+        defaults = defaults | {"ottla.log.write.caching": False}
     if not defaults:
         yield
         return

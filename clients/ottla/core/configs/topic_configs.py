@@ -253,8 +253,8 @@ _ALL_SETTINGS: Final = (
         long_config(
             "flush.messages",
             LONG_MAX,
-            "Number of records after which the log is written to disk. With 1, a record counts "
-            "only when it is on disk.",
+            "On a node with ottla.log.write.caching: the number of records after which the log is "
+            "synced. With 1, acks=all waits for the sync. Other nodes sync every record.",
             minimum=1,
             broker_setting="log.flush.interval.messages",
         ),
@@ -265,7 +265,8 @@ _ALL_SETTINGS: Final = (
         long_config(
             "flush.ms",
             LONG_MAX,
-            "Age of the oldest unwritten record at which the log is written to disk.",
+            "On a node with ottla.log.write.caching: the time after which the log is synced. Other "
+            "nodes sync every record.",
             minimum=0,
             broker_setting="log.flush.interval.ms",
         ),

@@ -205,6 +205,21 @@ def sync(descriptor: int, *, is_folder: bool = False) -> None:
         _os.fdatasync(descriptor)
 
 
+def begin_sync(descriptor: int) -> int | None:
+    """Start to pass a file's bytes to the disk, before a `sync` of several files.
+
+    On macOS the bytes reach the drive's cache, and the file's device number is returned. One `sync`
+    of any file on that device then makes them durable. Returns None if the file needs its own
+    `sync`.
+    """
+    if _FULL_SYNC is not None:
+        os.fsync(descriptor)
+        return os.fstat(descriptor).st_dev
+    if (sync_file_range := _load_sync_file_range()) is not None:
+        sync_file_range(descriptor, 0, 0, _SYNC_FILE_RANGE_WRITE)  # the sync reports any error
+    return None
+
+
 def read_without_waiting(
     descriptor: int, buffers: Sequence[bytearray | memoryview], position: int
 ) -> int | None:

@@ -216,6 +216,10 @@ def _check_unclean_elections(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _check_disks(facts: ClusterFacts) -> Iterator[Finding]:
+    effect = "a power cut can lose acknowledged records"
+    yield from _check_setting(
+        facts, "ottla.log.write.caching", _is_one_of("true"), effect, "remove it"
+    )
     for broker_id, host in sorted(facts.hosts.items()):
         if host.volatile_directories:
             text = "move the data to a persistent volume"

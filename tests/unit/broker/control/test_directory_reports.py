@@ -94,7 +94,10 @@ async def running(*works):
 @in_loop
 async def test_a_log_changes_its_directory_only_after_the_controller_knows_of_the_move(monkeypatch):
     monkeypatch.setattr(log_moves, "SWAP_RETRY_MS", 1)
-    broker, replica = Broker(), SimpleNamespace(topic="t", index=0, flush_due=False)
+    broker, replica = (
+        Broker(),
+        SimpleNamespace(topic="t", index=0, request_flush_if_due=lambda: None),
+    )
     replica.on_written, replica.use_log = lambda: None, lambda log: setattr(replica, "log", log)
     moves = log_moves.LogDirectoryMover(
         broker.logs, lambda _: replica, Throttle(UNLIMITED_RATE), ManualClock()

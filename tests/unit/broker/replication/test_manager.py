@@ -82,7 +82,7 @@ def test_a_setting_that_changes_while_the_log_is_opened_is_taken_over() -> None:
             def open_log(*args: Any, **options: Any) -> Log:
                 log = opening(*args, **options)
                 loop.call_soon_threadsafe(
-                    node.tell, ConfigsChanged("topic", "topic", {"flush.messages": "1"})
+                    node.tell, ConfigsChanged("topic", "topic", {"retention.ms": "5"})
                 )
                 return log
 
@@ -91,21 +91,37 @@ def test_a_setting_that_changes_while_the_log_is_opened_is_taken_over() -> None:
             node.metadata.install(state, 10, 1)
             async with asyncio.timeout(SECONDS_MAX):
                 await node.manager.opened.wait()
-            assert node.manager.partition("topic", 0).durable
+            assert node.manager.partition("topic", 0).log.config.retention_ms == 5
 
     asyncio.run(story())
 
 
-def test_what_was_appended_before_a_topic_became_durable_is_synced_then() -> None:
+@pytest.mark.parametrize(
+    "configs", [{}, {"flush.messages": "10000"}, {"flush.messages": str(2**63 - 1)}]
+)
+def test_no_topic_can_opt_out_of_syncs(configs) -> None:
     async def story() -> None:
         async with running() as node:
+            node.tell(
+                *topic(partition(0, replicas=(1,))), ConfigsChanged("topic", "topic", configs)
+            )
+            led = node.manager.partition("topic", 0)
+            led.append(batch_of(b"a"), acks=1)
+            assert led.high_watermark == led.log.synced_end_offset == 1
+
+    asyncio.run(story())
+
+
+def test_with_write_caching_a_topic_is_synced_once_it_has_flush_messages() -> None:
+    async def story() -> None:
+        async with running() as node:
+            node.logs.has_write_caching = True
             node.tell(*topic(partition(0, replicas=(1,))))
             led = node.manager.partition("topic", 0)
             led.append(batch_of(b"a"), acks=1)
-            loop, synced = asyncio.get_running_loop(), asyncio.Event()
-            led.usable_log.flush = lambda: loop.call_soon_threadsafe(synced.set)  # type: ignore[assignment, method-assign]
+            assert (led.high_watermark, led.log.synced_end_offset) == (1, 0)
             node.tell(ConfigsChanged("topic", "topic", {"flush.messages": "1"}))
-            await async_wait_until(synced.is_set)
+            await async_wait_until(lambda: led.log.synced_end_offset == 1)
 
     asyncio.run(story())
 

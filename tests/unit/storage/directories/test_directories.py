@@ -33,6 +33,7 @@ def take(paths: Sequence[Path]) -> Directories:
         vfs=OsVfs(),
         checkpoints=None,
         min_free_bytes=0,
+        has_write_caching=False,
     )
 
 

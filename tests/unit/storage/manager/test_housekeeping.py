@@ -9,10 +9,12 @@ import pytest
 from storage.checkpoints.cache import Checkpoints
 from storage.config import LogConfig
 from storage.log.log import Log
+from storage.log.sync_round import sync_logs
 from storage.manager.ageing import PRODUCER_EXPIRATION_MS, RETENTION_INTERVAL_MS
 from storage.manager.housekeeping import (
     CHECKPOINT_INTERVAL_MS,
     IDLE_FILE_CLOSE_MS,
+    RECOVERY_POINT_INTERVAL_MS,
     STARTUP_SYNC_DELAY_MS_MAX,
 )
 from tests.support.storage.disk import TOPIC_ID, Disk, append, batch, fill
@@ -28,11 +30,21 @@ def test_rolled_segments_are_flushed_and_checkpointed() -> None:
     assert Checkpoints(disk.store).log(log.key) is not None
 
 
-@pytest.mark.parametrize(
-    "config", [LogConfig(flush_ms=1_000), LogConfig(flush_messages=3)], ids=["ms", "messages"]
-)
-def test_flushing_by_time_or_number(config: LogConfig) -> None:
-    disk = Disk(config)
+def test_the_recovery_point_follows_the_synced_end_after_an_interval() -> None:
+    disk = Disk(LogConfig().syncing_every_batch())
+    log = disk.open()
+    fill(log, 1)
+    log.flush()
+    fill(log, 2)
+    sync_logs([log], lambda: None)
+    disk.keep_house(RECOVERY_POINT_INTERVAL_MS - 1)
+    assert (log.recovery_point, log.synced_end_offset) == (1, 3)
+    disk.keep_house(1)
+    assert log.recovery_point == 3
+
+
+def test_a_log_is_flushed_after_flush_ms() -> None:
+    disk = Disk(LogConfig(flush_ms=1_000))
     log = disk.open()
     fill(log, 2)
     disk.keep_house(999)
@@ -60,11 +72,8 @@ def test_background_syncs_wait_while_a_starting_broker_opens_its_logs(end: str) 
     assert log.recovery_point >= 5
 
 
-@pytest.mark.parametrize(
-    "config", [LogConfig(flush_ms=1_000), LogConfig(flush_messages=3)], ids=["ms", "messages"]
-)
-def test_a_start_delays_no_sync_that_a_setting_requires(config: LogConfig) -> None:
-    disk = Disk(config)
+def test_a_start_delays_no_sync_that_a_setting_requires() -> None:
+    disk = Disk(LogConfig(flush_ms=1_000))
     disk.manager.housekeeping.delay_syncs_until_logs_open(asyncio.Event())
     log = disk.open()
     fill(log, 3)

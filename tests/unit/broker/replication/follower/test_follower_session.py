@@ -282,6 +282,21 @@ def test_durable_it_acknowledges_what_is_synced() -> None:
     assert pair.leader.high_watermark == 1
 
 
+def test_a_follower_subscribes_only_once_its_log_is_synced() -> None:
+    pair = Pair(flush_messages="1")
+    pair.session.follow(pair.partition)
+    fill(pair.leader, b"one")
+    pair.talk()
+    pair.session.unfollow((pair.partition.topic_id, 0))
+    pair.talk()
+    pair.host.flushes.clear()
+    pair.session.follow(pair.partition)
+    assert (pair.session.next_message(), pair.host.flushes) == (None, [pair.partition])
+    pair.partition.usable_log.flush()
+    pair.partition.on_written()
+    assert pair.session.next_message() is not None
+
+
 def test_after_so_many_messages_it_syncs_and_nobody_waits() -> None:
     pair = Pair(flush_messages="2")
     pair.session.follow(pair.partition)

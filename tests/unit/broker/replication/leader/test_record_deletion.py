@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from broker.replication.group_commit import LogStartOffsetSaver
 from broker.replication.leader.record_deletion import DELETE_TO_HIGH_WATERMARK, delete_before
+from broker.replication.log_start_saver import LogStartOffsetSaver
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -247,7 +247,7 @@ def test_log_starts_of_one_moment_are_saved_together_and_then_told() -> None:
 
 
 def test_what_could_not_be_saved_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("broker.replication.group_commit.RETRY_MS", 0)
+    monkeypatch.setattr("broker.replication.log_start_saver.RETRY_MS", 0)
 
     async def story() -> None:
         host = Host()
