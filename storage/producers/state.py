@@ -3,6 +3,8 @@
 For every producer id, the state holds the producer epoch, the last five batches, and the first
 offset of the open transaction. If a producer retries one of the five batches, the response repeats
 the offsets of the first attempt. Five is the number of requests that Java's client keeps in flight.
+A transactional batch is a retry only if that first attempt lies in the open transaction (SAFETY.md,
+rule 70).
 
 The batch headers and transaction markers of the log determine the whole state. A snapshot only
 saves time at a start.
@@ -121,9 +123,18 @@ class Producer:
         """Whether the producer has already appended this batch's first sequence, or a later one."""
         if not self.batch_metadata or header.producer_epoch != self.producer_epoch:
             return False
-        # Sequences wrap around.
-        sequences_behind = (self.last_sequence - header.base_sequence) & _SEQUENCE_MAX
-        return sequences_behind <= _SEQUENCE_MAX // 2
+        return _is_at_or_before(header.base_sequence, self.last_sequence)
+
+    def is_sequence_of_ended_transaction(self, sequence: int) -> bool:
+        """Whether the producer has used `sequence` in this epoch, before its open transaction.
+
+        Returns False if all remembered batches lie in the open transaction.
+        """
+        open_offset = self.transaction_first_offset
+        for batch in reversed(self.batches):
+            if open_offset is None or batch.base_offset < open_offset:
+                return _is_at_or_before(sequence, batch.last_sequence)
+        return False
 
 
 class ProducerState:
@@ -187,6 +198,10 @@ class ProducerState:
         Raises OUT_OF_ORDER_SEQUENCE_NUMBER if an earlier batch is missing, or if the batch is a
         retry older than the five that are remembered. Raises INVALID_TXN_STATE if the batch is not
         transactional while the producer has an open transaction.
+
+        Raises UNKNOWN_PRODUCER_ID if a transactional batch reuses a sequence of a transaction that
+        has ended. Clients then abort and begin a new epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be
+        fatal for librdkafka.
         """
         producer = self._producers.get(header.producer_id)
         if producer is None:
@@ -207,6 +222,8 @@ class ProducerState:
             )
         if first_sequence == (producer.last_sequence + 1) & _SEQUENCE_MAX:
             return None
+        if header.is_transactional and producer.is_sequence_of_ended_transaction(first_sequence):
+            raise _reused_sequence_error(header)
         last_sequence = header.last_sequence
         for batch in producer.batches:
             if batch.first_sequence == first_sequence and batch.last_sequence == last_sequence:
@@ -365,6 +382,12 @@ class ProducerState:
             return ended[0][0]
         return oldest_open_offset
 
+    def last_stable_offset_at(self, high_watermark: int) -> int:
+        """Return the last stable offset for a high watermark that the log has not reached yet."""
+        ended = (first for first, marker in self._ended_transactions if marker >= high_watermark)
+        oldest_open = next(iter(self._open.values()), high_watermark)
+        return min(next(ended, high_watermark), oldest_open, high_watermark)
+
     def forget_decided_transactions(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below `high_watermark`."""
         ended = self._ended_transactions
@@ -486,6 +509,11 @@ class ProducerState:
         }
 
 
+def _is_at_or_before(sequence: int, other: int) -> bool:
+    """Compare two sequences, which wrap around."""
+    return (other - sequence) & _SEQUENCE_MAX <= _SEQUENCE_MAX // 2
+
+
 def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
     out = bytearray()
     for producer_id, producer in producers:
@@ -518,6 +546,14 @@ def _stale_epoch_error(producer_id: int, producer_epoch: int, producer: Producer
         ErrorCode.INVALID_PRODUCER_EPOCH,
         f"producer {producer_id} has epoch {producer.producer_epoch}; "
         f"epoch {producer_epoch} was replaced",
+    )
+
+
+def _reused_sequence_error(header: BatchHeader) -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.UNKNOWN_PRODUCER_ID,
+        f"producer {header.producer_id} has used sequence {header.base_sequence} in a transaction "
+        "that has ended; abort, and create a new producer if the error repeats",
     )
 
 

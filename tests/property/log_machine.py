@@ -269,6 +269,14 @@ class LogMachine(RuleBasedStateMachine):
             return
         batch = bytearray(stored)
         patch_offset_and_epoch(batch, 0, base_offset=0, leader_epoch=-1)
+        has_ended = header.is_transactional and any(
+            later.producer_id == header.producer_id and later.base_offset > header.base_offset
+            for later in headers
+        )
+        if has_ended:
+            with pytest.raises(ProtocolError, match="UNKNOWN_PRODUCER_ID"):
+                self.log.producers.check(header)
+            return
         result = self.log.append_as_leader(
             memoryview(batch), leader_epoch=self.leader_epoch, timestamp_ms=1
         )

@@ -79,7 +79,7 @@ class RefusedBatches:
             return
         is_later = header.base_sequence > refusal.sequence
         if is_later and _may_lack_earlier_batch(
-            partition.usable_log.producers.get(header.producer_id), header
+            partition.usable_log.producers.get(header.producer_id), header, refusal.sequence
         ):
             raise ProtocolError(
                 refusal.code,
@@ -92,12 +92,21 @@ class RefusedBatches:
             self.refusals.popitem(last=False)
 
 
-def _may_lack_earlier_batch(producer: Producer | None, header: BatchHeader) -> bool:
-    """Whether the log may lack a batch before this one."""
+def _may_lack_earlier_batch(
+    producer: Producer | None, header: BatchHeader, refused_sequence: int
+) -> bool:
+    """Whether the log may lack a batch before this one.
+
+    If an ended transaction has used `refused_sequence`, the log has another batch than the refused
+    one (SAFETY.md, rule 70).
+    """
     if producer is None or producer.producer_epoch < header.producer_epoch:
         return True
-    is_current = producer.producer_epoch == header.producer_epoch
-    return is_current and header.base_sequence > producer.last_sequence + 1
+    if producer.producer_epoch > header.producer_epoch:
+        return False
+    if header.is_transactional and producer.is_sequence_of_ended_transaction(refused_sequence):
+        return True
+    return header.base_sequence > producer.last_sequence + 1
 
 
 def _key(topic: str | bytes, index: int, header: BatchHeader) -> tuple[int, ...]:

@@ -1,5 +1,6 @@
 """A producer cannot skip a batch that was refused."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from broker.api.handlers import refused_batches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
+from storage.producers.state import Producer
+from tests.support.storage.disk import batch
 from tests.unit.broker.api.handlers.produce_calls import codes, request, response_to
 
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -70,6 +73,19 @@ def test_a_log_that_knows_the_producer_gets_only_batches_that_leave_no_gap(
     known = SimpleNamespace(producer_epoch=producer_epoch, last_sequence=last_sequence)
     partition.usable_log.producers[7] = known
     assert send(fake_broker, 7, producer_epoch=1) == code
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_batch_of_an_ended_transaction_does_not_count_as_the_refused_one(fake_broker, has_ended):
+    partition, _ = fake_broker.add_topic("t", 2)
+    producer = partition.usable_log.producers[7] = Producer(0, 0)
+    producer.batch_metadata = ((5, 0, 0, 0),)
+    producer.transaction_first_offset = None if has_ended else 0
+    first, second = (batch(producer_id=7, sequence=n, transactional=True) for n in (5, 6))
+    refused = fake_broker.services.refused_batches
+    refused.note("t", 0, first, NOT_LEADER, 0)
+    with pytest.raises(ProtocolError, match=NOT_LEADER.name) if has_ended else nullcontext():
+        refused.check("t", partition, second, 0)
 
 
 def test_a_batch_that_cannot_be_retried_is_not_awaited(fake_broker):

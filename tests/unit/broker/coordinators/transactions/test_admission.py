@@ -20,6 +20,7 @@ from broker.coordinators.transactions.admission import (
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.replication.interfaces import LeaderAppendResult, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage.producers.state import Producer
 from tests.support.in_loop import in_loop
 
 ORIGIN = BatchProducerInfo("tx", 7, 1, is_implicit=True, is_abortable=True)
@@ -262,16 +263,21 @@ async def test_after_a_refusal_the_refused_batch_comes_before_later_ones() -> No
     leader.append(b"2", sequence=20)
 
 
-@pytest.mark.parametrize(("last_sequence", "is_stored"), [(39, False), (40, True)])
+@pytest.mark.parametrize(
+    ("last_sequence", "has_ended", "is_stored"),
+    [(39, False, False), (40, False, True), (40, True, False)],
+)
 @in_loop
-async def test_a_refusal_ends_if_another_leader_has_stored_the_batch(last_sequence, is_stored):
+async def test_a_refusal_ends_if_another_leader_has_stored_the_batch(
+    last_sequence, has_ended, is_stored
+):
     leader = AdmittingLeader()
     first = leader.append(b"0", sequence=40)
     await leader.gate.response(ErrorCode.NOT_COORDINATOR)
     assert first.exception().code is ErrorCode.NOT_ENOUGH_REPLICAS
-    leader.partition.producers[ORIGIN.producer_id] = SimpleNamespace(
-        producer_epoch=ORIGIN.producer_epoch, last_sequence=last_sequence
-    )
+    producer = leader.partition.producers[ORIGIN.producer_id] = Producer(ORIGIN.producer_epoch, 0)
+    producer.batch_metadata = ((last_sequence, 0, 0, 0),)
+    producer.transaction_first_offset = None if has_ended else 0
     leader.partition.is_open = True
     with contextlib.suppress(ProtocolError):
         leader.append(b"1", sequence=41)
