@@ -194,6 +194,7 @@ class Source:
     def _options(self) -> ClientOptions:
         security = self._link.security
         return ClientOptions(
+            # An Ottla source recognizes mirrors by this prefix (api/handlers/fetch_reader.py).
             client_id=f"ottla-mirror-{self._link.name}",
             timeout_ms=self._timeout_ms,
             network=ReadOnlyNetwork(_tls_context(security), self._sockets),

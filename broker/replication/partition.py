@@ -729,6 +729,7 @@ class Partition:
         """Update the state machine after a follower's log was truncated."""
         before, log = self.high_watermark, self.usable_log
         self.machine.on_truncated(log.log_end_offset, log.log_start_offset)
+        self.consumer_view.on_truncated(log.log_end_offset)
         self._on_rewritten()
         if self.high_watermark < before:
             # Save the lower value, or the old checkpoint would cover new, uncommitted records.
@@ -824,6 +825,7 @@ class Partition:
         if self.log is not None:
             self.log.forget_empty_epoch()
             self.log.mark_higher_epochs_damaged(self.leader_epoch)
+            self.consumer_view.on_became_follower(self.log.log_end_offset)
         self._report_leadership(False)
         self.consumer_view.wake_fetchers()
 

@@ -151,11 +151,7 @@ class Story:
             )
         except ProtocolError as error:
             return error.code, b""
-        offsets = (
-            replica.high_watermark,
-            replica.consumer_view.last_stable_offset,
-            replica.consumer_view.start_offset,
-        )
+        offsets = (*replica.consumer_view.reported_ends, replica.consumer_view.start_offset)
         return offsets, found.read() if found else b""
 
     def check(self, consumer, is_due):

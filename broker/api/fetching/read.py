@@ -41,7 +41,7 @@ class PartitionRead:
         self.requested = requested
         self.partition: Partition | None = None
         self.offsets = (-1, -1, -1)
-        """High watermark, last stable offset and log start offset, at the moment of the read."""
+        """High watermark, last stable offset and log start offset for the response."""
         self.records: LogSlice | MessageSet | None = None
         self.start_offset = requested.fetch_offset
         """The fetch offset, or the end of the empty batches that the read has skipped."""

@@ -15,7 +15,8 @@ The first partition with records returns at least one whole batch, even if that 
 watermark and the log end has no records yet. OFFSET_OUT_OF_RANGE is returned only for an offset
 outside the log. That error makes the consumer reset its position. For an offset beyond the log end,
 the broker therefore first confirms with the cluster that no other broker has become the leader. A
-follower outside the ISR sends its consumers to the leader.
+follower outside the ISR sends its consumers to the leader. A consumer never receives a high
+watermark that an election or a restart has set back (`ConsumerView.reported_ends`).
 
 A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). Most
 fetches take a fast path that bypasses `handle` (network/direct_fetch.py).
@@ -286,8 +287,7 @@ class Fetch:
             if read.preferred_replica is None:
                 read.diverging = diverging_epoch(partition, requested, may_follow=may_follow)
             read.offsets = (
-                partition.high_watermark,
-                partition.consumer_view.last_stable_offset,
+                *self._reader.reported_ends(partition, requested),
                 partition.consumer_view.proven_start_offset,
             )
             if read.preferred_replica is not None or read.diverging is not None:

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 READ_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.READ, ResourceType.TOPIC, checked_by_handler=True
 )
+MIRROR_CLIENT_ID_PREFIX: Final = "ottla-mirror-"
+"""How the client id of a mirror begins (broker/mirror/source.py)."""
 
 
 class FetchReader:
@@ -45,6 +47,7 @@ class FetchReader:
         self.options = options
         self._session = context.session
         self._version = context.api_version
+        self._client_id = context.client_id or ""
         self.generation = resolved.generation
         # Whether the client's login can expire, which limits the wait for records.
         self.expires = context.session.expires_ms is not None
@@ -111,6 +114,19 @@ class FetchReader:
                 raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
             self._may_read.check(topic_metadata.name)
         return replicas.partition_by_id(topic, requested.index)
+
+    def reported_ends(self, partition: Partition, requested: FetchedPartition) -> tuple[int, int]:
+        """Return the high watermark and the last stable offset for this client.
+
+        They are `ConsumerView.reported_ends`, except for two clients that need the offsets up to
+        which records are readable. A mirror would take missing records below the high watermark for
+        a gap that compaction has left. A fetch that asks for no records looks up how far records
+        can be deleted (ottla/client/administration/record_deletion.py).
+        """
+        asks_for_no_records = self.min_bytes <= 0 and requested.bytes_max <= 1
+        if asks_for_no_records or self._client_id.startswith(MIRROR_CLIENT_ID_PREFIX):
+            return partition.high_watermark, partition.consumer_view.last_stable_offset
+        return partition.consumer_view.reported_ends
 
     def preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:
         """Return the replica from which the client should fetch instead, or None."""

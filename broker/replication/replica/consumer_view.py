@@ -51,6 +51,7 @@ class ConsumerView:
     __slots__ = (
         "_cached_offsets",
         "_fetch_waiters",
+        "_follower_inherited_end",
         "_host",
         "_machine",
         "_recent",
@@ -80,6 +81,7 @@ class ConsumerView:
         self._cached_offsets: ConsumerVisibleOffsets | None = None
         """The offsets that `read_from_batch_cache` has cached. `wake_fetchers` discards them."""
         self._fetch_waiters: dict[FetchWaiter, None] = {}
+        self._follower_inherited_end = 0
 
     @property
     def _usable_log(self) -> Log:
@@ -98,6 +100,34 @@ class ConsumerView:
             return high_watermark
         # The first records of an open transaction can be deleted already.
         return min(max(first_unstable, log.log_start_offset), high_watermark)
+
+    @property
+    def reported_ends(self) -> tuple[int, int]:
+        """The high watermark and the last stable offset that Fetch reports (SAFETY rule 71).
+
+        After an election or a restart, the high watermark can lie below acknowledged records. A
+        consumer that reached it would take it for the end of the partition. Until the inherited
+        records are known to be committed, Fetch therefore reports the offsets that will hold then.
+        It still returns only committed records.
+        """
+        high_watermark, inherited_end = self._machine.high_watermark, self._inherited_end
+        if high_watermark >= inherited_end:
+            return high_watermark, self.last_stable_offset
+        stable_end = self._usable_log.producers.last_stable_offset_at(inherited_end)
+        return inherited_end, max(stable_end, self.last_stable_offset)
+
+    @property
+    def _inherited_end(self) -> int:
+        """The end of the records that this replica had when it took its role, exclusive."""
+        if self._machine.role is Role.LEADER:
+            return self._machine.epoch_start_offset
+        return self._follower_inherited_end
+
+    def on_became_follower(self, log_end_offset: int) -> None:
+        self._follower_inherited_end = log_end_offset
+
+    def on_truncated(self, log_end_offset: int) -> None:
+        self._follower_inherited_end = min(self._follower_inherited_end, log_end_offset)
 
     @property
     def start_offset(self) -> int:
@@ -225,8 +255,10 @@ class ConsumerView:
 
     def _readable_offsets(self) -> ConsumerVisibleOffsets | None:
         """Return the offsets that all consumers see, or None if the replica may have to refuse
-        reads.
+        reads, or if Fetch must report other offsets than those at which it stops.
         """
+        if self._machine.high_watermark < self._inherited_end:
+            return None
         serving, is_leader = self._serving, self._machine.role is Role.LEADER
         may_serve = is_leader or (serving.serves_as_follower and not serving.has_left_isr)
         # A leader on probation waits for its followers to confirm its log (state/probation.py).

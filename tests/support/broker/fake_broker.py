@@ -113,6 +113,10 @@ class FakePartition:
     proven_start_offset = start_offset
 
     @property
+    def reported_ends(self) -> tuple[int, int]:
+        return self.high_watermark, self.last_stable_offset
+
+    @property
     def readable_log(self) -> FakeLog:
         return self.usable_log
 

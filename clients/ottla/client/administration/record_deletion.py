@@ -35,7 +35,8 @@ def deletable_ends(
 
     A new leader with too few in-sync replicas, for example because disks are full, does not report
     its high watermark in ListOffsets. This function then reads the high watermark from a Fetch
-    response, which needs the permission to read the topic.
+    response, which needs the permission to read the topic. The leader reports its exact value only
+    to a fetch that asks for no records: `min_bytes` is 0, and the partition's limit is one byte.
     """
     latest = list_offsets(
         cluster, dict.fromkeys(partitions, OffsetSpec.LATEST), may_be_unknown=True

@@ -579,3 +579,27 @@ def test_a_full_response_has_the_order_of_a_request_that_alternates_between_topi
     ]
     response = call(fake_broker, asked)
     assert [(t.topic, p.partition_index) for t in response.responses for p in t.partitions] == order
+
+
+@pytest.mark.parametrize(
+    ("client_id", "fields", "end_offset"),
+    [
+        ("app", {}, 5),
+        ("app", {"min_bytes": 0}, 5),
+        ("app", {"bytes_max": 1}, 5),
+        ("app", {"min_bytes": 0, "bytes_max": 1}, 3),
+        ("ottla-mirror-east", {}, 3),
+    ],
+)
+def test_only_mirrors_and_fetches_for_no_records_receive_an_outdated_high_watermark(
+    fake_broker: FakeBroker, monkeypatch, client_id: str, fields: dict, end_offset: int
+) -> None:
+    filled(fake_broker)
+    monkeypatch.setattr(FakePartition, "reported_ends", (5, 5))
+    context = fake_broker.context(ApiKey.FETCH, 12)
+    context.client_id = client_id
+    (data,) = (
+        fetch.handle(fake_broker.services, context, request(3, **fields)).responses[0].partitions
+    )
+    assert (data.error_code, records(data)) == (0, b"")
+    assert (data.high_watermark, data.last_stable_offset) == (end_offset, end_offset)
