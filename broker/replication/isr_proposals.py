@@ -50,11 +50,16 @@ class IsrProposalSender:
                 change.slow,
             )
         elif all(member != self._node_id for member, _ in change.isr):
+            successor_id, probation = change.isr[0][0], partition.serving.probation
+            is_longer = probation is not None and successor_id in probation.longer_logs
             logger.warning(
-                "%s-%d: too few followers reach this leader, so it resigns in favour of broker %d",
+                "%s-%d: %s, so it resigns in favour of broker %d",
                 partition.topic,
                 partition.index,
-                change.isr[0][0],
+                "this leader has the shorter log"
+                if is_longer
+                else "too few followers reach this leader",
+                successor_id,
             )
         self._spawn(self._send_and_recheck(partition, change))
 

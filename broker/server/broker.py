@@ -619,7 +619,7 @@ def _broker_identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity
         directories=tuple(
             DirectoryStopReport(
                 directory.directory_id,
-                directory.stop_state,
+                directory.reported_stop_state,
                 directory.last_broker_epoch,
                 directory.path,
                 directory.mount_point,

@@ -210,9 +210,8 @@ def register_broker(
         if finalized_level(state) >= Level.OFFLINE_MOUNTS
         else (),
     )
-    lost_data = (
-        frozenset({broker.broker_id}) if _may_have_lost_data(before, command) else NO_BROKERS
-    )
+    may_have_lost_data = _may_have_lost_data(state, before, command)
+    lost_data = frozenset({broker.broker_id}) if may_have_lost_data else NO_BROKERS
     electorate = ElectionBrokers.of(state, broker)
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
@@ -258,21 +257,30 @@ def _restore_to_elr(partition: PartitionMetadata, broker_id: int) -> PartitionMe
     )
 
 
-def _may_have_lost_data(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
+def _may_have_lost_data(
+    state: ClusterState, before: BrokerRegistration | None, command: pb.RegisterBroker
+) -> bool:
     """Return whether the broker may have lost data in one of its log directories.
 
     Data may be lost if the last stop of a directory was neither clean nor a mere process crash, or
-    if a directory is missing. Data may also be lost if an incarnation before the previous one wrote
-    the mark of a directory: the disk was restored to an older state (KIP-966 compares the epochs
-    for the same reason). A process that ended between its registration and its first mark also
-    leaves an old mark. That false alarm costs at most an election.
+    if a directory is missing. A broker reports a power cut as a process crash if all that has
+    counted was synced (rule 69).
+
+    Data may also be lost if a directory has an old mark: the disk was restored to an older state
+    (KIP-966 compares the epochs for the same reason). From `metadata.version` 32 on, a mark is old
+    only if a later incarnation was unfenced. An incarnation that was never unfenced has counted
+    nothing, and a second power cut may have kept it from writing its mark.
     """
     if any(directory.stop_state not in LOSSLESS_STOP_STATES for directory in command.directories):
         return True
     if before is None:
         return False
+    oldest_epoch = before.broker_epoch
+    if finalized_level(state) >= Level.LASTING_MARKS and before.marked_epoch:
+        oldest_epoch = before.marked_epoch
     if any(
-        directory.HasField("broker_epoch") and directory.broker_epoch != before.broker_epoch
+        directory.HasField("broker_epoch")
+        and not oldest_epoch <= directory.broker_epoch <= before.broker_epoch
         for directory in command.directories
     ):
         return True

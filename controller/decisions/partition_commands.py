@@ -46,7 +46,9 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
 
     A leader resigns by proposing an ISR without itself. If its followers cannot reach it, it
     proposes one follower as the whole ISR. From `metadata.version` 31 on, that follower may be an
-    eligible leader replica. If the leader's disk is slow, it proposes all other members of the ISR.
+    eligible leader replica. From 32 on, a leader that is alone in the ISR may propose any follower
+    whose log extends its own (broker/replication/state/probation.py). If the leader's disk is slow,
+    it proposes all other members of the ISR.
 
     A partition can fail with UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
     INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA or INVALID_REQUEST.
@@ -134,8 +136,15 @@ def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: 
     """Return whether a proposed ISR without the leader is a valid resignation.
 
     It must consist of other members of the ISR, or of a single eligible leader replica. Each of
-    them has all committed records.
+    them has all committed records. So has a follower whose log extends that of a leader from the
+    ELR. Only the leader can check that, and it stays eligible.
     """
+    if (
+        finalized_level(state) >= Level.LONGER_SUCCESSORS
+        and len(members) == len(partition.isr) == 1
+        and partition.elr
+    ):
+        return True
     if (
         finalized_level(state) >= Level.SUCCESSORS
         and len(members) == 1

@@ -34,6 +34,7 @@ class _StopStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_StopState.V
     STOP_STATE_UNSPECIFIED: _StopState.ValueType  # 0
     STOP_STATE_CLEAN: _StopState.ValueType  # 1
     STOP_STATE_PROCESS_CRASH: _StopState.ValueType  # 2
+    """Also a power cut, if every batch that has counted was synced."""
     STOP_STATE_UNCLEAN: _StopState.ValueType  # 3
 
 class StopState(_StopState, metaclass=_StopStateEnumTypeWrapper): ...
@@ -41,6 +42,7 @@ class StopState(_StopState, metaclass=_StopStateEnumTypeWrapper): ...
 STOP_STATE_UNSPECIFIED: StopState.ValueType  # 0
 STOP_STATE_CLEAN: StopState.ValueType  # 1
 STOP_STATE_PROCESS_CRASH: StopState.ValueType  # 2
+"""Also a power cut, if every batch that has counted was synced."""
 STOP_STATE_UNCLEAN: StopState.ValueType  # 3
 Global___StopState: _TypeAlias = StopState  # noqa: Y015
 

@@ -1264,5 +1264,7 @@ def _may_have_lost_records(before: PartitionMetadata, after: PartitionMetadata) 
     """Return whether this change elects a leader that was neither in sync nor eligible."""
     if after.leader_id is None or after.leader_id in (*before.isr, *before.elr):
         return False
+    if after.elr:  # an eligible leader has handed over to a longer log
+        return False
     # One change can add the last replica of a reassignment to the ISR, and make it the leader.
     return not (before.isr and after.leader_id in before.adding_replicas)

@@ -18,7 +18,7 @@ import logging
 import os
 import threading
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 
 from ottla.core.clock import Clock
@@ -134,6 +134,9 @@ class Directories:
             if directory.offline:
                 continue
             try:
+                directory.is_marked_synced = not self.has_write_caching and (
+                    directory.has_kept_counted_batches or not self._log_folders(directory)
+                )
                 self._write_state_mark(directory, MarkState.RUNNING)
             except OSError as error:
                 directory.fail(error)
@@ -141,6 +144,39 @@ class Directories:
                 directory.running = True
                 self.checkpoints.note_last_used_broker_epoch(directory.directory_id, broker_epoch)
         self.checkpoints.on_store_failed = self._remove_checkpoints_from_marks
+
+    def awaits_synced_mark(self, directory: LogDirectory) -> bool:
+        """Whether an earlier process may have left batches that have counted without a sync."""
+        return directory.appendable and not (self.has_write_caching or directory.is_marked_synced)
+
+    def mark_synced(self, directory: LogDirectory, flushed_folders: Collection[str]) -> None:
+        """Sync the folders of all other logs, and then mark the directory as synced (rule 69).
+
+        Blocks. If a folder changes meanwhile, or descriptors are short, the caller tries again.
+        """
+        vfs = self._vfs
+        try:
+            for folder in sorted({*self._log_folders(directory)}.difference(flushed_folders)):
+                for name in vfs.listdir(folder):
+                    if not vfs.is_dir(path := os.path.join(folder, name)):
+                        vfs.open(path, OpenMode.READ).fsync()
+                vfs.fsync_dir(folder)
+            vfs.fsync_dir(directory.path)
+            directory.is_marked_synced = True
+            self._write_state_mark(directory, MarkState.RUNNING)
+        except OSError as error:
+            directory.is_marked_synced = False
+            if not isinstance(error, FileNotFoundError | PermissionError) and not (
+                is_resource_shortage(error)
+            ):
+                directory.fail(error)
+
+    def _log_folders(self, directory: LogDirectory) -> list[str]:
+        """Return the folders of the directory that contain a log, in use or not. Blocks."""
+        paths = (os.path.join(directory.path, name) for name in self._vfs.listdir(directory.path))
+        return [
+            path for path in paths if self._vfs.exists(os.path.join(path, names.PARTITION_METADATA))
+        ]
 
     def mark_failed(self) -> None:
         """Mark failed directories, so that the next start does not trust their page cache."""
@@ -240,10 +276,17 @@ class Directories:
 
     def _write_state_mark(self, directory: LogDirectory, state: MarkState) -> None:
         with self._mark_lock:
+            if state is MarkState.RUNNING and directory.offline:
+                return  # the mark may say `failed` already
             checkpoints_id = directory.checkpoints_id or ""
             self._running_marks.pop(directory, None)
             mark = marks.write_mark(
-                self._vfs, directory.path, state, self._broker_epoch, checkpoints_id
+                self._vfs,
+                directory.path,
+                state,
+                self._broker_epoch,
+                checkpoints_id,
+                is_synced=directory.is_marked_synced,
             )
             if state is MarkState.RUNNING:
                 self._running_marks[directory] = mark
@@ -413,7 +456,7 @@ def _drop_stale_checkpoints(directories: Sequence[LogDirectory], checkpoints: Ch
             _log.warning(
                 "%s has an older %s: its logs will be scanned", directory.path, names.STOP_MARK_FILE
             )
-            directory.stop_state = StopState.UNCLEAN
+            directory.stop_state, directory.has_kept_counted_batches = StopState.UNCLEAN, False
         if directory.has_manifests and directory.stop_state is StopState.CLEAN:
             stop_epoch = checkpoints.clean_stop_broker_epoch(directory.directory_id)
             directory.has_older_checkpoints = stop_epoch != directory.last_broker_epoch

@@ -69,6 +69,7 @@ class LogDirectory:
         "failure_errno",
         "free_space",
         "has_blocks",
+        "has_kept_counted_batches",
         "has_manifests",
         "has_older_checkpoints",
         "health_lock",
@@ -76,6 +77,7 @@ class LogDirectory:
         "is_cordoned",
         "is_full_or_stuck",
         "is_hanging",
+        "is_marked_synced",
         "is_unmounted",
         "last_broker_epoch",
         "losses",
@@ -103,6 +105,10 @@ class LogDirectory:
         self.is_unmounted = False  # offline, because no disk is mounted where one is expected
         self.directory_id = directory_id
         self.stop_state = stop_state
+        self.has_kept_counted_batches = False
+        """Whether the last process left all batches synced that have ever counted here."""
+        self.is_marked_synced = False
+        """Whether this process promises the same in its mark (marks.py)."""
         self.health_lock = threading.RLock()
         self._logs: WeakKeyDictionary[DirectoryHealthListener, None] = WeakKeyDictionary()
         self.appendable = False
@@ -151,6 +157,17 @@ class LogDirectory:
         self.is_cordoned = False  # cordoned.log.dirs names it, so it receives no new logs
         self.is_hanging = False  # a test write before the logs were opened timed out
         self.set_free_space(free_space or FreeSpace(path))
+
+    @property
+    def reported_stop_state(self) -> StopState:
+        """The last stop as the broker reports it to the controller (SAFETY.md, rule 69).
+
+        A power cut that has lost only uncounted batches ends no eligibility, like a process crash.
+        Recovery still treats it as unclean, since the logs may have torn ends.
+        """
+        if self.stop_state is StopState.UNCLEAN and self.has_kept_counted_batches:
+            return StopState.PROCESS_CRASH
+        return self.stop_state
 
     @property
     def can_detect_lost_log_tails(self) -> bool:

@@ -3,7 +3,7 @@
     meta.properties    version, cluster.id, node.id, directory.id; log.manifests=1 once the
                        cluster has finalized `metadata.version` 29, and log.checksums=1 with 30
     stop.mark          version, state (running | clean | failed), broker.epoch, boot.id,
-                       mount.identity, checkpoints.id
+                       mount.identity, checkpoints.id; counted=synced if the mark is *synced*
     .lock              held while a process uses the directory
 
 Both property files consist of lines of key=value and begin with their version. NewerFormat is
@@ -17,6 +17,10 @@ sync, because the page cache may then show data that never reaches the disk. A m
 read counts as an unclean stop. `checkpoints.id` identifies the *environment*: the LMDB database
 that stores the checkpoints of this directory's logs. The checkpoints in any other environment are
 out of date.
+
+A `running` mark is *synced* if every batch that has ever counted for a high watermark is synced. A
+power cut then loses no committed record (SAFETY.md, rule 69). Release 0.8.0 ignores that line, and
+does not write it.
 """
 
 from __future__ import annotations
@@ -165,6 +169,14 @@ def read_stop_state(vfs: Vfs, directory: str) -> tuple[StopState, bool]:
             return StopState.UNCLEAN, False
 
 
+def is_marked_synced(vfs: Vfs, directory: str) -> bool:
+    """Return whether all batches that have counted in the directory are synced, by its mark."""
+    values = _read_mark(vfs, directory)
+    if values.get("state") == MarkState.RUNNING.value:
+        return values.get("counted") == "synced"
+    return values.get("state") == MarkState.CLEAN.value
+
+
 def read_broker_epoch(vfs: Vfs, directory: str) -> int | None:
     """Return the broker epoch of the last process that used the directory, or None if unknown."""
     text = _read_mark(vfs, directory).get("broker.epoch", "")
@@ -191,7 +203,13 @@ def _read_mark(vfs: Vfs, directory: str) -> dict[str, str]:
 
 
 def write_mark(
-    vfs: Vfs, directory: str, state: MarkState, broker_epoch: int, checkpoints_id: str = ""
+    vfs: Vfs,
+    directory: str,
+    state: MarkState,
+    broker_epoch: int,
+    checkpoints_id: str = "",
+    *,
+    is_synced: bool = False,
 ) -> bytes:
     """Write the mark durably, and return its content.
 
@@ -207,6 +225,8 @@ def write_mark(
         "mount.identity": vfs.mount_identity(directory),
         "checkpoints.id": checkpoints_id,
     }
+    if is_synced and state is MarkState.RUNNING:
+        values["counted"] = "synced"
     data = _format_properties(values).ljust(MARK_FILE_BYTES, b"\n")
     try:
         replace_file(vfs, path, data)

@@ -140,6 +140,7 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
         broker_epoch,
         checkpoints_id=marks.read_checkpoints_id(vfs, path),
     )
+    directory.has_kept_counted_batches = marks.is_marked_synced(vfs, path)
     directory.mount_point = vfs.mount_point(path)
     directory.has_manifests, directory.has_blocks = meta.has_manifests, meta.has_blocks
     # If a used directory has lost meta.properties, it has just received a new id. Its checkpoints

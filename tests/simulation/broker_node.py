@@ -433,7 +433,9 @@ class BrokerNode:
             rack=self.rack,
             directories=tuple(
                 DirectoryStopReport(
-                    directory.directory_id, directory.stop_state, directory.last_broker_epoch
+                    directory.directory_id,
+                    directory.reported_stop_state,
+                    directory.last_broker_epoch,
                 )
                 for directory in logs.directories
                 if not directory.offline

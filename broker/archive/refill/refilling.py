@@ -232,8 +232,8 @@ class ArchiveRefillManager:
             return 0 if log.log_end_offset else NEVER
         if set(info.unmatched_replicas) - set(previous.unmatched_replicas):
             return NEVER  # also if this broker has missed the change that made it stale
-        if node_id in (*previous.isr, *previous.elr):
-            has_crashed = log.directory.stop_state is StopState.PROCESS_CRASH
+        if node_id in (*previous.isr, *previous.elr) or info.elr:  # the election has lost nothing
+            has_crashed = log.directory.reported_stop_state is StopState.PROCESS_CRASH
             return (
                 MANIFEST_WAIT_AFTER_CRASH_MS if has_crashed and self._view.manifest is None else 0
             )

@@ -16,7 +16,7 @@ import logging
 from broker.replication.follower.cut_copy import TruncationBackup
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import NO_DELAY
-from broker.replication.stream.frames import LastBatchIdentity, Subscribe
+from broker.replication.stream.frames import SUBSCRIBE_EPOCHS_MAX, LastBatchIdentity, Subscribe
 from broker.replication.stream.last_batch import last_batch_of
 from broker.replication.stream.truncation import (
     SET_ASIDE_LOG_EPOCH,
@@ -133,6 +133,7 @@ class FollowedPartition:
             self.saved_log_start_offset,
             self.reported_disk,
             self._last_batch(),
+            tuple(log.epochs.entries[-SUBSCRIBE_EPOCHS_MAX:]),
         )
 
     def _last_batch(self) -> LastBatchIdentity | None:

@@ -126,8 +126,8 @@ class UnprovenReplicas:
         elif outcome is ProbationOutcome.DISPUTED:
             logger.warning(
                 "%s-%d: this broker crashed, and broker %d has a longer log: the partition waits "
-                "for its other eligible replicas. Start their brokers, or unregister them to "
-                "continue with the shorter log",
+                "for its other eligible replicas. If it gets no other leader after 10 s, start "
+                "their brokers, or unregister them to continue with the shorter log",
                 replica.topic,
                 replica.index,
                 follower_id,

@@ -21,6 +21,7 @@ from broker.replication.leader.cold_reads import CheckedBatches
 from broker.replication.leader.disputes import check_leader_batch_is_trusted
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import SLOW_WRITE_MS, DiskWriteLatency
+from broker.replication.state.probation import LeaderProbation, LongerLog
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
     SET_ASIDE_LOG_EPOCH,
@@ -29,6 +30,7 @@ from broker.replication.stream.truncation import (
     LogComparison,
     ResetTo,
     compare_logs,
+    extends_log,
     leader_may_have_lost_records,
 )
 from broker.replication.throttle import NOT_THROTTLED
@@ -188,17 +190,9 @@ class Subscription:
         if not machine.on_subscribe_request(self.follower_id, subscribe.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
         self.on_disk_delay_report(subscribe.disk)
-        # A leader that was elected after a crash is on probation until a follower's log confirms
-        # its own. A follower dissents if its leader epochs match, but its last batch does not.
         probation = partition.serving.probation
         if probation and probation.leader_epoch == subscribe.leader_epoch == machine.leader_epoch:
-            probation.on_follower(
-                self.follower_id,
-                partition.host.clock.now_ms(),
-                is_longer=subscribe.log_end_offset > machine.epoch_start_offset,
-                dissents=has_other_batch
-                and isinstance(self._compare_follower_log(subscribe), FollowerLogMatches),
-            )
+            self._inform_probation(probation, subscribe, has_other_batch=has_other_batch)
         partition.serving.check_leader(subscribe.leader_epoch)
         log, comparison = partition.usable_log, self._compare_follower_log(subscribe)
         if isinstance(comparison, ResetTo) and self.leader_may_have_lost_records(subscribe):
@@ -207,6 +201,28 @@ class Subscription:
             check_leader_batch_is_trusted(partition, self.follower_id, subscribe.log_end_offset - 1)
             return Diverging(SET_ASIDE_LOG_EPOCH, subscribe.log_end_offset - 1)
         return comparison
+
+    def _inform_probation(
+        self, probation: LeaderProbation, subscribe: Subscribe, *, has_other_batch: bool
+    ) -> None:
+        """Compare the follower's log with that of a leader that was elected after a crash."""
+        partition, follower_id = self.partition, self.follower_id
+        now_ms, end_offset = partition.host.clock.now_ms(), partition.epoch_start_offset
+        longer = None
+        if subscribe.log_end_offset > end_offset:
+            last_epoch = partition.usable_log.epochs.epoch_at(end_offset - 1)
+            longer = LongerLog(
+                -1 if subscribe.last_epoch is None else subscribe.last_epoch,
+                subscribe.log_end_offset,
+                extends_log(subscribe, last_epoch, end_offset),
+            )
+        # A follower dissents if its leader epochs match, but its last batch does not.
+        dissents = has_other_batch and self._compare_follower_log(subscribe) == FollowerLogMatches()
+        probation.on_follower(follower_id, now_ms, longer=longer, dissents=dissents)
+        if probation.should_hand_over_to(follower_id, now_ms):
+            partition.run(
+                partition.machine.on_longer_log(follower_id, subscribe.broker_epoch, now_ms)
+            )
 
     def _compare_follower_log(self, subscribe: Subscribe) -> LogComparison:
         log = self.partition.usable_log

@@ -39,6 +39,7 @@ from broker.replication.state.isr import (
     HighWatermarkMoved,
     IsrChange,
     IsrState,
+    PendingExpand,
     PendingShrink,
     ProposeIsr,
     WaitersFailed,
@@ -575,6 +576,14 @@ class PartitionMachine:
         self._maybe_change_isr(effects, now_ms)
         return effects
 
+    def on_longer_log(self, replica: int, broker_epoch: int, now_ms: int) -> Sequence[Effect]:
+        """Resign in favour of a follower whose log extends this leader's (probation.py)."""
+        effects: list[Effect] = []
+        if self.role is Role.LEADER and self._may_propose(now_ms):
+            change = IsrChange(self.leader_epoch, self.partition_epoch, ((replica, broker_epoch),))
+            self._propose(effects, PendingShrink(self.isr, frozenset(self.isr), change))
+        return effects
+
     def on_disk_delay(self, replica: int, delay: DiskWriteLatency) -> None:
         """Record how long the leader's or a follower's disk writes take, for the next ISR check."""
         if replica == self.node_id:
@@ -788,10 +797,19 @@ class PartitionMachine:
                 lowest = min(lowest, follower.log_end_offset)
         return lowest
 
-    def _maybe_change_isr(self, effects: list[Effect], now_ms: int) -> None:
+    def _may_propose(self, now_ms: int) -> bool:
         if self.is_suspended or not isinstance(self.isr_state, CommittedIsr):
-            return
-        if self._no_proposal_until_ms is not None and now_ms < self._no_proposal_until_ms:
+            return False
+        return self._no_proposal_until_ms is None or now_ms >= self._no_proposal_until_ms
+
+    def _propose(self, effects: list[Effect], pending: PendingExpand | PendingShrink) -> None:
+        self._set_isr(pending)
+        effects.append(ProposeIsr(pending.change))
+        if self.is_resigning and (waiters := self._write_waiters.pop_all()):
+            effects.append(WaitersFailed(waiters, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+
+    def _maybe_change_isr(self, effects: list[Effect], now_ms: int) -> None:
+        if not self._may_propose(now_ms):
             return
         self._no_proposal_until_ms = None
         is_slow, members = self._slow_since_ms or self.has_slow_disk, self.isr_state.members
@@ -807,10 +825,7 @@ class PartitionMachine:
             facts = self._with_elr_successors(facts)
         pending = decide_isr_change(facts, self.followers, self._brokers, now_ms)
         if pending is not None:
-            self._set_isr(pending)
-            effects.append(ProposeIsr(pending.change))
-            if self.is_resigning and (waiters := self._write_waiters.pop_all()):
-                effects.append(WaitersFailed(waiters, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+            self._propose(effects, pending)
 
     def _may_resign_to_elr(self, now_ms: int) -> bool:
         """Whether the pause is over, and the ELR has all records that this leader acknowledged.

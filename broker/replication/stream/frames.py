@@ -13,6 +13,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, NamedTuple
 
 from broker.generated import replication_pb2
@@ -21,6 +22,7 @@ from broker.replication.stream.layout import Buffer as Buffer
 from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
+from ottla.core.levels import Level
 
 SUBSCRIBE = int(replication_pb2.SUBSCRIBE)
 ACKNOWLEDGE = int(replication_pb2.ACKNOWLEDGE)
@@ -44,11 +46,14 @@ DAMAGED = int(replication_pb2.DAMAGED)
 LONG_DATA = int(replication_pb2.LONG_DATA)
 
 FRAME_HEADER_STRUCT = struct.Struct(">BII")
-SUBSCRIBE_BODY = FrameLayout("16siiqqiq", optional="II", trailing=("?qiI",))
+SUBSCRIBE_EPOCHS_MAX = 4
+SUBSCRIBE_BODY = FrameLayout(
+    "16siiqqiq", optional="II", trailing=("?qiI", "B" + "iq" * SUBSCRIBE_EPOCHS_MAX)
+)
 """The fields of Subscribe.
 
-The optional part is DiskWriteLatency. The trailing part is a flag for whether `last_batch` is set,
-followed by LastBatchIdentity.
+The optional part is DiskWriteLatency. The first trailing part is a flag for whether `last_batch`
+is set, followed by LastBatchIdentity. The second is the number of `epochs`, followed by them.
 """
 OFFSET_BODY = FrameLayout("q")
 DISK_DELAY_BODY = FrameLayout("II")
@@ -108,6 +113,10 @@ class Subscribe:
 
     It is sent after a crash until a leader accepts the log, from metadata.version 29 on.
     """
+    epochs: tuple[tuple[int, int], ...] = ()
+    """The newest (leader epoch, start offset) entries of the log, ascending, for a leader on
+    probation. At most SUBSCRIBE_EPOCHS_MAX are sent, from metadata.version 32 on.
+    """
 
 
 def frame(kind: int, number: int, body: bytes = b"") -> bytes:
@@ -116,6 +125,7 @@ def frame(kind: int, number: int, body: bytes = b"") -> bytes:
 
 def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> bytes:
     """Encode a SUBSCRIBE frame for a cluster at metadata.version `level`."""
+    epochs = subscribe.epochs if level >= Level.LONGER_SUCCESSORS else ()
     body = SUBSCRIBE_BODY.pack(
         subscribe.topic_id,
         subscribe.partition,
@@ -127,6 +137,8 @@ def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> byte
         *subscribe.disk,
         subscribe.last_batch is not None,
         *(subscribe.last_batch or LastBatchIdentity(0, 0, 0)),
+        len(epochs),
+        *chain.from_iterable(epochs),
         level=level,
     )
     return frame(SUBSCRIBE, request, body)
@@ -145,6 +157,7 @@ def decode_subscribe(body: Buffer) -> Subscribe:
         log_start,
         DiskWriteLatency(*fields[7:9]),
         LastBatchIdentity(*fields[10:13]) if fields[9] else None,
+        tuple(zip(fields[14::2], fields[15::2], strict=True))[: fields[13]],
     )
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from broker.replication.stream.frames import Subscribe
+from broker.replication.stream.frames import SUBSCRIBE_EPOCHS_MAX, Subscribe
 
 EpochEntry: TypeAlias = tuple[int, int]
 """An entry of a log's epoch history: (leader epoch, start offset)."""
@@ -92,6 +92,20 @@ def compare_logs(
     if leader_epoch == subscribe.last_epoch and subscribe.log_end_offset <= end_offset:
         return FollowerLogMatches()
     return Diverging(leader_epoch, end_offset)
+
+
+def extends_log(subscribe: Subscribe, last_epoch: int | None, log_end_offset: int) -> bool | None:
+    """Return whether the follower's log continues a shorter log, whose last record has the leader
+    epoch `last_epoch` and ends at `log_end_offset`. Returns None if `subscribe` does not show that.
+    """
+    if not subscribe.epochs:
+        return None
+    for leader_epoch, start_offset in reversed(subscribe.epochs):
+        if start_offset < log_end_offset:
+            return last_epoch in (None, leader_epoch)
+    # If these are all of its epochs, the follower has deleted the earlier records.
+    is_complete = len(subscribe.epochs) < SUBSCRIBE_EPOCHS_MAX or not log_end_offset
+    return True if is_complete else None
 
 
 def leader_may_have_lost_records(

@@ -122,7 +122,9 @@ class Disk:
         *,
         manifests: bool = True,
         blocks: bool = True,
+        has_write_caching: bool = False,
     ) -> None:
+        self.has_write_caching = has_write_caching
         self.config = config
         self.manifests = manifests
         self.blocks = blocks
@@ -143,6 +145,7 @@ class Disk:
             clock=self.clock,
             vfs=self.vfs,
             checkpoints=Checkpoints(self.store),
+            has_write_caching=self.has_write_caching,
         )
         self.manager.mark_running(1)
         if self.manifests:

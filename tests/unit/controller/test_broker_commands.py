@@ -153,6 +153,16 @@ def test_a_disk_that_was_put_back_to_an_older_state_is_an_unclean_stop() -> None
     assert cluster.partition().last_known_elr == (1,)
 
 
+@pytest.mark.parametrize(("level", "elr"), [(31, ()), (32, (1,))])
+def test_a_mark_stays_valid_across_incarnations_that_were_never_unfenced(level, elr) -> None:
+    cluster = Cluster(1, level=level)
+    cluster.topic("t", [1])
+    first = cluster.epoch(1)
+    for _ in range(3):
+        cluster.register(1, stop=pb.STOP_STATE_PROCESS_CRASH, left_by=first)
+    assert cluster.partition().elr == elr
+
+
 def test_one_unclean_directory_counts_for_all() -> None:
     cluster = Cluster(1)
     cluster.topic("t", [1])

@@ -70,7 +70,8 @@ def test_a_leader_that_resigned_to_followers_without_power_leads_again() -> None
 
 
 def test_a_leader_that_is_alone_in_sync_resigns_only_to_an_eligible_replica() -> None:
-    cluster = cluster_with_topic()
+    cluster = Cluster(3, level=31)
+    cluster.topic("t", [1, 2, 3])
     cluster.set_isr(1, 2)
     cluster.set_isr(1)
     assert cluster.set_isr(3).error_code == ErrorCode.INVALID_REQUEST
@@ -80,6 +81,15 @@ def test_a_leader_that_is_alone_in_sync_resigns_only_to_an_eligible_replica() ->
     assert cluster.set_isr(2).error_code == 0
     after = cluster.partition()
     assert (after.leader_id, after.isr, after.elr, after.leader_epoch) == (2, (2,), (1,), 1)
+
+
+def test_a_leader_that_hands_over_to_a_longer_log_stays_eligible_with_the_others() -> None:
+    cluster = cluster_with_topic()
+    cluster.set_isr(1, 2)
+    cluster.set_isr(1)
+    assert cluster.set_isr(3).error_code == 0
+    after = cluster.partition()
+    assert (after.leader_id, after.isr, after.elr, after.leader_epoch) == (3, (3,), (1, 2), 1)
 
 
 def test_no_leader_resigns_to_an_eligible_replica_before_level_31() -> None:

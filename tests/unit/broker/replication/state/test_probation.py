@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -54,10 +55,12 @@ class RestartedLeader:
         if applied:
             self.replica.apply(partition_view_of(info))
 
-    def refuses(self, follower_id: int, log_end_offset: int, *, differs: bool = False) -> bool:
+    def refuses(self, follower_id: int, log_end_offset: int, *, differs=False, epochs=()) -> bool:
         """Whether the follower must ask again, and is told neither to append nor to truncate."""
         replica = self.replica
         ask = Subscribe(TOPIC_ID, 0, replica.leader_epoch, follower_id * 10, log_end_offset, 0, 0)
+        if epochs:
+            ask = replace(ask, last_epoch=epochs[-1][0], epochs=epochs)
         subscription = Subscription(leader_session(self.host), 1, replica, follower_id, 0)
         try:
             subscription.admit(ask, next(self.numbers), has_other_batch=differs)
@@ -103,7 +106,28 @@ def test_the_wait_ends_if_no_log_is_longer() -> None:
     assert not leader.refuses(3, END)
 
 
-def test_a_longer_log_is_kept_for_as_long_as_another_replica_is_eligible() -> None:
+@pytest.mark.parametrize(
+    "epochs", [((0, 0),), ((0, 0), (1, END)), ((1, END),)], ids=["same", "later", "deleted"]
+)
+def test_after_the_wait_a_leader_hands_over_to_a_log_that_extends_its_own(epochs) -> None:
+    leader = RestartedLeader()
+    assert leader.refuses(3, END + 1, epochs=epochs)
+    assert leader.host.proposals == []
+    leader.host.clock.advance(WAIT_MS)
+    assert leader.refuses(3, END + 1, epochs=epochs)
+    assert leader.refuses(3, END + 1, epochs=epochs)
+    assert [change.isr for change in leader.host.proposals] == [((3, 30),)]
+
+
+def test_after_the_wait_a_longer_log_that_lacks_a_record_of_the_leader_is_truncated() -> None:
+    leader, epochs = RestartedLeader(), ((0, 0), (1, END - 1))
+    assert leader.refuses(3, END + 1, epochs=epochs)
+    leader.host.clock.advance(WAIT_MS)
+    assert not leader.refuses(3, END + 1, epochs=epochs)
+    assert leader.host.proposals == []
+
+
+def test_a_longer_log_of_unknown_history_is_kept_while_another_replica_is_eligible() -> None:
     leader = RestartedLeader()
     leader.host.clock.advance(100 * WAIT_MS)
     fill(leader.replica, b"acks=1", b"hides nothing")
