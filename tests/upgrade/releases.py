@@ -23,6 +23,7 @@ LEVELS = {
     "c46c308": 29,
     "d3fbb1d": 30,
     "35f8c3b": 31,
+    "690308b": 31,
 }
 """The commit of each release, the oldest first, and its highest metadata.version."""
 RELEASES = tuple(LEVELS)
