@@ -18,7 +18,6 @@ from tests.chaos.damage.load import Load
 from tests.chaos.damage.machines import NODES, Machines
 from tests.chaos.damage.plan import Fault, Outage, Plan
 from tests.chaos.damage.results import Result
-from tests.support.machine.mounts import MOUNT_OPTIONS
 from tests.support.waiting import WaitTimeoutError, wait_until
 
 JUMPS_SECONDS = (-3_000, -300, -10, 10, 300, 7_200, 3 * 86_400)
@@ -189,7 +188,7 @@ class Repetition:
         cluster.pause(paused)
         self._result.story.append(f"node {paused} paused")
         try:
-            disk.mount_again(self._rng.choice(MOUNT_OPTIONS))
+            disk.mount_again(self._rng.choice(disk.MOUNT_OPTIONS))
             self._load.count_destroyed()
             cluster.start(self._victim)
             time.sleep(self._rng.uniform(0.5, 4.0))

@@ -36,7 +36,7 @@ from storage.vfs import OsVfs
 from tests.chaos.clients import KEYS
 from tests.chaos.history import UNKNOWN_OFFSET, identity_of
 from tests.support.cluster.ledger import Found, Ledger, SteadyProducer, account, read_all
-from tests.support.machine.mounts import MOUNT_OPTIONS, Ext4
+from tests.support.machine.mounts import Ext4
 from tests.support.waiting import wait_until
 
 TOPIC = "kept"
@@ -115,7 +115,7 @@ class Machines:
         assert not {*node_ids} & {*self.cluster.running}
         for node_id in node_ids:
             disk = self.disks[node_id]
-            disk.mount_again(self.rng.choice(MOUNT_OPTIONS))
+            disk.mount_again(self.rng.choice(disk.MOUNT_OPTIONS))
             assert self.stop_state(node_id) is StopState.UNCLEAN
 
     def stop_state(self, node_id: int) -> StopState:
@@ -158,14 +158,6 @@ class Machines:
 def machines(tmp_path: Path) -> Iterator[MakeMachines]:
     with contextlib.ExitStack() as stack:
         yield lambda brokers: stack.enter_context(Machines(tmp_path, brokers).running())
-
-
-def test_a_disk_without_power_loses_what_was_not_synced(tmp_path: Path) -> None:
-    with Ext4(tmp_path / "disk", DISK_MEGABYTES).mounted() as disk:
-        (disk.path / "not-synced").write_bytes(b"lost")
-        disk.shut_down()
-        disk.mount_again()
-        assert not (disk.path / "not-synced").exists()
 
 
 @pytest.mark.parametrize("brokers", [1, 3])

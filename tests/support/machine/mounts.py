@@ -16,18 +16,12 @@ import struct
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-
-MOUNT_OPTIONS = (
-    "commit=5",  # ext4's default: content waits for half a minute, names and sizes for 5 s
-    "commit=1,nodelalloc",  # every second everything is written
-    "commit=1,nodelalloc,data=writeback",  # sizes may be there before the content
-    "commit=1,data=journal",  # content goes through the journal
-)
-"""Different ways in which ext4 writes by itself what nobody has synced."""
+from typing import ClassVar, Self
 
 _CLONE_NEWNS = 0x00020000
 _SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN of ext4 and xfs
 _NO_LOG_FLUSH = 2
+_LOOP_MAJOR = 7
 _FILLER = "filler"
 
 
@@ -171,8 +165,12 @@ def fill_up(path: Path) -> None:
             _run("sync", "-f", str(path))
 
 
-class Ext4:
-    """A file system in a file; what is mounted can be cut off from it."""
+class LoopDisk:
+    """A file system in a file, whose power can be cut."""
+
+    KIND: ClassVar[str]
+    MOUNT_OPTIONS: ClassVar[tuple[str, ...]]
+    """Different ways in which the file system writes by itself what nobody has synced."""
 
     def __init__(self, path: Path, megabytes: int) -> None:
         self.path = path
@@ -180,32 +178,52 @@ class Ext4:
         self._megabytes = megabytes
 
     @contextlib.contextmanager
-    def mounted(self) -> Iterator[Ext4]:
+    def mounted(self) -> Iterator[Self]:
         self.path.mkdir(parents=True, exist_ok=True)
         with open(self._image, "wb") as file:
             file.truncate(self._megabytes << 20)
-        _run("mkfs.ext4", "-q", "-F", str(self._image))
-        self._mount(MOUNT_OPTIONS[0])
+        _run(f"mkfs.{self.KIND}", "-q", str(self._image))
+        self._mount(self.MOUNT_OPTIONS[0])
         try:
             yield self
         finally:
             _run("umount", "--lazy", str(self.path))
 
     def shut_down(self) -> None:
-        """The disk is gone, and with it what was not synced, the file system's journal included.
+        """Stop the file system, which loses all that is not synced, its own journal included.
 
-        From now on everything but reads of cached pages gives EIO.
+        From now on everything but reads of cached pages gives EIO. Raises ValueError unless a loop
+        device is mounted at `path`: the call would stop the file system around that folder.
         """
         descriptor = os.open(self.path, os.O_RDONLY)
         try:
+            if os.major(os.fstat(descriptor).st_dev) != _LOOP_MAJOR or not self.path.is_mount():
+                raise ValueError(f"{self.path} is not a mounted loop device; mount the disk first")
             fcntl.ioctl(descriptor, _SHUTDOWN, struct.pack("I", _NO_LOG_FLUSH))
         finally:
             os.close(descriptor)
 
-    def mount_again(self, options: str = MOUNT_OPTIONS[0]) -> None:
+    def mount_again(self, options: str | None = None) -> None:
         """The disk is back. No process may still use it."""
         _run("umount", str(self.path))
-        self._mount(options)
+        self._mount(options or self.MOUNT_OPTIONS[0])
 
     def _mount(self, options: str) -> None:
         _mount("-o", f"loop,{options}", str(self._image), str(self.path))
+
+
+class Ext4(LoopDisk):
+    KIND = "ext4"
+    MOUNT_OPTIONS = (
+        "commit=5",  # the default: content waits for half a minute, names and sizes for 5 s
+        "commit=1,nodelalloc",  # every second everything is written
+        "commit=1,nodelalloc,data=writeback",  # sizes may be there before the content
+        "commit=1,data=journal",  # content goes through the journal
+    )
+
+
+class Xfs(LoopDisk):
+    """Needs at least 300 MB."""
+
+    KIND = "xfs"
+    MOUNT_OPTIONS = ("defaults",)
