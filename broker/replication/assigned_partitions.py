@@ -319,8 +319,9 @@ class AssignedPartitions:
             partition.log.configure(log_config)
             self._require_gap(partition)  # mirroring may have begun or ended
             partition.consumer_view.wake_fetchers()  # tiering changes the start offset
-            partition.tick()  # durable mode has another disk delay
-            partition.on_written()  # and another end counts
+            # With write caching, flush.messages decides which delay and which end count.
+            partition.tick()
+            partition.on_written()
         if partition.machine.min_insync_replicas != min_insync:
             partition.set_min_insync_replicas(min_insync)
 

@@ -516,7 +516,7 @@ class Segment:
         This runs in a worker thread, and only once at a time for each segment. It also saves and
         syncs the sparse indexes of a sealed segment, or of any segment if `closing` is set. It
         leaves out the indexes of a segment that still grows: a crash makes recovery rebuild them
-        anyway, and in durable mode they would turn one sync into three.
+        anyway, and they would turn one sync into three.
         """
         try:
             # Opening it may fail if no file descriptor is left.

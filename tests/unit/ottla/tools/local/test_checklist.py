@@ -64,6 +64,7 @@ FAULTS = [
     ("replicas", topic(IDS, 3)),
     ("elections", setting(UNCLEAN, "true")),
     ("elections", {"topic_settings": {"pay": {UNCLEAN: "true"}}}),
+    ("disks", setting("ottla.log.write.caching", "true")),
     ("disks", host(volatile_directories=("/data",))),
     ("backup", {"has_archive": {1: False}}),
     ("initialize", host(initializes=True)),
