@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+import subprocess
 import time
+from collections.abc import Iterator
+from pathlib import Path
 
+import confluent_kafka
 import pytest
 
 from ottla.testing import Cluster
 from tests.support.cluster.partition_probes import Sender, partitions
-from tests.support.waiting import wait_until
+from tests.support.waiting import attempts, wait_until
+
+WIDE_TOPIC = "events"
+WIDE_PARTITIONS = 150
 
 
 def isr(cluster: Cluster, topic: str) -> set[int]:
@@ -42,3 +49,51 @@ def test_nobody_leaves_if_all_disks_are_slow() -> None:
         for _ in range(6):
             sender.seconds()
             assert isr(cluster, topic) == {1, 2, 3}
+
+
+@pytest.fixture
+def wide_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    """Three nodes with so many partitions that a round of slow syncs takes 15 s."""
+    library, source = tmp_path / "slow_syncs.so", Path(__file__).parent / "programs/slow_syncs.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+    monkeypatch.setenv("LD_PRELOAD", str(library))
+    with Cluster(brokers=3, topics=[f"{WIDE_TOPIC}:{WIDE_PARTITIONS}"]) as cluster:
+        for _ in writing_everywhere(cluster, rounds=1):  # the first syncs also save new names
+            pass
+        cluster.wait_in_sync(WIDE_TOPIC)
+        yield cluster
+
+
+def slow_down_syncs(cluster: Cluster, node: int) -> None:
+    (cluster.directory / f"node-{node}" / "slow").touch()
+
+
+def writing_everywhere(cluster: Cluster, rounds: int) -> Iterator[set[frozenset[int]]]:
+    """Write a record to each partition in each round. Meanwhile yield the different ISRs."""
+    producer = confluent_kafka.Producer({**cluster.client_config, "linger.ms": 50, "log_level": 0})
+    errors: list[confluent_kafka.KafkaError | None] = []
+    for _ in range(rounds):
+        for index in range(WIDE_PARTITIONS):
+            producer.produce(
+                WIDE_TOPIC, b"one", partition=index, on_delivery=lambda e, _: errors.append(e)
+            )
+        for _ in attempts("the acknowledgements", pause_seconds=0):
+            is_acknowledged = producer.flush(0.5) == 0
+            yield {frozenset(partition.isr) for partition in partitions(cluster, WIDE_TOPIC)}
+            if is_acknowledged:
+                break
+    assert errors == [None] * WIDE_PARTITIONS * rounds
+
+
+def test_a_node_with_slow_syncs_reports_its_disk_and_leaves(wide_cluster: Cluster) -> None:
+    slow_down_syncs(wide_cluster, 3)
+    assert {frozenset({1, 2})} in writing_everywhere(wide_cluster, rounds=4)
+    assert "is slow" in wide_cluster.log(3)
+
+
+def test_nobody_leaves_if_all_syncs_are_slow(wide_cluster: Cluster) -> None:
+    for node in wide_cluster.node_ids:
+        slow_down_syncs(wide_cluster, node)
+    for isrs in writing_everywhere(wide_cluster, rounds=2):
+        assert isrs == {frozenset({1, 2, 3})}
+    assert all("is slow" in wide_cluster.log(node) for node in wide_cluster.node_ids)
