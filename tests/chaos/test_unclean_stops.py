@@ -1,7 +1,8 @@
-"""What a node says of its last stop decides who may lead (SAFETY.md, rules 1, 2 and 14).
+"""What a node says of its last stop decides who may lead (SAFETY.md, rules 1, 2, 14 and 69).
 
 Real nodes are stopped, and the marks and logs that they leave behind are changed into what a power
-cut leaves: another boot in the mark, and a log without its unsynced tail.
+cut leaves: another boot in the mark, and a log without its unsynced tail. Only write caching, or a
+disk that lies about its syncs, loses acknowledged records in this way.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import confluent_kafka
+import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, TopicDescription
@@ -18,6 +20,7 @@ from tests.support.waiting import attempts
 
 TOPIC = "kept"
 COUNT = 30
+CACHING = {"ottla.log.write.caching": True}
 
 
 def produce(cluster: Cluster, first: int, count: int) -> None:
@@ -85,7 +88,7 @@ def describe(cluster: Cluster) -> TopicDescription:
 
 
 def test_the_longest_log_leads_when_every_machine_lost_its_power() -> None:
-    with Cluster(brokers=3) as cluster:
+    with Cluster(brokers=3, settings=CACHING) as cluster:
         make_topic(cluster)
         produce(cluster, 0, COUNT)
         first, second, third = describe(cluster).partitions[0].replicas
@@ -106,8 +109,8 @@ def test_the_longest_log_leads_when_every_machine_lost_its_power() -> None:
         assert len(contents) == 1
 
 
-def test_who_lost_its_tail_does_not_lead_while_another_has_it() -> None:
-    with Cluster(brokers=3) as cluster:
+def test_a_replica_that_lost_its_tail_does_not_lead_while_another_has_it() -> None:
+    with Cluster(brokers=3, settings=CACHING) as cluster:
         make_topic(cluster)
         produce(cluster, 0, COUNT)
         first, second, third = describe(cluster).partitions[0].replicas
@@ -123,6 +126,24 @@ def test_who_lost_its_tail_does_not_lead_while_another_has_it() -> None:
         assert cluster.leader(TOPIC, 0) == third
         cluster.wait_in_sync(TOPIC)
         assert consume(cluster, COUNT) == [*range(COUNT)]
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_disk_that_lies_about_its_syncs_loses_nothing_while_a_machine_is_missing(
+    role: str,
+) -> None:
+    with Cluster(brokers=3, topics=[f"{TOPIC}:1"]) as cluster:
+        cluster.wait_in_sync(TOPIC)
+        produce(cluster, 0, COUNT)
+        leader, follower, _ = describe(cluster).partitions[0].replicas
+        liar, honest = (leader, follower) if role == "leader" else (follower, leader)
+        cluster.kill_all()
+        cut_power(cluster, liar, 10)
+        cut_power(cluster, honest, COUNT)
+        cluster.start(liar, wait=False)
+        cluster.start(honest)
+        produce(cluster, 100, 5)
+        assert consume(cluster, COUNT + 5) == [*range(COUNT), *range(100, 105)]
 
 
 def test_a_stop_without_a_quorum_is_bounded_and_clean() -> None:

@@ -33,7 +33,9 @@ class Machines(Cluster):
     """A cluster with what `fault` needs. Power cuts need root, and clocks need `faketime`."""
 
     def __init__(self, directory: Path, fault: Fault) -> None:
-        super().__init__(len(NODES), directory=directory, settings=SETTINGS)
+        # A power cut destroys no acknowledged record of a node that syncs.
+        settings = {**SETTINGS, "ottla.log.write.caching": fault is Fault.POWER}
+        super().__init__(len(NODES), directory=directory, settings=settings)
         self.folders = {node: directory / f"node-{node}" for node in NODES}
         self.disks = {n: Ext4(self.folders[n], DISK_MB) for n in NODES if fault is Fault.POWER}
         self._fault = fault

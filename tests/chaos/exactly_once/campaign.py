@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import MappingProxyType
+from typing import NamedTuple
 
 import confluent_kafka as ck
 
@@ -41,6 +42,13 @@ TRANSACTION_SECONDS = 10.0
 """The applications' transaction.timeout.ms."""
 JOIN_SECONDS_MAX = 5.0
 COORDINATOR_PARTITIONS = 50
+
+
+class Record(NamedTuple):
+    partition: int
+    offset: int
+    key: bytes
+    value: bytes
 
 
 @dataclass(slots=True)
@@ -130,9 +138,18 @@ class Applications:
 class Input(threading.Thread):
     """Produces numbered records until it is told to stop; remembers what was acknowledged."""
 
-    def __init__(self, bootstrap: str, connect: Mapping[str, str] = MappingProxyType({})) -> None:
+    def __init__(
+        self,
+        bootstrap: str,
+        connect: Mapping[str, str] = MappingProxyType({}),
+        *,
+        per_second: int = RECORDS_PER_SECOND,
+    ) -> None:
         super().__init__(daemon=True)
-        self.acknowledged: list[tuple[bytes, bytes]] = []
+        self.records: list[Record] = []
+        self.sent_count = 0
+        self.sent_count_max = sys.maxsize
+        self._per_second = per_second
         self.stopping = threading.Event()
         self._producer = ck.Producer(
             {
@@ -143,11 +160,14 @@ class Input(threading.Thread):
             }
         )
 
+    @property
+    def acknowledged(self) -> list[tuple[bytes, bytes]]:
+        return _pairs(self.records)
+
     def run(self) -> None:
-        number = 0
         while not self.stopping.wait(0.1):
-            for _ in range(RECORDS_PER_SECOND // 10):
-                number += 1
+            for _ in range(min(self._per_second // 10, self.sent_count_max - self.sent_count)):
+                number = self.sent_count = self.sent_count + 1
                 key = f"k{number % 12}".encode()
                 self._producer.produce(
                     INPUT,
@@ -163,10 +183,10 @@ class Input(threading.Thread):
     def _delivered(self, error: ck.KafkaError | None, message: ck.Message) -> None:
         # One that failed may be in the log: with idempotence only a record that is too old fails.
         assert error is None, f"input record: {error}"
-        self.acknowledged.append(_pair(message))
+        self.records.append(_record(message))
 
 
-class _Output(threading.Thread):
+class Output(threading.Thread):
     """Reads what a read_committed consumer sees while things die, from the beginning.
 
     Nobody waits for it in the end: librdkafka 2.16.0 may lock itself up when leaders move (its main
@@ -176,10 +196,14 @@ class _Output(threading.Thread):
 
     def __init__(self, bootstrap: str, connect: Mapping[str, str]) -> None:
         super().__init__(daemon=True)
-        self.seen: list[tuple[bytes, bytes]] = []
+        self.records: list[Record] = []
         self.stopping = threading.Event()
         self.longest_gap_s = 0.0
-        self._consumer = _reader(bootstrap, connect)
+        self._consumer = _reader(bootstrap, OUTPUT, connect)
+
+    @property
+    def seen(self) -> list[tuple[bytes, bytes]]:
+        return _pairs(self.records)
 
     def run(self) -> None:
         last = None
@@ -190,11 +214,13 @@ class _Output(threading.Thread):
                     if last is not None:
                         self.longest_gap_s = max(self.longest_gap_s, now - last)
                     last = now
-                    self.seen.append(_pair(message))
+                    self.records.append(_record(message))
 
 
-def _reader(bootstrap: str, connect: Mapping[str, str] = MappingProxyType({})) -> ck.Consumer:
-    """Of what is committed of the whole output."""
+def _reader(
+    bootstrap: str, topic: str, connect: Mapping[str, str] = MappingProxyType({})
+) -> ck.Consumer:
+    """Return a consumer of all committed records of a topic."""
     consumer = ck.Consumer(
         {
             "bootstrap.servers": bootstrap,
@@ -206,17 +232,22 @@ def _reader(bootstrap: str, connect: Mapping[str, str] = MappingProxyType({})) -
             **connect,
         }
     )
-    consumer.assign([ck.TopicPartition(OUTPUT, index, 0) for index in range(PARTITIONS)])
+    consumer.assign([ck.TopicPartition(topic, index, 0) for index in range(PARTITIONS)])
     return consumer
 
 
 def read_output(bootstrap: str) -> list[tuple[bytes, bytes]]:
-    """The output as it stands, to the last stable offset of each partition."""
-    consumer = _reader(bootstrap)
-    found: list[tuple[bytes, bytes]] = []
+    """Return the keys and values of the committed output."""
+    return _pairs(read_records(bootstrap, OUTPUT))
+
+
+def read_records(bootstrap: str, topic: str) -> list[Record]:
+    """Read a topic to the last stable offset of each partition."""
+    consumer = _reader(bootstrap, topic)
+    found: list[Record] = []
     ended: set[int | None] = set()
     for _ in attempts(
-        lambda: f"the output after {len(found)} records",
+        lambda: f"the end of {topic} after {len(found)} records",
         seconds_max=SETTLE_SECONDS_MAX,
         pause_seconds=0,
     ):
@@ -225,7 +256,7 @@ def read_output(bootstrap: str) -> list[tuple[bytes, bytes]]:
         for message in consumer.consume(500, 0.2):
             error = message.error()
             if error is None:
-                found.append(_pair(message))
+                found.append(_record(message))
             elif error.code() == ck.KafkaError._PARTITION_EOF:
                 ended.add(message.partition())
     consumer.close()
@@ -240,11 +271,18 @@ def is_settled(admin: Admin) -> bool:
     return all(committed.get(p, 0) >= (one.offset or 0) for p, one in ends.items())
 
 
-def _pair(message: ck.Message) -> tuple[bytes, bytes]:
+def _record(message: ck.Message) -> Record:
+    partition, offset = message.partition(), message.offset()
+    assert partition is not None
+    assert offset is not None
     key, value = message.key(), message.value()
     assert isinstance(key, bytes)
     assert isinstance(value, bytes)
-    return key, value
+    return Record(partition, offset, key, value)
+
+
+def _pairs(records: list[Record]) -> list[tuple[bytes, bytes]]:
+    return [(record.key, record.value) for record in records]
 
 
 def run(client: str, seconds: float, seed: int, folder: Path, *, secure: bool = False) -> Outcome:
@@ -276,7 +314,7 @@ def _run(
     connect = {} if security is None else security.client
     of_application = security.java_client if security is not None and client == "java" else connect
     create_topics(cluster.bootstrap)
-    feed, judged = Input(cluster.bootstrap, connect), _Output(cluster.bootstrap, connect)
+    feed, judged = Input(cluster.bootstrap, connect), Output(cluster.bootstrap, connect)
     applications = Applications(
         application_command(client),
         cluster.bootstrap,
@@ -308,7 +346,7 @@ def _run(
         judged.join(JOIN_SECONDS_MAX)
     return Outcome(
         judge(feed.acknowledged, output),
-        judge(feed.acknowledged, list(judged.seen)),
+        judge(feed.acknowledged, judged.seen),
         len(feed.acknowledged),
         events,
         judged.longest_gap_s,

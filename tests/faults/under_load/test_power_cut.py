@@ -1,82 +1,65 @@
-"""The power goes, on real disks, under load (SAFETY.md, rules 2 and 9; storage/README.md).
+"""Power cuts of real disks under load (SAFETY.md, rules 2 and 67 to 69).
 
-Every node has a file system of its own whose power can be cut: what was not synced is gone, and the
-kernel has written the rest in the order it likes. Then the processes are killed, the disks mounted
-again, and the nodes started.
-
-- Durable (`flush.messages=1`): the power goes on all replicas at once, and nothing acknowledged is
-  missing.
-- By default a sync is the replication's business: one machine of three may lose its power without
-  any loss; with all three gone a log is a prefix of what was written.
-
-What was lost and kept is printed (``pytest -s``).
+With default settings, nothing that was acknowledged is lost. With write caching, that holds if one
+machine of three loses its power. If all three do, each log is a prefix of what was written.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
-import signal
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
-from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from storage.directories.directory import StopState
 from storage.directories.marks import read_stop_state
 from storage.vfs import OsVfs
 from tests.chaos.clients import KEYS
 from tests.chaos.history import UNKNOWN_OFFSET, identity_of
+from tests.chaos.replicas import compare
 from tests.support.cluster.ledger import Found, Ledger, SteadyProducer, account, read_all
-from tests.support.machine.mounts import Ext4
-from tests.support.waiting import wait_until
+from tests.support.machine.power import Machines, wait_stopped
 
 TOPIC = "kept"
 PARTITIONS = 3
-DISK_MEGABYTES = 256
 SEED = 20_260_000
-DURABLE = {"flush.messages": "1"}
 SMALL_SEGMENTS = {"segment.bytes": "20000", "index.interval.bytes": "512"}
+TWO_SERVE_SECONDS_MAX = 45.0
 
 Places = dict[tuple[int, int], int]
 """(partition, offset) → identity."""
-MakeMachines = Callable[[int], "Machines"]
 
 
-def wait_stopped(pid: int) -> None:
-    def is_stopped(task: Path) -> bool:
-        try:
-            return (task / "stat").read_text().rpartition(")")[2].split()[0] == "T"
-        except OSError:  # the thread has ended
-            return True
+class Site:
+    """A cluster with the topic `TOPIC`, and the machines of its nodes."""
 
-    tasks = Path(f"/proc/{pid}/task")
-    wait_until(lambda: all(map(is_stopped, tasks.iterdir())), pause_seconds=0.002)
-
-
-class Machines:
-    """A cluster whose nodes each have a disk of their own below their folder."""
-
-    def __init__(self, folder: Path, brokers: int) -> None:
+    def __init__(self, folder: Path, brokers: int, *, has_write_caching: bool = False) -> None:
         self.rng = random.Random(SEED + brokers)
-        directory = folder / "cluster"
-        self.cluster = Cluster(brokers, directory=directory, start_seconds_max=120)
-        # Logs, metadata, marks, checkpoints: all of a node.
-        self.disks = {
-            node_id: Ext4(directory / f"node-{node_id}", DISK_MEGABYTES)
-            for node_id in range(1, brokers + 1)
-        }
+        self.machines = Machines(folder, brokers, self.rng)
+        settings = {**self.machines.settings, "ottla.log.write.caching": has_write_caching}
+        self.cluster = Cluster(
+            brokers, directory=folder / "cluster", settings=settings, start_seconds_max=120
+        )
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Site]:
+        with self.machines.mounted(), self.cluster as cluster:
+            with Admin(cluster.bootstrap) as admin:
+                factor = len(cluster.node_ids)
+                admin.create_topics([NewTopic(TOPIC, PARTITIONS, factor, SMALL_SEGMENTS)])
+            cluster.wait_in_sync(TOPIC)
+            yield self
 
     def produce(self, round_number: int = 0, per_second: int = 2_000) -> SteadyProducer:
-        """Load of batches that fit into the small segments also after an outage."""
+        """Return a load whose batches fit into the small segments, also after an outage."""
         return SteadyProducer(
             self.cluster.bootstrap,
             TOPIC,
@@ -85,50 +68,21 @@ class Machines:
             batch_bytes=10_000,
         )
 
-    def make_topic(self, configs: dict[str, str]) -> None:
-        factor = min(3, len(self.disks))
-        with Admin(self.cluster.bootstrap) as admin:
-            admin.create_topics([NewTopic(TOPIC, PARTITIONS, factor, configs)])
-        self.cluster.wait_in_sync(TOPIC)
-
     def cut(self, *node_ids: int) -> None:
-        """The power of these machines goes, and comes back.
-
-        A sync that is under way when ext4 shuts down can return success without its data. A real
-        power cut leaves nobody to see that. So the nodes are paused, and continue only if none of
-        their system calls spans the shutdown.
-        """
-        seconds = self.rng.choice([0.0, 0.05, 0.3])  # a disk may be gone before its processes
-        pids = [self.cluster.pid(node_id) for node_id in node_ids]
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
-        for node_id, pid in zip(node_ids, pids, strict=True):
-            if seconds:
-                wait_stopped(pid)
-            self.disks[node_id].shut_down()
-        for pid in pids if seconds else ():
-            os.kill(pid, signal.SIGCONT)
-        time.sleep(seconds)
-        for node_id in node_ids:
-            with contextlib.suppress(OttlaError):  # a node without its disk ends by itself
-                self.cluster.kill(node_id)
-        assert not {*node_ids} & {*self.cluster.running}
-        for node_id in node_ids:
-            disk = self.disks[node_id]
-            disk.mount_again(self.rng.choice(disk.MOUNT_OPTIONS))
-            assert self.stop_state(node_id) is StopState.UNCLEAN
-
-    def stop_state(self, node_id: int) -> StopState:
-        return read_stop_state(OsVfs(), str(self.disks[node_id].path / "log"))[0]
+        """Cut the power of these nodes, or of all."""
+        self.machines.cut_power(self.cluster, *node_ids)
+        for node_id in node_ids or self.cluster.node_ids:
+            directory = self.machines.disks[node_id].path / "log"
+            assert read_stop_state(OsVfs(), str(directory))[0] is StopState.UNCLEAN
 
     def let_it_run(self, producer: SteadyProducer) -> None:
-        """Until something is acknowledged, and a random while longer."""
+        """Wait until something is acknowledged, and a random while longer."""
         producer.wait_acknowledged_after(time.monotonic())
         time.sleep(self.rng.uniform(0.0, 2.0))
 
     def log_bytes(self, node_id: int) -> list[bytes]:
-        """What the files of a node hold, partition by partition, segment after segment."""
-        log = self.disks[node_id].path / "log"
+        """Return the content of a node's segments, for each partition."""
+        log = self.machines.disks[node_id].path / "log"
         folders = [log / f"{TOPIC}-{partition}" for partition in range(PARTITIONS)]
         return [
             b"".join(path.read_bytes() for path in sorted(folder.glob("*.log")))
@@ -136,109 +90,106 @@ class Machines:
         ]
 
     def check_replicas(self) -> None:
-        """All replicas hold the same bytes."""
+        """Stop the cluster, and check that all replicas have the same bytes."""
         self.cluster.wait_in_sync(TOPIC)
         assert self.cluster.stop_all()
-        first, *others = [self.log_bytes(node_id) for node_id in self.disks]
-        assert all(other == first for other in others)
+        assert not compare(self.machines.log_directories, {TOPIC: PARTITIONS})
 
     def read(self) -> Found:
-        return asyncio.run(read_all(self.cluster.bootstrap, TOPIC))
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[Machines]:
-        with contextlib.ExitStack() as stack:
-            for disk in self.disks.values():
-                stack.enter_context(disk.mounted())
-            stack.enter_context(self.cluster)
-            yield self
-
-
-@pytest.fixture
-def machines(tmp_path: Path) -> Iterator[MakeMachines]:
-    with contextlib.ExitStack() as stack:
-        yield lambda brokers: stack.enter_context(Machines(tmp_path, brokers).running())
+        addresses = ",".join(map(self.cluster.address, self.cluster.running))
+        return asyncio.run(read_all(addresses, TOPIC))
 
 
 @pytest.mark.parametrize("brokers", [1, 3])
-def test_durable_nothing_acknowledged_is_missing(machines: MakeMachines, brokers: int) -> None:
-    them = machines(brokers)
-    them.make_topic({**DURABLE, **SMALL_SEGMENTS})
-    with them.produce() as producer:
-        for number in range(4):
-            them.let_it_run(producer)
-            them.cut(*them.disks)
-            acknowledged = len(producer.ledger.acknowledged)
-            them.cluster.start_all()
-            print(f"durable, {brokers} brokers, cut {number}: {acknowledged} acknowledged")
-        them.let_it_run(producer)
+def test_all_lose_their_power_and_nothing_is_lost(tmp_path: Path, brokers: int) -> None:
+    with Site(tmp_path, brokers).running() as site, site.produce() as producer:
+        for _ in range(4):
+            site.let_it_run(producer)
+            site.cut()
+            site.cluster.start_all()
+        site.let_it_run(producer)
         ledger = producer.finish()
-    assert not ledger.failed
-    found = them.read()
-    account(ledger, found)
-    them.check_replicas()
-    print(f"  kept: all {len(ledger.acknowledged)}")
+        assert not ledger.failed
+        account(ledger, site.read())
+        site.check_replicas()
 
 
-def test_one_of_three_loses_its_power_and_nothing_is_lost(machines: MakeMachines) -> None:
-    them = machines(3)
-    them.make_topic(SMALL_SEGMENTS)
-    with them.produce() as producer:
-        for number in range(4):
-            them.let_it_run(producer)
-            victim = them.cluster.leader(TOPIC, them.rng.randrange(PARTITIONS))
-            them.cut(victim)
-            them.cluster.start(victim)
-            them.cluster.wait_in_sync(TOPIC)
-            print(f"one of three, cut {number}: node {victim} is back in sync")
+@pytest.mark.parametrize("is_loaded", [False, True], ids=["idle", "under load"])
+def test_two_machines_serve_all_records_while_the_third_stays_silent(
+    tmp_path: Path, is_loaded: bool
+) -> None:
+    with Site(tmp_path, 3).running() as site, site.produce() as producer:
+        cluster = site.cluster
+        site.let_it_run(producer)
+        if not is_loaded:
+            producer.finish()
+        cluster.wait_in_sync(TOPIC)
+        cluster.pause(3)  # a machine without power refuses no connection
+        site.cut(1, 2)
+        before = producer.abandon() if is_loaded else producer.ledger
+        cluster.start(1, wait=False)
+        cluster.start(2, wait=False)
+        with site.produce(1, per_second=100) as successor:
+            successor.wait_every_key_after(time.monotonic(), TWO_SERVE_SECONDS_MAX)
+            after = successor.finish()
+        cluster.kill(3)
+        written = {**acknowledged_places(before), **acknowledged_places(after)}
+        found = site.read()
+        assert check_prefix(written, found) >= before.acknowledged | after.acknowledged
+
+        site.machines.disks[3].shut_down()
+        site.machines.disks[3].mount_again()
+        cluster.start_all()
+        cluster.wait_in_sync(TOPIC)
+        assert site.read() == found
+        site.check_replicas()
+
+
+def test_one_of_three_loses_its_power_and_nothing_is_lost(tmp_path: Path) -> None:
+    with Site(tmp_path, 3, has_write_caching=True).running() as site, site.produce() as producer:
+        for _ in range(4):
+            site.let_it_run(producer)
+            victim = site.cluster.leader(TOPIC, site.rng.randrange(PARTITIONS))
+            site.cut(victim)
+            site.cluster.start(victim)
+            site.cluster.wait_in_sync(TOPIC)
         ledger = producer.finish()
-    assert not ledger.failed
-    account(ledger, them.read())
-    them.check_replicas()
-    print(f"  kept: all {len(ledger.acknowledged)}")
+        assert not ledger.failed
+        account(ledger, site.read())
+        site.check_replicas()
 
 
-def test_all_lose_their_power_and_what_is_left_is_a_prefix(machines: MakeMachines) -> None:
-    them = machines(3)
-    them.make_topic(SMALL_SEGMENTS)
+def test_with_write_caching_a_cut_of_all_leaves_a_prefix(tmp_path: Path) -> None:
     places: Places = {}
-    for number in range(4):
-        # A producer of its own for each round: one that goes on after a loss has a gap.
-        with them.produce(number) as producer:
-            them.let_it_run(producer)
-            them.cut(*them.disks)
-            ledger = producer.abandon()
-        them.cluster.start_all()
-        them.cluster.wait_in_sync(TOPIC)
-        found = them.read()
-        kept = check_prefix({**places, **acknowledged_places(ledger)}, found)
-        lost = len(ledger.acknowledged - kept)
-        print(f"all three, cut {number}: {len(ledger.acknowledged)} acknowledged, {lost} lost")
-        places = places_in(found)
-    them.check_replicas()
+    with Site(tmp_path, 3, has_write_caching=True).running() as site:
+        for number in range(4):
+            # Each round has its own producer. One that continues after a loss leaves a gap.
+            with site.produce(number) as producer:
+                site.let_it_run(producer)
+                site.cut()
+                ledger = producer.abandon()
+            site.cluster.start_all()
+            site.cluster.wait_in_sync(TOPIC)
+            found = site.read()
+            check_prefix({**places, **acknowledged_places(ledger)}, found)
+            places = places_in(found)
+        site.check_replicas()
 
 
-def test_a_log_that_lost_its_power_is_a_prefix_byte_by_byte(machines: MakeMachines) -> None:
-    them = machines(1)
-    them.make_topic(SMALL_SEGMENTS)
-    for number in range(6):
-        with them.produce(number, per_second=4_000) as producer:
-            them.let_it_run(producer)
-            them.cluster.pause(1)  # in the middle of whatever it does
-            wait_stopped(them.cluster.pid(1))
-            written = them.log_bytes(1)
-            them.cut(1)
-            producer.abandon()
-        them.cluster.start(1)
-        left = them.log_bytes(1)
-        for ours, all_of_it in zip(left, written, strict=True):
-            assert all_of_it.startswith(ours)
-        sizes = ", ".join(
-            f"{len(ours)} of {len(all_of_it)}"
-            for ours, all_of_it in zip(left, written, strict=True)
-        )
-        print(f"one alone, cut {number}: bytes left {sizes}")
-        check_prefix({}, them.read())
+def test_with_write_caching_a_recovered_log_is_a_prefix_byte_by_byte(tmp_path: Path) -> None:
+    with Site(tmp_path, 1, has_write_caching=True).running() as site:
+        for number in range(6):
+            with site.produce(number, per_second=4_000) as producer:
+                site.let_it_run(producer)
+                site.cluster.pause(1)  # in the middle of whatever it does
+                wait_stopped(site.cluster.pid(1))
+                written = site.log_bytes(1)
+                site.cut()
+                producer.abandon()
+            site.cluster.start_all()
+            for left, whole in zip(site.log_bytes(1), written, strict=True):
+                assert whole.startswith(left)
+            check_prefix({}, site.read())
 
 
 def acknowledged_places(ledger: Ledger) -> Places:
