@@ -29,6 +29,7 @@ class MixedCluster(Cluster):
     ) -> None:
         super().__init__(brokers=NODES, directory=directory, settings=settings)
         self.programs = dict.fromkeys(range(1, NODES + 1), program)
+        self._servers: list[subprocess.Popen[bytes]] = []
 
     def upgrade(self, node_id: int) -> None:
         """Restart a node with the program of this checkout."""
@@ -64,9 +65,24 @@ class MixedCluster(Cluster):
         self._ottla(self.programs[node_id], "up", "--detach")
 
     def start_all(self) -> None:
-        for node_id in self.node_ids:
-            if node_id not in self.running:
-                self.start(node_id)
+        """Start each node that does not run, with the program that it had.
+
+        `ottla up` would start all of them with one program.
+        """
+        self._local = LocalCluster.load(self.directory)  # forgets nodes that ended by themselves
+        for node_id in sorted(set(self.node_ids) - set(self.running)):
+            folder = self.directory / f"node-{node_id}"
+            server = self.programs[node_id].with_name("ottla-server")
+            with (folder / "output.log").open("ab") as output:
+                command = [server, "--config", folder / "node.toml"]
+                self._servers.append(subprocess.Popen(command, stdout=output, stderr=output))
+        self._wait_ready()
+
+    def close(self) -> None:
+        super().close()
+        for server in self._servers:
+            server.kill()
+            server.wait()
 
     def _start(self) -> None:
         chosen = [f"--set={name}={value}" for name, value in self._settings.items()]
