@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.simulation.ageing.settings import AGEING_FAULTS
 from tests.simulation.archive.settings import STORE_FAULTS
+from tests.simulation.blackouts.settings import BLACKOUT_FAULTS, BLACKOUTS_FROM
 from tests.simulation.campaign import (
     ALL_PLANTED,
     Outcome,
@@ -42,6 +43,7 @@ FURTHER_RANGES = (
     MOVES_FROM,
     LASTING_FROM,
     POWER_FROM,
+    BLACKOUTS_FROM,
 )
 
 
@@ -92,7 +94,9 @@ def _many(seeds: Sequence[int], jobs: int) -> int:
     print()
     print(table(report, time.monotonic() - start))
     missing = missing_faults(report)
-    if seeds and seeds[0] >= POWER_FROM:
+    if seeds and seeds[0] >= BLACKOUTS_FROM:
+        missing = [kind for kind in BLACKOUT_FAULTS if not report.faults[kind]]
+    elif seeds and seeds[0] >= POWER_FROM:
         missing = [kind for kind in POWER_FAULTS if not report.faults[kind]]
     elif seeds and seeds[0] >= LASTING_FROM:
         missing = [kind for kind in LASTING_FAULTS if not report.faults[kind]]

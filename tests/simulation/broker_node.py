@@ -42,6 +42,7 @@ from broker.control.requests import (
 )
 from broker.control.settings import ControlSettings
 from broker.repair.service import RepairService
+from broker.replication.health.unproven_replicas import UnprovenReplicas
 from broker.replication.leader.service import HandshakeRefused
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.manager import ReplicaManager
@@ -179,7 +180,7 @@ class BrokerNode:
     folders: tuple[str, ...] = (FOLDER,)
     rack: str | None = None
     min_free_bytes = 0
-    has_write_caching = True
+    has_write_caching = False
     archive = None
 
     def __init__(
@@ -276,8 +277,7 @@ class BrokerNode:
 
     async def _serve(self, group: asyncio.TaskGroup, logs: LogManager) -> None:
         chance, times, process = self._chance, self._times, self.process
-        ready = asyncio.Event()
-        replicas_changed = self.replicas_changed = asyncio.Event()
+        ready, replicas_changed = asyncio.Event(), asyncio.Event()
         cache = self.new_cache(logs)
         client = ControllerClient(
             self._identity(logs),
@@ -315,6 +315,13 @@ class BrokerNode:
             rng=random.Random(chance.getrandbits(64)),
         )
         self.cache, self.client, self.replicas = cache, client, replicas
+        self._unproven = UnprovenReplicas(
+            self.broker_id,
+            cache,
+            lambda: client.broker_epoch,
+            replicas.maybe_partition,
+            replicas_changed,
+        )
         client.unreachable_brokers = replicas.unreachable_brokers
         confirmation = self.confirmation = client.confirmation = WatchedConfirmation(
             self.broker_id,
@@ -403,7 +410,7 @@ class BrokerNode:
 
     def replica_states(self) -> Mapping[PartitionKey, ReplicaState]:
         assert self.replicas is not None
-        return self.replicas.replica_states()
+        return {**self.replicas.replica_states(), **self._unproven.states()}
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
         """A subclass adds further services of the broker here, in each new process."""

@@ -18,6 +18,9 @@ from tests.simulation.ageing.planted import AGEING_PLANTED
 from tests.simulation.ageing.world import AgeingWorld
 from tests.simulation.archive.planted import ARCHIVE_PLANTED
 from tests.simulation.archive.world import ArchiveWorld
+from tests.simulation.blackouts.planted import BLACKOUT_PLANTED
+from tests.simulation.blackouts.settings import BLACKOUTS_FROM, BlackoutSettings, draw_blackouts
+from tests.simulation.blackouts.world import BlackoutWorld
 from tests.simulation.files.planted import FILES_PLANTED
 from tests.simulation.files.settings import FileSettings
 from tests.simulation.files.world import FileWorld
@@ -61,6 +64,7 @@ ALL_PLANTED = (
     *LINE_PLANTED,
     *LASTING_PLANTED,
     *POWER_PLANTED,
+    *BLACKOUT_PLANTED,
 )
 SEEN_ELSEWHERE = (
     "slow messages",
@@ -108,6 +112,8 @@ def run_seed(
 
 
 def _draw(seed: int) -> Settings:
+    if seed >= BLACKOUTS_FROM:
+        return draw_blackouts(seed)
     if seed >= POWER_FROM:
         return draw_power(seed)
     if seed >= LASTING_FROM:
@@ -118,6 +124,8 @@ def _draw(seed: int) -> Settings:
 
 
 def _world_for(settings: Settings) -> type[World]:
+    if isinstance(settings, BlackoutSettings):
+        return BlackoutWorld
     if isinstance(settings, PowerSettings):
         return PowerWorld
     if isinstance(settings, LastingSettings):

@@ -267,7 +267,9 @@ class Consumer:
                     f"{host}, in leader epoch {known.leader_epoch}"
                 )
             return False
-        if data.high_watermark > truth.committed_end:
+        # A new leader reports the end of the records that it has inherited, until it commits them.
+        inherited_end = truth.inherited_ends.get(known.leader_epoch, 0)
+        if data.high_watermark > max(truth.committed_end, inherited_end):
             self.ledger.contradicted(
                 f"{truth.name}: {host} tells a consumer of the high watermark "
                 f"{data.high_watermark}; committed is {truth.committed_end}"

@@ -41,7 +41,7 @@ class Deleter:
         self._chance = world.random()
 
     async def run(self) -> None:
-        world, chance, client = self._world, self._chance, self._client
+        world, chance = self._world, self._chance
         while world.troubled:
             await asyncio.sleep(chance.expovariate(1 / self._pause_s))
             topics = sorted(world.oracle.state.topic_ids.keys() - _KEPT)
@@ -55,25 +55,34 @@ class Deleter:
             first, end = ledger.deleted_to + 1, ledger.committed_end
             if chance.random() < 0.5:
                 first = max(first, end - NEAR)
-            offset = ledger.deleted_to = chance.randint(first, end)
-            asked = DeleteRecordsPartition(index, offset)
-            request = DeleteRecordsRequest([DeleteRecordsTopic(name, [asked])], TIMEOUT_MS)
-            world.counts["deletions asked for"] += 1
-            await client.refresh()
-            host = await client.leader(topic_id, index, world.ledger)
-            if host is None:
-                continue
-            before = self._in_sync(host, name, index)
-            response = await client.call(host, "delete records", request, TIMEOUT_MS / 1000 + 6)
-            if response is None:
-                continue
-            result = response.topics[0].partitions[0]
-            world.note("deleter", "%s-%d to %d: %s", name, index, offset, result.error_code)
-            if result.error_code == ErrorCode.NONE:
-                world.counts["deletions done"] += 1
-                for broker_id in before & self._in_sync(host, name, index):
-                    replica = ledger.replica(broker_id)
-                    replica.gone_to = max(replica.gone_to, result.low_watermark)
+            await self.delete(name, index, chance.randint(first, end))
+
+    async def delete(self, name: str, index: int, offset: int) -> bool:
+        """Ask once to delete the records below `offset`, and return whether that succeeded."""
+        world, client = self._world, self._client
+        topic_id = world.oracle.state.topic_ids[name]
+        ledger = world.ledger.partitions[topic_id, index]
+        ledger.deleted_to = offset
+        asked = DeleteRecordsPartition(index, offset)
+        request = DeleteRecordsRequest([DeleteRecordsTopic(name, [asked])], TIMEOUT_MS)
+        world.counts["deletions asked for"] += 1
+        await client.refresh()
+        host = await client.leader(topic_id, index, world.ledger)
+        if host is None:
+            return False
+        before = self._in_sync(host, name, index)
+        response = await client.call(host, "delete records", request, TIMEOUT_MS / 1000 + 6)
+        if response is None:
+            return False
+        result = response.topics[0].partitions[0]
+        world.note("deleter", "%s-%d to %d: %s", name, index, offset, result.error_code)
+        if result.error_code != ErrorCode.NONE:
+            return False
+        world.counts["deletions done"] += 1
+        for broker_id in before & self._in_sync(host, name, index):
+            replica = ledger.replica(broker_id)
+            replica.gone_to = max(replica.gone_to, result.low_watermark)
+        return True
 
     def _in_sync(self, leader: str, topic: str, index: int) -> set[int]:
         """As that leader knows it."""

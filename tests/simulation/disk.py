@@ -11,9 +11,14 @@ from ottla.core.identifiers import random_uuid
 from storage.checkpoints.cache import MemoryStore
 from storage.directories import marks
 from storage.directories.writer import SMALL_WRITES_THREAD_NAME
-from tests.support.storage.memory_vfs import MemoryVfs
+from storage.names import STOP_MARK_FILE
+from tests.support.storage.memory_vfs import MemoryVfs, _Folder
 
 FOLDER = "/logs"
+_KEYS_OF_OLD_MARK = (
+    *(b"version=", b"state=", b"broker.epoch="),
+    *(b"boot.id=", b"mount.identity=", b"checkpoints.id="),
+)
 
 
 class Disk(MemoryVfs):
@@ -30,6 +35,8 @@ class Disk(MemoryVfs):
         self.slow_jobs = 0
         self.on_crash: Callable[[], None] | None = None
         """Called when the countdown of `crash_after` ends, before the operation is torn."""
+        self._before_lie: tuple[_Folder, dict[bytes, bytes]] | None = None
+        """The files and the checkpoints at the time when the disk began to lie."""
         self.mkdirs(FOLDER)
         self.fsync_dir("/")
         if cluster_id is not None:
@@ -79,6 +86,44 @@ class Disk(MemoryVfs):
             nodes += [
                 (f"{path}/{name}", child) for name, child in getattr(node, "names", {}).items()
             ]
+
+    def lie_until_power_cut(self) -> None:
+        """Confirm syncs without making anything durable, from now on.
+
+        The next power cut takes back all later changes, or only the ends of the segments.
+        """
+        self._before_lie = copy.deepcopy(self._root), dict(self.store.values)
+
+    def power_cut(self) -> None:
+        if self._before_lie is not None:
+            (root, self.store.values), self._before_lie = self._before_lie, None
+            if self.chance.random() < 0.5:
+                self._root = root
+            else:
+                self._shorten_segments(self._root, root)
+        super().power_cut()
+
+    def _shorten_segments(self, folder: _Folder, before: _Folder | None) -> None:
+        """Take back some of the bytes that the segments have gained since `before`."""
+        for name, node in sorted(folder.names.items()):
+            earlier = None if before is None else before.names.get(name)
+            if isinstance(node, _Folder):
+                self._shorten_segments(node, earlier)
+            elif name.endswith(".log"):
+                safe_bytes = min(len(earlier.durable) if earlier else 0, len(node.durable))
+                del node.durable[self.chance.randint(safe_bytes, len(node.durable)) :]
+                node.waiting.clear()
+
+    def spoil_mark(self, folder: str, *, has_failed: bool) -> None:
+        """Replace a running directory's mark with that of release 0.8.0, or of a failed sync."""
+        mark = self._find(f"{folder}/{STOP_MARK_FILE}")
+        if mark is None or b"state=running" not in mark.content:
+            return
+        lines = [line for line in mark.content.split(b"\n") if line.startswith(_KEYS_OF_OLD_MARK)]
+        text = b"\n".join(lines).ljust(marks.MARK_FILE_BYTES, b"\n")
+        if has_failed:
+            text = text.replace(b"state=running", b"state=failed") + b"\n"
+        mark.content, mark.durable = bytearray(text), bytearray(text)
 
     def flip(self, path: str, position: int, bit: int) -> None:
         """Flip a bit in the page cache, and on the disk if it is synced."""

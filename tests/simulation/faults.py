@@ -1,9 +1,9 @@
 """What goes wrong during a run, when, and for how long.
 
-Faults come at random and overlap. A process may be killed at any time. Power is cut, and a disk
-fails, only where the promise holds: some other member of ISR or ELR has everything, and no member
-is without its data of which the controller does not know yet. In durable mode that is not needed,
-and all may lose their power at once.
+Faults come at random and overlap. A process may be killed at any time. Brokers that sync may lose
+their power at any time, also all at once. With write caching, the power fails only where the
+promise holds: another member of the ISR or ELR has everything, and the controller knows of all
+earlier losses.
 """
 
 from __future__ import annotations
@@ -71,14 +71,8 @@ class Faults:
     def mend_everything(self) -> None:
         self.over = True
         world = self.world
-        network = world.network
-        network.cut.clear()
-        network.slow.clear()
-        network.lose_share = network.duplicate_share = 0.0
+        self.mend_network_and_disks()
         for node in world.brokers.values():
-            node.disk.heal()
-            node.disk.empty()
-            node.disk.slow_s = 0.0
             node.process.resume()
             if not node.process.alive:
                 self._restart_broker(node.broker_id, node.process)
@@ -86,6 +80,16 @@ class Faults:
             controller.process.resume()
             if not controller.process.alive:
                 world.start_controller(controller.node_id)
+
+    def mend_network_and_disks(self) -> None:
+        network = self.world.network
+        network.cut.clear()
+        network.slow.clear()
+        network.lose_share = network.duplicate_share = 0.0
+        for node in self.world.brokers.values():
+            node.disk.heal()
+            node.disk.empty()
+            node.disk.slow_s = 0.0
         network.mend()
 
     # ---- choosing
@@ -123,12 +127,14 @@ class Faults:
                         return follower
         return None
 
+    def may_lose_unsynced(self, broker_id: int) -> bool:
+        """Whether the broker may lose its power, or fail to sync."""
+        return self.world.settings.durable or self.may_lose(broker_id)
+
     def may_lose(self, broker_id: int) -> bool:
         """Whether everything committed is in a log that may be elected, beside this broker's, and
         the controller knows of every loss so far: min.insync.replicas 2 bears one at a time."""
         world = self.world
-        if world.settings.durable:
-            return True
         for topic in world.oracle.state.topics.values():
             for partition in topic.partitions:
                 ledger = world.ledger.of(topic.topic_id, partition.index)
@@ -164,7 +170,7 @@ class Faults:
                     self._restart_later(node, self.world.settings.power_s)
             return True
         found = self._broker(running=False)
-        if found is None or not self.may_lose(found.broker_id):
+        if found is None or not self.may_lose_unsynced(found.broker_id):
             return False
         self.world.kill_broker(found.broker_id, power=True)
         self._restart_later(found, self.world.settings.power_s)
@@ -190,7 +196,7 @@ class Faults:
             self.world.loop.schedule(0.0, dead)
 
         def dead() -> None:
-            lost = power and self.may_lose(node.broker_id)
+            lost = power and self.may_lose_unsynced(node.broker_id)
             self.world.kill_broker(node.broker_id, power=lost)
             self.world.counts["processes ended in mid-write"] += 1
             if self.over:
@@ -383,7 +389,7 @@ class Faults:
 
     def disk_error(self) -> bool:
         node = self._broker()
-        if node is None or not self.may_lose(node.broker_id):
+        if node is None or not self.may_lose_unsynced(node.broker_id):
             return False
         operation = self.chance.choice(("fsync", "write"))
         node.disk.fail(operation, errno.EIO, path=".log")

@@ -20,6 +20,12 @@ def all_live(world: World) -> bool:
     )
 
 
+def all_in_sync(world: World) -> bool:
+    """Every broker serves, and every replica is in sync."""
+    partitions = world.oracle.state.partitions()
+    return all_live(world) and all(len(one.isr) == len(one.replicas) for one in partitions)
+
+
 def is_healthy(world: World) -> bool:
     """All live, the latest level finalized, all replicas in sync and equal, nobody waits,
     consumers are at the end."""

@@ -47,6 +47,10 @@ class Ledger:
         self.partitions: dict[Key, PartitionLedger] = {}
         self.has_one_history = True
         """False once a partition may have two histories, as after an accepted loss."""
+        self.liar_id: int | None = None
+        """The broker whose disk lies about its syncs. It may be elected without committed records,
+        but nobody may lose or miss them.
+        """
         self.deleted: set[Uuid] = set()
         self.acknowledged = 0
         self.acknowledged_by_leader = 0
@@ -115,7 +119,8 @@ class Ledger:
             ledger.committed_end,
             " (power was lost)" if lost else "",
         )
-        if broker_id in ledger.electable and replica.matched < ledger.committed_end:
+        is_trusted = broker_id in ledger.electable and broker_id != self.liar_id
+        if is_trusted and replica.matched < ledger.committed_end:
             self.contradicted(
                 f"{ledger.name}: broker {broker_id} may be elected, but its log as it was opened "
                 f"agrees with the committed one only to {replica.matched} of {ledger.committed_end}"
@@ -282,6 +287,7 @@ class Ledger:
                 f"led already{' (an earlier process)' if other.host == process.host else ''}"
             )
         replica = ledger.replica(broker_id)
+        ledger.inherited_ends.setdefault(epoch, replica.end)
         start = 0 if partition.log is None else partition.log.log_start_offset
         if start < replica.gone_to:
             self.contradicted(
@@ -292,7 +298,8 @@ class Ledger:
             ledger.returned_from = start
         self.log(process.host, "%s leads in epoch %d from %d", ledger.name, epoch, replica.end)
         # One that hears late of an epoch that has passed already need not hold what came after it.
-        if epoch == ledger.leader_epoch and replica.matched < ledger.committed_end:
+        is_trusted = epoch == ledger.leader_epoch and broker_id != self.liar_id
+        if is_trusted and replica.matched < ledger.committed_end:
             self.contradicted(
                 f"{ledger.name}: {process.host} leads in epoch {epoch} without committed records: "
                 f"its log agrees with the committed one to {replica.matched} of "
@@ -358,7 +365,7 @@ class Ledger:
             if ledger.durable and log.synced_end_offset < high_watermark:
                 self.contradicted(
                     f"{ledger.name}: committed up to {high_watermark}, but broker "
-                    f"{other.broker_id} has synced only {log.synced_end_offset} (durable mode)"
+                    f"{other.broker_id} has synced only {log.synced_end_offset}"
                 )
             if log.written_end_offset < high_watermark:
                 self.contradicted(
@@ -383,7 +390,7 @@ class Ledger:
             if ledger.committed_end and replica is None:
                 self.contradicted(f"{ledger.name}: broker {broker_id} {what} without a log")
             return
-        if replica.matched < ledger.committed_end:
+        if replica.matched < ledger.committed_end and broker_id != self.liar_id:
             self.contradicted(
                 f"{ledger.name}: broker {broker_id} {what}, but its log agrees with the committed "
                 f"one only to {replica.matched} of {ledger.committed_end}"

@@ -43,7 +43,7 @@ class Planted:
 
 def lean(
     *,
-    durable: bool = False,
+    write_caching: bool = True,
     others: float = 0.2,
     times: BrokerTimes = BrokerTimes(),  # noqa: B008 - immutable
     quick: bool = False,
@@ -56,6 +56,7 @@ def lean(
 ) -> Callable[[int], Settings]:
     """A small cluster with more of these faults (underscores stand for spaces) than of others.
 
+    `write_caching` is the default here, because most rules matter only if a power cut loses data.
     `quick`: what was killed or lost its power is back soon, while slow links are very slow.
     `patient`: producers wait long for their responses."""
     named = {name.replace("_", " "): weight for name, weight in weights.items()}
@@ -78,7 +79,9 @@ def lean(
             drawn,
             topics=("events",),
             produce_pause_s=0.05,
-            durable=durable,
+            write_caching=write_caching,
+            flushes_each_batch=False,
+            unclean_mark_share=0.0,
             controllers=controllers,
             fault_pause_s=pause_s,
             slow_links=slow_links,
@@ -135,6 +138,9 @@ PLANTED = (
         "follower acknowledges an unwritten batch",
         "a follower acknowledges only what it has written",
         patches.follower_acknowledges_unwritten,
+        settings=lambda seed: replace(
+            settings_of(seed), write_caching=True, flushes_each_batch=False
+        ),
         known_seed=2,
     ),
     Planted(
@@ -197,10 +203,10 @@ PLANTED = (
         patches.high_watermark_below_min_isr,
     ),
     Planted(
-        "unsynced counts in durable mode",
-        "9: in durable mode an offset counts once synced",
-        patches.unsynced_counts_in_durable_mode,
-        settings=lean(durable=True, slow_disk=3),
+        "unsynced records count",
+        "67: an offset counts once it is synced",
+        patches.unsynced_records_count,
+        settings=lean(write_caching=False, slow_disk=3),
     ),
     Planted(
         "prefix not proven",
@@ -359,6 +365,12 @@ PLANTED = (
         "power cut taken for a crash",
         "2: another boot is an unclean stop",
         patches.power_cut_taken_for_a_crash,
+        settings=lean(power_cut=3, crash=2),
+    ),
+    Planted(
+        "cached log has a synced mark",
+        "69: a mark is synced only if all that has counted is synced",
+        patches.every_mark_is_synced,
         settings=lean(power_cut=3, crash=2),
     ),
     Planted(

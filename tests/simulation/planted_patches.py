@@ -128,7 +128,7 @@ def high_watermark_below_min_isr() -> list[Patch]:
     return [(PartitionMachine, "_maybe_advance_high_watermark", maybe_advance)]
 
 
-def unsynced_counts_in_durable_mode() -> list[Patch]:
+def unsynced_records_count() -> list[Patch]:
     return [(Partition, "counted_end", property(lambda self: self.usable_log.log_end_offset))]
 
 
@@ -362,7 +362,11 @@ def unclean_election_without_leave() -> list[Patch]:
 
 
 def unclean_directory_keeps_membership() -> list[Patch]:
-    return [(broker_commands, "_may_have_lost_data", lambda before, command: False)]
+    return [(broker_commands, "_may_have_lost_data", lambda *_: False)]
+
+
+def every_mark_is_synced() -> list[Patch]:
+    return [(marks, "is_marked_synced", lambda *_: True)]
 
 
 def quotas_ignore_the_level() -> list[Patch]:

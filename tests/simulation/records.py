@@ -81,6 +81,8 @@ class PartitionLedger:
         self.written: dict[tuple[int, int], Batch] = {}
         """By (leader epoch, base offset)."""
         self.leaders: dict[int, Process] = {}
+        self.inherited_ends: dict[int, int] = {}
+        """The leader's log end at the beginning of each leader epoch."""
         self.sequences: set[tuple[int, int, int]] = set()
         self.electable: frozenset[int] = frozenset()
         """ISR and eligible leader replicas, by the metadata log."""

@@ -34,6 +34,7 @@ KINDS = (
     "clean restart",
     "topic made anew",
 )
+UNCLEAN_MARK = "unclean mark on synced logs"
 
 
 REASSIGNED_FROM = 1_000
@@ -77,8 +78,12 @@ class Settings:
     controllers: int = 3
     topics: tuple[str, ...] = ("events", "orders")
     partitions: int = 2
-    durable: bool = False
-    """flush.messages=1 on all topics: then the power may go everywhere at once."""
+    write_caching: bool = False
+    """Whether all brokers have `ottla.log.write.caching=true`."""
+    flushes_each_batch: bool = False
+    """Whether all topics have `flush.messages=1`, which matters only with write caching."""
+    unclean_mark_share: float = 0.0
+    """The share of power cuts that leave the mark of release 0.8.0, or of a failed sync."""
     producers: tuple[str, ...] = ("idempotent", "plain", "loose")
     produce_pause_s: float = 0.1
     timeouts_s: tuple[float, ...] = (1.0, 4.0, 10.0)
@@ -130,6 +135,11 @@ class Settings:
     weights: dict[str, float] = field(default_factory=lambda: dict.fromkeys(KINDS, 1.0))
 
     @property
+    def durable(self) -> bool:
+        """Whether records count only after their sync, so that the power may fail anywhere."""
+        return not self.write_caching or self.flushes_each_batch
+
+    @property
     def broker_ids(self) -> range:
         return range(1, self.brokers + 1)
 
@@ -148,7 +158,9 @@ def settings_of(seed: int) -> Settings:
         Settings(),
         brokers=chance.choice((3, 3, 3, 4)),
         controllers=chance.choice((1, 3, 3)),
-        durable=chance.random() < 0.25,
+        write_caching=seed % 7 in (3, 6),
+        flushes_each_batch=seed % 7 == 6,
+        unclean_mark_share=0.7 if seed % 7 == 2 else 0.0,
         produce_pause_s=chance.choice((0.03, 0.1, 0.3)),
         fault_pause_s=chance.choice((0.2, 0.4, 0.8)),
         clock_skew=chance.choice((0.0, 0.01, 0.05)),
@@ -178,7 +190,7 @@ def settings_of(seed: int) -> Settings:
             fault_pause_s=chance.choice((0.5, 1.0)),
             patience_s=(0.3, 1.0),
             segment_bytes=chance.choice((1_024, 4_096)),
-            durable=False,
+            flushes_each_batch=False,
             upgraded=False,
             reassign_pause_s=chance.choice((None, 1.0)),
             reassigned_replicas=(3,),
@@ -195,7 +207,7 @@ def settings_of(seed: int) -> Settings:
             fault_pause_s=chance.choice((0.4, 0.8, 1.6)),
             patience_s=(0.3, 1.0),
             segment_bytes=chance.choice((1_024, 4_096)),
-            durable=False,
+            flushes_each_batch=False,
             upgraded=False,
             reassign_pause_s=chance.choice((None, None, 2.0)),
             delete_pause_s=chance.choice((None, None, 2.0)),
@@ -222,7 +234,7 @@ def settings_of(seed: int) -> Settings:
             # A delivery needs two or three partitions to be available at the same time.
             fault_pause_s=chance.choice((0.4, 0.8)),
             patience_s=(0.3, 1.0),
-            durable=False,
+            flushes_each_batch=False,
             upgraded=False,
             reassign_pause_s=chance.choice((None, None, 2.0)),
             delete_pause_s=chance.choice((None, None, 3.0)),

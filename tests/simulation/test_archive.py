@@ -15,7 +15,7 @@ QUICKLY_FOUND = [planted for planted in ARCHIVE_PLANTED if planted.seeds <= SEED
 
 
 def test_the_invariants_hold_whatever_fails() -> None:
-    report, failed = run_many([ARCHIVED_FROM, ARCHIVED_FROM + 2], JOBS)
+    report, failed = run_many([ARCHIVED_FROM, ARCHIVED_FROM + 4], JOBS)
     assert not failed, [(outcome.seed, outcome.violation) for outcome in failed]
     for event in ("restore points", "objects deleted", "pages read", "remote fetches"):
         assert report.counts[f"archive: {event}"], event

@@ -23,7 +23,9 @@ from tests.simulation.world import World
 
 ADAPT_S = 12
 PACKET_BYTES_MAX = 90
-"""Heartbeats and subscriptions are smaller. Batches and changes of several partitions are not."""
+"""Heartbeats are smaller. Changes of several partitions are not."""
+REPLICATION_PACKET_BYTES_MAX = 140
+"""Subscriptions are smaller. Most batches are not."""
 DEFAULT_TIMES = BrokerTimes(
     heartbeat=500, silence=3_000, keepalive=500, replica_lag_max=30_000, handshake_max=5_000
 )
@@ -49,8 +51,9 @@ class LossyNetwork(FirewalledNetwork):
         self.blocked = set()
         self.only_replication = False
 
-    def is_lost(self, host, message):
-        is_large = isinstance(message, bytes) and len(message) > PACKET_BYTES_MAX
+    def is_lost(self, host, message, kind=None):
+        bytes_max = REPLICATION_PACKET_BYTES_MAX if kind == "replication" else PACKET_BYTES_MAX
+        is_large = isinstance(message, bytes) and len(message) > bytes_max
         return is_large and host in self.black_holes
 
     def holds(self, source):
@@ -62,7 +65,7 @@ class LossyNetwork(FirewalledNetwork):
 
         def send_or_block(source, message):
             is_spared = self.only_replication and kind != "replication"
-            if self.is_lost(source.host, message) and not is_spared:
+            if self.is_lost(source.host, message, kind) and not is_spared:
                 self.blocked.add(source)
             send(source, message)
 

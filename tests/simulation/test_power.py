@@ -19,7 +19,7 @@ pytestmark = pytest.mark.process
 
 WRONG_RECORDS = "its predecessor|but not stored|started after the last cut"
 SYMPTOMS = {
-    "the coordinator's log is not synced": "hangs|all topics are flushed|is committed, but",
+    "the coordinator's log is not synced": "hangs|all logs are synced|is committed, but",
     "transactional offsets are not synced": "__consumer_offsets: ",
     "a stale producer id is kept": WRONG_RECORDS,
     "a restart forgets the stale ids": WRONG_RECORDS,

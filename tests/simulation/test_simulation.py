@@ -31,7 +31,7 @@ def test_nothing_acknowledged_is_lost_whatever_fails() -> None:
 
 
 def test_nothing_is_lost_while_partitions_are_reassigned_and_controllers_upgraded() -> None:
-    report, failed = run_many(range(REASSIGNED_FROM, REASSIGNED_FROM + 3), JOBS)
+    report, failed = run_many([REASSIGNED_FROM + seed for seed in (0, 2, 5)], JOBS)
     assert not failed, [(outcome.seed, outcome.violation) for outcome in failed]
     assert report.counts["reassignments that ended"] >= 3
     # Every second seed begins with controllers of the first release.

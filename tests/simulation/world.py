@@ -42,7 +42,7 @@ from tests.simulation.quorum import Entry, Quorum
 from tests.simulation.reassigner import Reassigner
 from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.responses.prober import Prober
-from tests.simulation.settings import Settings
+from tests.simulation.settings import UNCLEAN_MARK, Settings
 from tests.simulation.upgrader import Upgrader
 from tests.support.pauses import pausing_everywhere
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
@@ -91,6 +91,8 @@ class World:
         self.consumers: list[Consumer] = []
         self.clients: list[Client] = []
         self.processes: list[Process] = []
+        self.has_committed = asyncio.Event()
+        """Each command of the metadata log sets it."""
         self.troubled = False
         self.producing = True
         self.consuming = True
@@ -106,6 +108,7 @@ class World:
 
     def committed(self, entry: Entry) -> None:
         self.oracle.committed(entry)
+        self.has_committed.set()
 
     def _fail(self, text: str) -> None:
         self.note("VIOLATION", "%s", text)
@@ -135,6 +138,7 @@ class World:
                 settings.times,
                 self.random(),
             )
+            self.brokers[broker_id].has_write_caching = settings.write_caching
         for node_id in settings.controller_ids:
             host = self.network.add_host(f"c{node_id}")
             self.controllers[node_id] = self.new_controller(node_id, host, self.quorum)
@@ -183,6 +187,7 @@ class World:
 
     def start_controller(self, node_id: int) -> None:
         node = self.controllers[node_id]
+        self._power_on(node.host)
         node.start(self.process(node.host))
         self._watch(node.process, node.running, f"c{node_id}")
         self.note(node.host.name, "starts")
@@ -190,9 +195,7 @@ class World:
     def start_broker(self, broker_id: int) -> None:
         node = self.brokers[broker_id]
         node.disk.on_crash = None
-        if not node.host.powered:
-            node.host.powered = True
-            self.network.mend()
+        self._power_on(node.host)
         process = self.process(node.host)
         running = node.start(process)
         running.add_done_callback(lambda done: self._broker_ended(node, process, done))
@@ -207,6 +210,11 @@ class World:
                 observer = Observer(process, broker_id, node.replicas, node.cache, self.ledger)
 
         process.after = look
+
+    def _power_on(self, host: Host) -> None:
+        if not host.powered:
+            host.powered = True
+            self.network.mend()
 
     def _watch(self, process: Process, task: asyncio.Task[object], name: str) -> None:
         def ended(done: asyncio.Task[object]) -> None:
@@ -252,6 +260,7 @@ class World:
         node.disk.on_crash = None
         if power:
             node.disk.power_cut()
+            self._maybe_spoil_marks(node)
             node.host.powered = False
             self.ledger.power_lost(broker_id)
         else:
@@ -260,12 +269,21 @@ class World:
         node.host.listener = None
         self.network.process_died(process, power=power)
 
-    def kill_controller(self, node_id: int) -> None:
+    def _maybe_spoil_marks(self, node: BrokerNode) -> None:
+        share = self.settings.unclean_mark_share
+        if share and self.chance.random() < share:
+            self.faults[UNCLEAN_MARK] += 1
+            for folder in node.folders:
+                node.disk.spoil_mark(folder, has_failed=self.chance.random() < 0.3)
+
+    def kill_controller(self, node_id: int, *, power: bool = False) -> None:
         node = self.controllers[node_id]
-        self.note(node.host.name, "is killed")
+        self.note(node.host.name, "loses power" if power else "is killed")
         node.process.kill()
         node.host.listener = None
-        self.network.process_died(node.process, power=False)
+        if power:
+            node.host.powered = False
+        self.network.process_died(node.process, power=power)
 
     def upgrade_controller(self, node_id: int) -> None:
         """Restart it with this release; one that is down starts with it later."""
@@ -363,7 +381,7 @@ class World:
 
     def topic_configs(self, name: str) -> dict[str, str]:
         configs = {"segment.bytes": str(self.settings.segment_bytes)}
-        if self.settings.durable:
+        if self.settings.flushes_each_batch:
             configs["flush.messages"] = "1"
         return configs
 

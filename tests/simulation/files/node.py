@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING, Any
 
 from broker.api.handlers.calls.scrub import damaged_range_problems
-from broker.control.requests import ReplicaState
-from broker.replication.health.unproven_replicas import UnprovenReplicas
-from broker.replication.logs.replica_logs import PartitionKey
 from ottla.core.health.problems import Problem
 from storage.compaction.cleaner import clean
 from storage.compaction.compactor import Compactor
@@ -29,19 +26,6 @@ class FileNode(BrokerNode):
     world: FileWorld
     retention_interval_ms = 500
     compacts_at_start = False
-
-    def add_services(self, tasks: asyncio.TaskGroup) -> None:
-        super().add_services(tasks)
-        self._unproven = UnprovenReplicas(
-            self.broker_id,
-            self.cache,
-            lambda: self.client.broker_epoch,
-            self.replicas.maybe_partition,
-            self.replicas_changed,
-        )
-
-    def replica_states(self) -> Mapping[PartitionKey, ReplicaState]:
-        return {**super().replica_states(), **self._unproven.states()}
 
     def add_log_work(self, tasks: asyncio.TaskGroup, logs: LogManager) -> None:
         self.compactor = Compactor(

@@ -98,7 +98,7 @@ FILES_PLANTED = (
         "plain/usual/clean/swap:12.log+remove:manifest+remove:/checkpoints",
     ),
     _planted("tail not compared", _HARMLESS, _tail_uncompared, "plain/usual/crash/swap:18.log"),
-    _planted("no probation", _HARMLESS, _no_probation, "plain/outage/crash/remove:18.log"),
+    _planted("no probation", _HARMLESS, _no_probation, "plain/outage/crash/truncate:18.log"),
     _planted(
         "lost folder unnoticed",
         _NOTICED,

@@ -216,8 +216,6 @@ class FileWorld(World):
         for author in self.authors:
             logs.opener.prefer(TOPIC, author.index, logs.directories[0])
         configs = self.script.configs | SMALL_FILES
-        if self.setup is Setup.SINGLE and self.stop is Stop.POWER:
-            configs["flush.messages"] = "1"  # otherwise the power cut alone loses records
         topic = NewTopic(
             TOPIC,
             assignments={author.index: [*self.brokers] for author in self.authors},
@@ -302,6 +300,10 @@ class FileWorld(World):
                     await self._stop_cleanly(node)
                 else:
                     self.kill_broker(node.broker_id, power=False)
+            await self.wait(
+                lambda: all(one.isr == (VICTIM,) for one in self.partitions()),
+                "the victim is not the last in sync",
+            )
         if self.stop is Stop.CLEAN:
             await self._stop_cleanly(self.victim)
         else:

@@ -191,7 +191,7 @@ class Cluster:
 
     async def _produce(self) -> None:
         for name, configs in _CONFIGS.items():
-            small = {"segment.bytes": "1024", "flush.messages": "1"}
+            small = {"segment.bytes": "1024"}
             topic = NewTopic(name, 1, len(self.brokers), configs=configs | small)
             while name not in self.state.topic_ids:
                 await self.client.call("b1", "create topic", topic, 2)

@@ -94,8 +94,8 @@ class Run:
         world.note(self.name, "is refused: %s", error)
         if self.era == world.era:
             world.ledger.fail(f"{self.name} started after the last cut, but gets {error}")
-        elif all(map(world.settings.is_synced, world.settings.topics)):
-            world.ledger.fail(f"all topics are flushed, but {self.name} gets {error}")
+        elif world.settings.durable:
+            world.ledger.fail(f"all logs are synced, but {self.name} gets {error}")
 
     async def _work(self) -> None:
         inputs = await self._poll()

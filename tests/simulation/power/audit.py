@@ -1,6 +1,6 @@
 """Compares what consumers read at the end with what the applications did.
 
-Nothing is excused if all topics have flush.messages=1. Each excuse is counted.
+Only nodes with write caching have excuses, and each is counted.
 """
 
 from __future__ import annotations
@@ -29,7 +29,6 @@ class Audit:
     def __init__(self, world: PowerWorld, client: RetryingClient) -> None:
         self._world = world
         self._client = client
-        self._is_synced = world.settings.is_synced
         self._visible: dict[str, list[Transaction]] = {}
         """The transactions whose part a consumer receives, by topic."""
 
@@ -71,13 +70,13 @@ class Audit:
         return label and self._world.transactions[int(label[1])]
 
     def _excuse(self, effect: str, is_allowed: bool, violation: str) -> None:
-        if not is_allowed:
+        if self._world.settings.durable or not is_allowed:
             raise Violation(violation)
         self._world.counts[f"excused: {effect}"] += 1
 
-    def _may_lose(self, topic: str, era: int) -> bool:
-        """Return whether a later cut may have removed what was written to the topic in `era`."""
-        return era < self._world.era and not self._is_synced(topic)
+    def _may_lose(self, era: int) -> bool:
+        """Return whether a later cut may have removed what was written in `era`."""
+        return era < self._world.era
 
     def _check_markers(self, topic: str, batches: list[Decoded]) -> None:
         """Check that consumers receive what COMMIT markers commit, and that this is their own."""
@@ -117,30 +116,29 @@ class Audit:
             effect, is_allowed = "replayed marker, protocol 2", False
         self._excuse(
             effect,
-            is_allowed and transaction.era < era and not self._is_synced(topic),
+            is_allowed and transaction.era < era,
             f"{topic}: consumers receive {transaction}, which nobody committed ({effect})",
         )
 
     def _check_hanging(self, topic: str, transaction: Transaction) -> None:
-        is_allowed = self._may_lose(topic, transaction.era)
+        is_allowed = self._may_lose(transaction.era)
         self._excuse("a transaction hangs", is_allowed, f"{topic}: {transaction} hangs")
 
     def _check_parts(self, transaction: Transaction, stored: dict[str, set[Transaction]]) -> None:
         """Check that acknowledged parts are stored, and that a commit has all its parts."""
-        is_committed = transaction.is_committed or any(
-            self._is_synced(topic) and transaction in self._visible[topic] for topic in WRITTEN
-        )
+        is_visible = any(transaction in self._visible[topic] for topic in WRITTEN)
+        is_committed = transaction.is_committed or (is_visible and self._world.settings.durable)
         for topic in WRITTEN:
             if topic in transaction.acknowledged and transaction not in stored[topic]:
                 self._excuse(
                     "a part is lost",
-                    self._may_lose(topic, transaction.acknowledged[topic]),
+                    self._may_lose(transaction.acknowledged[topic]),
                     f"{topic}: the acknowledged part of {transaction} is lost",
                 )
             elif is_committed and transaction not in self._visible[topic]:
                 self._excuse(
                     "a commit is lost",
-                    self._may_lose(topic, transaction.era),
+                    self._may_lose(transaction.era),
                     f"{topic}: {transaction} is committed, but consumers do not receive it",
                 )
 
@@ -154,7 +152,7 @@ class Audit:
             for first, second in itertools.pairwise(transactions):
                 is_stray = first.commit_era is None or second.commit_era is None
                 is_offset_lost = first not in self._visible[OFFSETS_TOPIC] and self._may_lose(
-                    OFFSETS_TOPIC, first.era
+                    first.era
                 )
                 self._excuse(
                     "repeated output",
@@ -187,6 +185,6 @@ class Audit:
                 )
                 self._excuse(
                     "a group skips an input",
-                    is_passed and not self._is_synced(INPUT),
+                    is_passed,
                     f"{INPUT}-{index}: no commit has the input at {record.offset}",
                 )

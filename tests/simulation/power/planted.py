@@ -13,7 +13,7 @@ from controller.metadata.state import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from storage.config import NEVER
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
-from tests.simulation.power.settings import POWER_FROM, TOPICS, draw_power
+from tests.simulation.power.settings import POWER_FROM, draw_power
 
 _log_config = AssignedPartitions.log_config
 _replay = state.ClusterState.replay
@@ -27,7 +27,7 @@ def _planted(
         f"64: {rule}",
         lambda: [patch()],
         seeds=24,
-        settings=lambda seed: replace(draw_power(POWER_FROM + seed), **settings),
+        settings=lambda seed: draw_power(POWER_FROM + seed, **settings),
         known_seed=known_seed,
     )
 
@@ -51,27 +51,27 @@ POWER_PLANTED = (
         "the coordinator's log is not synced",
         "__transaction_state is synced",
         lambda: _leave_unsynced(TRANSACTIONS_TOPIC),
-        flushed=TOPICS,
+        write_caching=False,
     ),
     _planted(
         "transactional offsets are not synced",
         "transactional offsets are synced",
         lambda: _leave_unsynced(OFFSETS_TOPIC),
-        flushed=TOPICS,
+        write_caching=False,
     ),
     _planted(
         "a stale producer id is kept",
         "a producer gets a new id if a log may have lost its end",
         lambda: (state, "_may_have_lost_records", lambda *_: False),
         known_seed=1,
-        flushed=(),
+        write_caching=True,
     ),
     _planted(
         "a restart forgets the stale ids",
         "an id stays stale through failovers and restarts",
         lambda: (state.ClusterState, "replay", _replay_without_stale_ids),
         known_seed=2,
-        flushed=(),
+        write_caching=True,
     ),
     _planted(
         "every election makes ids stale",

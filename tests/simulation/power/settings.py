@@ -6,7 +6,6 @@ import random
 from dataclasses import dataclass
 from typing import Final
 
-from controller.metadata.state import OFFSETS_TOPIC
 from tests.simulation.lasting.settings import TOPIC as INPUT
 from tests.simulation.settings import Settings
 
@@ -19,7 +18,8 @@ CUT: Final = "power cut of all nodes"
 SECOND_CUT: Final = "second cut before any producer starts"
 CRASH: Final = "crash before any producer starts"
 RESTART: Final = "restart before any producer starts"
-POWER_FAULTS: Final = (CUT, SECOND_CUT, CRASH, RESTART)
+ABSENCE: Final = "a node stays away under transactions"
+POWER_FAULTS: Final = (CUT, SECOND_CUT, CRASH, RESTART, ABSENCE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,10 +28,6 @@ class PowerSettings(Settings):
     partitions: int = 2
     """Of the input, with one application each. All applications share the outputs."""
     producers: tuple[str, ...] = ()
-    durable: bool = True
-    """The ledger checks only the topics with flush.messages=1."""
-    flushed: tuple[str, ...] = ()
-    """The topics with flush.messages=1."""
     protocol: int = 2
     """The transaction protocol of the applications: 2 with KIP-890, 1 without it."""
     sequels: tuple[str | None, ...] = (None,)
@@ -47,22 +43,24 @@ class PowerSettings(Settings):
     def min_isr(self) -> int:
         return min(self.brokers, 2)
 
-    def is_synced(self, topic: str) -> bool:
-        """Return whether the topic must keep what a transaction has written to it."""
-        return bool(self.flushed) if topic == OFFSETS_TOPIC else topic in self.flushed
 
-
-def draw_power(seed: int) -> PowerSettings:
-    """Twelve consecutive seeds have each mix of flushed topics, protocol and cluster size."""
+def draw_power(seed: int, *, write_caching: bool | None = None) -> PowerSettings:
+    """Twelve consecutive seeds have each mix of syncs, protocol and cluster size."""
     chance, number = random.Random(seed), seed - POWER_FROM
+    if write_caching is None:
+        write_caching = number % 3 == 1
+    has_unclean_marks = number % 3 == 2 and not write_caching
     brokers = (1, 3)[number // 6 % 2]
-    sequels = (None, SECOND_CUT, CRASH, RESTART)
+    sequels = chance.choices((None, SECOND_CUT, CRASH, RESTART), k=chance.choice((2, 3)))
+    if brokers == 3 and not (write_caching or has_unclean_marks):
+        sequels[chance.randrange(len(sequels))] = ABSENCE
     return PowerSettings(
         brokers=brokers,
         controllers=brokers,
-        flushed=(TOPICS, (), TOPICS)[number % 3],
+        write_caching=write_caching,
+        unclean_mark_share=0.7 if has_unclean_marks else 0.0,
         protocol=(1, 2)[number // 3 % 2],
-        sequels=tuple(chance.choices(sequels, k=chance.choice((2, 3)))),
+        sequels=tuple(sequels),
         survival_share=chance.choice((0.0, 0.5)),
         segment_bytes=chance.choice((4_096, 1 << 20)),
     )

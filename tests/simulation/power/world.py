@@ -16,7 +16,7 @@ from ottla.record.build import build_batch
 from storage.log.log import Log
 from tests.simulation.clients import RECORDS_MS
 from tests.simulation.controller_node import ControllerNode
-from tests.simulation.health import all_live
+from tests.simulation.health import all_in_sync
 from tests.simulation.lasting.client import NotServed
 from tests.simulation.lasting.node import LastingNode
 from tests.simulation.ledger import Ledger, Violation
@@ -26,18 +26,32 @@ from tests.simulation.power.application import Run, Transaction
 from tests.simulation.power.audit import WRITTEN, Audit
 from tests.simulation.power.client import Refused, RetryingClient
 from tests.simulation.power.remedy import abort_hanging
-from tests.simulation.power.settings import CRASH, CUT, INPUT, RESTART, SECOND_CUT, PowerSettings
+from tests.simulation.power.settings import (
+    ABSENCE,
+    CRASH,
+    CUT,
+    INPUT,
+    RESTART,
+    SECOND_CUT,
+    PowerSettings,
+)
+from tests.simulation.power_cuts import (
+    SERVING_S_MAX,
+    choose_machine,
+    cut_at_any_step,
+    restore_power,
+)
 from tests.simulation.records import Key, PartitionLedger, batches_in
 from tests.simulation.report import EventLog
 from tests.simulation.world import World
 
 
 class PowerLedger(Ledger):
-    """Applies the usual invariants only to the topics that a cut must not shorten."""
+    """Applies the usual invariants only to the topics in `checked`."""
 
     def __init__(self, fail: Callable[[str], None]) -> None:
         super().__init__(fail)
-        self.flushed: tuple[str, ...] = ()
+        self.checked: tuple[str, ...] = ()
         self.era = 0
         """The number of power cuts so far."""
         self.batches: dict[tuple[Uuid, int, int], int] = {}
@@ -45,7 +59,7 @@ class PowerLedger(Ledger):
 
     def of(self, topic_id: Uuid, index: int) -> PartitionLedger | None:
         found = super().of(topic_id, index)
-        return found if found is not None and found.name.startswith(self.flushed) else None
+        return found if found is not None and found.name.startswith(self.checked) else None
 
     def electable_changed(self, key: Key, electable: frozenset[int], leader_id: int | None) -> None:
         if self.of(*key) is not None:
@@ -80,7 +94,7 @@ class PowerWorld(World):
 
     def __init__(self, seed: int, settings: PowerSettings, log: EventLog | None = None) -> None:
         super().__init__(seed, settings, log)
-        self.ledger.flushed = settings.flushed
+        self.ledger.checked = settings.topics if settings.durable else ()
         self.numbers = itertools.count(1_000)
         self.transactions: list[Transaction] = []
         self._runs: dict[int, Run] = {}
@@ -105,7 +119,6 @@ class PowerWorld(World):
     def new_broker(self, *arguments: Any) -> PowerNode:
         node = PowerNode(*arguments)
         node.world = self
-        node.has_write_caching = not self.settings.flushed
         return node
 
     def new_controller(self, *arguments: Any) -> ControllerNode:
@@ -115,11 +128,8 @@ class PowerWorld(World):
 
     def new_topic(self, name: str) -> NewTopic:
         settings = self.settings
-        configs = {"segment.bytes": str(settings.segment_bytes)}
-        if name in settings.flushed:
-            configs["flush.messages"] = "1"
         partitions = settings.partitions if name == INPUT else 1
-        return NewTopic(name, partitions, settings.replicas, configs=configs)
+        return NewTopic(name, partitions, settings.replicas, configs=self.topic_configs(name))
 
     def start_clients(self, topic: str, topic_id: bytes) -> None:
         """The applications start once all topics exist."""
@@ -190,21 +200,22 @@ class PowerWorld(World):
 
     async def _cut_power(self) -> None:
         self._write_back(0.3)
+        await cut_at_any_step(self)
         self._may_start = False
         self._kill_applications(self.settings.survival_share)
         self.ledger.era += 1
-        for broker_id in self.brokers:
-            self.kill_broker(broker_id, power=True)
-        for node_id in self.controllers:
-            self.kill_controller(node_id)
-        for start, node_ids in (
-            (self.start_broker, self.brokers),
-            (self.start_controller, self.controllers),
-        ):
-            for node_id in node_ids:
-                self.loop.schedule(self.chance.uniform(0.1, 0.6), start, node_id)
-        await asyncio.sleep(0.6)
-        await self.wait_healthy()
+
+    async def _serve_without_a_node(self) -> None:
+        await restore_power(self, away=choose_machine(self))
+        known = len(self.transactions)
+
+        def has_each_committed(_: World) -> bool:
+            committers = {one.run.index for one in self.transactions[known:] if one.is_committed}
+            return len(committers) == self.settings.partitions
+
+        self._may_start = True
+        self._start_missing_applications()
+        await self._until(has_each_committed, SERVING_S_MAX, "two of three do not serve")
 
     async def _replace_coordinator(self, *, is_clean: bool) -> None:
         node = self.brokers[self.leader_id(TRANSACTIONS_TOPIC)]
@@ -218,15 +229,7 @@ class PowerWorld(World):
         await self.wait_healthy()
 
     async def wait_healthy(self) -> None:
-        def is_healthy(_: World) -> bool:
-            state = self.oracle.state
-            return all_live(self) and all(
-                len(partition.isr) == len(partition.replicas)
-                for topic in state.topics.values()
-                for partition in topic.partitions
-            )
-
-        await self._until(is_healthy, self.settings.recovery_s, "it does not recover")
+        await self._until(all_in_sync, self.settings.recovery_s, "it does not recover")
 
     # ---- the story
 
@@ -255,10 +258,17 @@ class PowerWorld(World):
             self.faults[CUT] += 1
             if sequel is not None:
                 self.faults[sequel] += 1
-                await asyncio.sleep(self.chance.choice((0.0, 0.3)))
-            if sequel == SECOND_CUT:
+            if sequel == ABSENCE:
+                await self._serve_without_a_node()
+            elif sequel == SECOND_CUT:
+                await restore_power(self, gap_s=0.1)
+                if self.chance.random() < 0.5:
+                    await self.wait_healthy()
                 await self._cut_power()
-            elif sequel in (CRASH, RESTART):
+            await restore_power(self, gap_s=0.1)
+            await self.wait_healthy()
+            if sequel in (CRASH, RESTART):
+                await asyncio.sleep(self.chance.choice((0.0, 0.3)))
                 await self._replace_coordinator(is_clean=sequel == RESTART)
             await self._load()
             await self._operate(self._abort_hanging())

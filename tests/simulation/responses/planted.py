@@ -106,7 +106,7 @@ RESPONSE_PLANTED = (
         "committed offset unconfirmed",
         partial(_needs_nothing, ApiKey.OFFSET_FETCH),
         _with_group,
-        known_seed=6,
+        known_seed=21,
     ),
     _planted("out of range unconfirmed", _out_of_range_unconfirmed),
     _planted(
