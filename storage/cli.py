@@ -17,6 +17,7 @@ from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
     from storage.inspection.selection import LogFolder, LogSelection
+    from storage.vfs import Vfs
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -94,9 +95,8 @@ def verify(
     )
     from storage.inspection.directory_check import check_directories
     from storage.inspection.selection import select_logs
-    from storage.vfs import OsVfs
 
-    vfs = OsVfs()
+    vfs = _files_with_journals()
     try:
         selections = select_logs(vfs, paths)
         progress = _Progress(selections)
@@ -221,13 +221,12 @@ def dump(
     """
     from storage.inspection.dump import dump_file, limit_rows
     from storage.inspection.rows import dump_checkpoints, row_json, row_text
-    from storage.vfs import OsVfs
 
     if archive is None and (point is not None or cluster_id is not None):
         raise typer.BadParameter("--point and --cluster-id need --archive")
     if archive is not None and checkpoints:
         raise typer.BadParameter("an archive has no checkpoints")
-    vfs = OsVfs()
+    vfs = _files_with_journals()
     is_intact = True
     for path in paths:
         try:
@@ -297,7 +296,6 @@ def replay(
     from ottla.client.settings.target import find_target
     from storage.inspection.committed import committed_records
     from storage.inspection.dump import DumpError
-    from storage.vfs import OsVfs
 
     target = find_target(bootstrap)
     with common.admin(target) as admin:
@@ -307,7 +305,7 @@ def replay(
         target.bootstrap, options=common.client_options(security=target.security)
     ) as producer:
         try:
-            for record in committed_records(OsVfs(), folder, from_offset):
+            for record in committed_records(_files_with_journals(), folder, from_offset):
                 producer.send(
                     to,
                     record.value,
@@ -325,6 +323,14 @@ def replay(
     if problem is not None:
         fail(problem)
         raise typer.Exit(EXIT_PROBLEMS_FOUND)
+
+
+def _files_with_journals() -> Vfs:
+    """Return the file system, with the records that a power cut has left only in a journal."""
+    from storage.directories.journal_view import with_journals
+    from storage.vfs import OsVfs
+
+    return with_journals(OsVfs())
 
 
 def _error_text(error: Exception) -> str:

@@ -142,6 +142,8 @@ class AssignedPartitions:
             self._logs.enable_manifests(with_blocks=finalized_level(state) >= Level.BLOCK_CHECKSUMS)
         if finalized_level(state) >= Level.USED_LOGS:
             self._logs.start_recording_used_logs()
+        if finalized_level(state) >= Level.JOURNALS:
+            self._logs.enable_journals()
         self._is_applying_delta = True
         self.opening.note_work_pending()
         if delta.configs or delta.snapshot:

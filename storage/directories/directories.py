@@ -72,6 +72,9 @@ class Directories:
         """
         self.wants_manifests = self.wants_block_checksums = False
         """Whether the finalized `metadata.version` enables log manifests, and block checksums."""
+        self.wants_journals = False
+        """Whether the finalized `metadata.version` enables journals."""
+        self._with_journal: set[LogDirectory] = set()  # their marks name a journal
         self._meta_lock = threading.Lock()
         # The number of unplanned copies that `choose_for_replica_copy` has placed in each
         # directory.
@@ -138,6 +141,8 @@ class Directories:
                     directory.has_kept_counted_batches or not self._log_folders(directory)
                 )
                 self._write_state_mark(directory, MarkState.RUNNING)
+                if directory.journal is not None and not directory.journal.is_open:
+                    directory.journal.remove()  # the start has replayed it
             except OSError as error:
                 directory.fail(error)
             else:
@@ -287,6 +292,7 @@ class Directories:
                 self._broker_epoch,
                 checkpoints_id,
                 is_synced=directory.is_marked_synced,
+                has_journal=directory in self._with_journal,
             )
             if state is MarkState.RUNNING:
                 self._running_marks[directory] = mark
@@ -313,6 +319,49 @@ class Directories:
                     self._write_state_mark(directory, MarkState.RUNNING)
                 except OSError as fault:
                     directory.fail(fault)
+
+    # Journals
+
+    def provide_journal(self, directory: LogDirectory) -> None:
+        """Create a directory's journal, also if somebody has removed it. Blocks.
+
+        If the disk is too full, the logs continue to sync their own files.
+        """
+        journal = directory.journal
+        assert journal is not None
+        if journal.is_open and not self._vfs.exists(journal.path):
+            _log.error("somebody removed %s, which is created again", journal.path)
+            self.close_journal(directory)
+        journal.is_wanted = False
+        if directory in self._with_journal or not directory.appendable:
+            return
+        try:
+            if journal.create(self._broker_epoch, directory.free_space.reserve):
+                self._with_journal.add(directory)
+                self._write_state_mark(directory, MarkState.RUNNING)
+                journal.is_open = True
+        except OSError as error:
+            self._with_journal.discard(directory)
+            if error.errno not in DISK_FULL_ERRNOS and not is_resource_shortage(error):
+                directory.fail(error)
+
+    def close_journal(self, directory: LogDirectory) -> None:
+        """Sync all files that have entries, and remove the journal. Blocks.
+
+        After a failure the journal stays, and the next start replays it.
+        """
+        journal = directory.journal
+        if journal is None or directory not in self._with_journal or directory.offline:
+            return
+        try:
+            with journal.lock:
+                journal.is_open = False
+                journal.retire(journal.live_entries())
+            self._with_journal.discard(directory)
+            self._write_state_mark(directory, MarkState.RUNNING)
+            journal.remove()
+        except OSError as error:
+            _log.error("%s was not closed: %s", journal.path, error)
 
     # Free space
 

@@ -8,6 +8,7 @@ outside the logs, in an LMDB database called the *environment*.
 from __future__ import annotations
 
 import logging
+import os
 import threading
 from enum import Enum
 from typing import Protocol
@@ -17,6 +18,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
 from storage.directories.headroom import IncomingReplicaCopies
+from storage.directories.journal import AppendJournal
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
@@ -79,6 +81,7 @@ class LogDirectory:
         "is_hanging",
         "is_marked_synced",
         "is_unmounted",
+        "journal",
         "last_broker_epoch",
         "losses",
         "mount_point",
@@ -135,6 +138,7 @@ class LogDirectory:
         self.used_logs: WrittenLogRegistry | None = (
             None  # None if the start could not read the directory
         )
+        self.journal: AppendJournal | None = None  # None like `used_logs`
         self._running = False
         self.failure: str | None = None
         self.failure_errno: int | None = None
@@ -200,6 +204,14 @@ class LogDirectory:
         """Erase a removed log from `used_logs`, if the directory is online. Blocks."""
         if self.used_logs is not None and not self.offline:
             self.used_logs.forget(key, is_durable=is_durable)
+
+    def void_journal_entries(self, folder: str) -> None:
+        """Prepare a log's folder for any change other than an append (SAFETY.md, rule 72).
+
+        Blocks. Raises OSError. The folder must not change then.
+        """
+        if self.journal is not None:
+            self.journal.void(os.path.basename(folder))
 
     def set_free_space(self, free_space: FreeSpace) -> None:
         self.free_space = free_space

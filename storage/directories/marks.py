@@ -3,7 +3,8 @@
     meta.properties    version, cluster.id, node.id, directory.id; log.manifests=1 once the
                        cluster has finalized `metadata.version` 29, and log.checksums=1 with 30
     stop.mark          version, state (running | clean | failed), broker.epoch, boot.id,
-                       mount.identity, checkpoints.id; counted=synced if the mark is *synced*
+                       mount.identity, checkpoints.id; counted=synced if the mark is *synced*;
+                       journal=1 while the directory has a journal (journal.py)
     .lock              held while a process uses the directory
 
 Both property files consist of lines of key=value and begin with their version. NewerFormat is
@@ -177,6 +178,11 @@ def is_marked_synced(vfs: Vfs, directory: str) -> bool:
     return values.get("state") == MarkState.CLEAN.value
 
 
+def names_journal(vfs: Vfs, directory: str) -> bool:
+    """Return whether the mark says that the directory has a journal."""
+    return "journal" in _read_mark(vfs, directory)
+
+
 def read_broker_epoch(vfs: Vfs, directory: str) -> int | None:
     """Return the broker epoch of the last process that used the directory, or None if unknown."""
     text = _read_mark(vfs, directory).get("broker.epoch", "")
@@ -210,6 +216,7 @@ def write_mark(
     checkpoints_id: str = "",
     *,
     is_synced: bool = False,
+    has_journal: bool = False,
 ) -> bytes:
     """Write the mark durably, and return its content.
 
@@ -227,6 +234,8 @@ def write_mark(
     }
     if is_synced and state is MarkState.RUNNING:
         values["counted"] = "synced"
+    if has_journal:
+        values["journal"] = "1"
     data = _format_properties(values).ljust(MARK_FILE_BYTES, b"\n")
     try:
         replace_file(vfs, path, data)

@@ -19,6 +19,8 @@ from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.free_space import FreeSpace
+from storage.directories.journal import AppendJournal
+from storage.directories.journal_replay import replay_journal
 from storage.directories.preloading import preload_logs
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.vfs import UNLIMITED_FREE_BYTES, Vfs, VfsLock
@@ -123,7 +125,9 @@ def _check_owner_and_read_id(vfs: Vfs, path: str, cluster_id: str, node_id: int)
 
 
 def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
-    """Read the identity of a locked directory. A new directory gets an identity."""
+    """Read the identity of a locked directory, and replay its journal. A new directory gets an
+    identity.
+    """
     meta = marks.read_meta_properties(vfs, path)
     is_new = meta is None
     if meta is None:
@@ -131,6 +135,9 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
         marks.write_meta_properties(vfs, path, meta)
     # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
+    is_journal_whole = replay_journal(vfs, path)
+    if not is_journal_whole:
+        state = StopState.UNCLEAN
     broker_epoch = marks.read_broker_epoch(vfs, path)
     directory = LogDirectory(
         path,
@@ -140,7 +147,8 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
         broker_epoch,
         checkpoints_id=marks.read_checkpoints_id(vfs, path),
     )
-    directory.has_kept_counted_batches = marks.is_marked_synced(vfs, path)
+    directory.has_kept_counted_batches = is_journal_whole and marks.is_marked_synced(vfs, path)
+    directory.journal = AppendJournal(vfs, path, directory.fail)
     directory.mount_point = vfs.mount_point(path)
     directory.has_manifests, directory.has_blocks = meta.has_manifests, meta.has_blocks
     # If a used directory has lost meta.properties, it has just received a new id. Its checkpoints

@@ -11,7 +11,8 @@ begins at the end of the current turn. Under load it begins a few turns later
     small        batches and new segments of logs that have little to write
     large        batches of the other logs, up to WRITE_ROUND_BYTES_MAX per log and round
     changes      truncations, removals and other steps that sync or take long
-    sync         the syncs that replicas wait for. A slow sync therefore delays no write
+    journal      the syncs of small appends that replicas wait for (journal.py)
+    sync         their other syncs. A slow sync therefore delays no write, and no small append
     write-back   requests to the kernel to write dirty pages to the disk (write_queue.py)
 
 The threads start with their first work. Until `run` is called, and after it has ended, a log runs
@@ -105,8 +106,7 @@ class WritableLog(Protocol):
 
 
 SyncRound: TypeAlias = Callable[[Sequence[Any], Callable[[], object]], Sequence[WritableLog]]
-"""Syncs logs, and returns those whose sync has to be repeated (`sync_logs` in log/sync_round.py).
-"""
+"""Syncs logs, and returns those that it could not sync (log/sync_round.py)."""
 
 
 class Worker(Protocol):
@@ -414,31 +414,25 @@ class _SyncScheduler:
         worker: Worker,
         clock: Clock,
         sync: SyncRound,
+        on_unsynced: Callable[[WritableLog], object],
         counts: WorkCounts,
         crashed: asyncio.Future[None],
     ) -> None:
         self._rounds = _ThreadedBatchRunner(worker, clock, self._run, self._finish, crashed)
         self._clock = clock
         self._sync = sync
+        self._on_unsynced = on_unsynced
         self._counts = counts
         self._requested_ms: deque[int] = deque()
         """When the first log asked for the running round, and for the next one."""
         self._longest_wait_ms = 0
         self._ended_ms = self._took_ns = 0
-        self._failed: Sequence[WritableLog] = ()
-        self._logs_to_retry: dict[WritableLog, None] = {}
+        self._unsynced: Sequence[WritableLog] = ()
 
     def add(self, log: WritableLog) -> None:
-        if log not in self._logs_to_retry:
-            if not self._rounds.waiting:
-                self._requested_ms.append(self._clock.now_ms())
-            self._rounds.add(log)
-
-    def retry(self) -> None:
-        """Repeat the syncs that lacked descriptors or space."""
-        logs, self._logs_to_retry = self._logs_to_retry, {}
-        for log in logs:
-            self.add(log)
+        if not self._rounds.waiting:
+            self._requested_ms.append(self._clock.now_ms())
+        self._rounds.add(log)
 
     def take_sample(self) -> tuple[int, int]:
         """Return the longest wait since the last call, and the age of the running system call."""
@@ -449,17 +443,19 @@ class _SyncScheduler:
 
     def _run(self, logs: Sequence[WritableLog]) -> None:
         began_ns = time.monotonic_ns()
-        self._failed = self._sync(logs, partial(self._rounds.meter.begin, self._clock))
+        self._unsynced = self._sync(logs, partial(self._rounds.meter.begin, self._clock))
         self._ended_ms, self._took_ns = self._clock.now_ms(), time.monotonic_ns() - began_ns
 
     def _finish(self, logs: Sequence[WritableLog]) -> None:
         wait_ms = self._ended_ms - self._requested_ms.popleft()
         self._longest_wait_ms = max(self._longest_wait_ms, wait_ms)
         self._counts.note_flush(self._took_ns)
-        self._logs_to_retry.update(dict.fromkeys(self._failed))
-        self._failed = ()
+        unsynced, self._unsynced = {*self._unsynced}, ()
         for log in logs:
-            log.on_written(False)
+            if log in unsynced:
+                self._on_unsynced(log)
+            else:
+                log.on_written(False)
 
 
 class DirectoryWriter:
@@ -482,7 +478,9 @@ class DirectoryWriter:
         self._large: _ThreadedBatchRunner[WritableLog]
         self._changes: _ThreadedBatchRunner[WritableLog]
         self._write_back: _WriteBackScheduler
-        self._syncs: _SyncScheduler
+        self._file_syncs: _SyncScheduler
+        self._journal_syncs: _SyncScheduler
+        self._syncs_to_retry: dict[WritableLog, None] = {}
 
     def _update_backlog_flags(self) -> None:
         """Update `is_behind` and `is_overloaded`.
@@ -507,7 +505,12 @@ class DirectoryWriter:
         """Return the longest wait for a sync since the last call, and for how long one system call
         of a sync has been running.
         """
-        return self._syncs.take_sample() if self.is_running else (0, 0)
+        if not self.is_running:
+            return 0, 0
+        wait_ms, call_ms = map(
+            max, self._file_syncs.take_sample(), self._journal_syncs.take_sample()
+        )
+        return wait_ms, call_ms
 
     async def catch_up(self) -> None:
         """Return when the writer is not behind, or after BEHIND_WAIT_MS_MAX."""
@@ -540,13 +543,14 @@ class DirectoryWriter:
         workers: Callable[[str], Worker],
         *,
         probe: Callable[[], object],
-        sync: SyncRound,
+        sync_files: SyncRound,
+        sync_through_journal: SyncRound,
         counts: WorkCounts,
     ) -> None:
         """Write until cancelled. `probe` makes one small write, which measures an idle disk."""
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        names = (SMALL_WRITES_THREAD_NAME, "log-large", "log-changes", "log-write-back", "log-sync")
-        threads = [*map(workers, names)]
+        names = (SMALL_WRITES_THREAD_NAME, "log-large", "log-changes", "log-write-back")
+        threads = [*map(workers, (*names, "log-sync", "log-journal"))]
         small = partial(_append_small, probe)
         self._small = _ThreadedBatchRunner(
             threads[0], clock, small, self._on_round_finished, crashed, APPEND_LINGER_LOOP_TURNS
@@ -558,14 +562,21 @@ class DirectoryWriter:
             threads[2], clock, _run_slow_steps, self._on_round_finished, crashed
         )
         self._write_back = _WriteBackScheduler(threads[3], clock, crashed)
-        self._syncs = _SyncScheduler(threads[4], clock, sync, counts, crashed)
+        self._file_syncs = _SyncScheduler(
+            threads[4], clock, sync_files, self._retry_sync_later, counts, crashed
+        )
+        self._journal_syncs = _SyncScheduler(
+            threads[5], clock, sync_through_journal, self.submit_sync, counts, crashed
+        )
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
                 logs_to_retry, self._logs_to_retry = self._logs_to_retry, {}
                 for log in logs_to_retry:
                     self.submit(log)
-                self._syncs.retry()
+                syncs_to_retry, self._syncs_to_retry = self._syncs_to_retry, {}
+                for log in syncs_to_retry:
+                    self.submit_sync(log)
                 if not self._small.is_busy:
                     self._small.start()
             crashed.result()
@@ -597,8 +608,16 @@ class DirectoryWriter:
             (self._small if writes.can_run_inline else self._large).add(log)
 
     def submit_sync(self, log: WritableLog) -> None:
-        """Sync a log in the next round, and then call its `on_written`."""
-        self._syncs.add(log)
+        """Sync the files of a log in the next round, and then call its `on_written`."""
+        if log not in self._syncs_to_retry:
+            self._file_syncs.add(log)
+
+    def submit_journal_sync(self, log: WritableLog) -> None:
+        """Like `submit_sync`, but use the journal if it can take the log's unsynced batches."""
+        self._journal_syncs.add(log)
+
+    def _retry_sync_later(self, log: WritableLog) -> None:
+        self._syncs_to_retry[log] = None
 
     def _update_unwritten_bytes(self, writes: WriteQueue) -> None:
         """Correct this queue's share of `unwritten_bytes`, which is kept in its `counted_bytes`."""

@@ -12,6 +12,7 @@ from storage import names
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories import marks
 from storage.directories.directory import StopState
+from storage.directories.journal_replay import read_journal
 from storage.directories.kafka_directory import read_kafka_directory
 from storage.errors import NewerFormat
 from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, ProgressCallback
@@ -104,6 +105,9 @@ def _check_directory(vfs: Vfs, selection: LogSelection, report: DirectoryReport)
     elif report.stop in ("killed", "unclean"):
         message = "it was not stopped cleanly: the next start scans from the recovery points"
         findings.add(Severity.INFO, path, message)
+    if not report.in_use and not read_journal(vfs, path)[1]:
+        message = "missing or damaged: the logs may lack their newest records"
+        findings.add(Severity.ERROR, os.path.join(path, names.JOURNAL_FILE), message)
     if selection.whole:
         for severity, name, message in leftover_files_of_directory(vfs.listdir(path)):
             findings.add(severity, os.path.join(path, name), message)

@@ -91,7 +91,12 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
         names.CHECKPOINTS_FOLDER,
         STATE_FILE_NAME,
     )
-    optional = (names.BALLAST_FOLDER, names.USED_LOGS_FILE, names.PENDING_MOVES_FILE)
+    optional = (
+        names.BALLAST_FOLDER,
+        names.USED_LOGS_FILE,
+        names.JOURNAL_FILE,
+        names.PENDING_MOVES_FILE,
+    )
     for name in sorted(found):
         if name in (*usual_names, *optional) or names.parse_log_folder_name(name) is not None:
             continue

@@ -11,8 +11,8 @@
 
 A flush syncs the files, then the folder, then the manifest, and then raises the points.
 
-`flush` and `lock_unsynced_appends` run in worker threads, and all other methods run in the event
-loop's thread.
+`take_recovery_snapshot` runs in the event loop's thread. Flushes and the methods for a round run in
+worker threads.
 
 The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
 log's folder. The log's *manifest* is the file that lists its segments and its deliberate deletions.
@@ -24,27 +24,34 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import partial
 from typing import NamedTuple
 
 from storage import names
+from storage.directories.journal import JournalAppend
+from storage.directories.journal_format import SegmentIdentity
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.log.offsets import LogOffsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
 from storage.segments.entries import ManifestSegmentEntry
 from storage.segments.segment import Segment
+from storage.segments.write_queue import QueuedFile
 from storage.vfs import OpenMode, VfsFile
 
 
-class UnsyncedAppends(NamedTuple):
-    """The batches of a log below `end_offset` are durable once `file` is synced."""
+class UnsyncedFiles(NamedTuple):
+    """The batches of a log below `end_offset` are durable once `files` and `folders` are synced."""
 
-    file: VfsFile
+    files: list[VfsFile]
+    folders: list[str]
     end_offset: int
     truncations: int
     """The log's count of truncations before `end_offset` was read."""
+    folder_change: object
+    """The last change of the log's folder that the sync covers."""
+    is_flush: bool
+    """Whether nothing else is unsaved, so that the sync raises the recovery point too."""
 
 
 class LogFlusher:
@@ -56,6 +63,7 @@ class LogFlusher:
         self._snapshots = snapshots
         self._vfs = log.vfs
         self._folder = log.folder
+        self._metadata_path = os.path.join(log.folder, names.PARTITION_METADATA)
         self._recorder = log.recorder
         self.flushed_ms = log.clock.now_ms()
         self.names_dirty = True  # the folder's entries have changed since the last sync
@@ -65,6 +73,13 @@ class LogFlusher:
         self._flush_lock = threading.Lock()  # one flush at a time
         # Another folder whose entries must be synced before anything in this log counts as durable.
         self.extra_folder_to_sync: str | None = None
+        # A token for the last change of the files other than an append, and for the last one that
+        # is synced. Unlike `names_dirty`, the second one changes only after the sync.
+        self._folder_change, self._synced_folder_change = object(), object()
+        self._is_folder_synced_at_start = False
+        self._journal_identity: tuple[object, bytes] = (None, b"")
+        """The encoded identity of the active segment, and the change of the folder before it."""
+        self._folder_name = os.path.basename(log.folder)
 
     @property
     def has_unsynced_sealed_segments(self) -> bool:
@@ -73,30 +88,97 @@ class LogFlusher:
             return True
         return any(segment.dirty for segment in self._log.segment_list.rolled())
 
-    def lock_unsynced_appends(self, locks: ExitStack) -> UnsyncedAppends | None:
-        """Return the unsynced appends, and keep flushes out until `locks` is closed.
+    def note_folder_changed(self) -> None:
+        """Note a change of the files other than an append. Any thread may call this."""
+        self.names_dirty, self._is_folder_synced_at_start = True, False
+        self._folder_change = object()
 
-        Returns None if the log needs a flush: more than its active segment's file has changed, or a
-        flush is under way. Two syncs of one file must not overlap, because the kernel reports a
-        failed write to only one of them.
+    def note_folder_synced(self) -> None:
+        """Note that an earlier process has synced all that is in the log's folder."""
+        self._is_folder_synced_at_start = True
+
+    # Rounds of syncs (sync_round.py)
+
+    def journal_append(self, truncations: int) -> JournalAppend | None:
+        """Return the unsynced batches for the journal, if they are few and all else is synced.
+
+        The caller holds the journal's lock, and has read `truncations` from the log just before.
         """
-        log, offsets = self._log, self._offsets
-        if not log.health.usable or not self._flush_lock.acquire(blocking=False):
-            return None
-        locks.callback(self._flush_lock.release)
-        truncations = log.truncations
-        # Read the end first, so that the checks below notice each roll and new file before it.
-        end_offset = min(offsets.written_end_offset, log.log_end_offset)
+        log = self._log
         active = log.segment_list.active
+        file = active.files.log
+        if not isinstance(file, QueuedFile) or (tail := file.unsynced_tail()) is None:
+            return None
+        position, data, end_offset = tail
+        # Check after reading the batches, so that each change before them is noticed.
         if (
-            self.names_dirty
-            or self._recorder.is_dirty
+            not (log.health.usable and self._offsets.is_untruncated_since(truncations))
+            or (change := self._folder_change) is not self._synced_folder_change
+            or self._offsets.synced_end_offset < active.base_offset
+            or self._recorder.has_uncommitted_edits
             or self.extra_folder_to_sync is not None
-            or offsets.synced_end_offset < active.base_offset
-            or (file := active.files.log) is None
+            or active.damage
         ):
             return None
-        return UnsyncedAppends(file, end_offset, truncations)
+        if self._journal_identity[0] is not change:
+            if (first_batch := active.first_batch) is None or not position:
+                return None
+            identity = SegmentIdentity(self._folder_name, log.key.topic_id, *first_batch)
+            self._journal_identity = change, identity.encode()
+        # The writer's thread may be ahead of the event loop (offsets.py).
+        end_offset = min(end_offset, log.log_end_offset)
+        return JournalAppend(
+            self._folder_name, self._journal_identity[1], file, position, data, end_offset
+        )
+
+    def unsynced_files(self) -> UnsyncedFiles | None:
+        """Return what has to be synced for the written batches. Returns None if that takes a flush.
+
+        Indexes and a first manifest can wait for the next flush, since recovery needs neither.
+        """
+        log = self._log
+        truncations = log.truncations
+        # Read the end first, so that the checks below notice each roll and new file before it.
+        end_offset = min(self._offsets.written_end_offset, log.log_end_offset)
+        if log.writes.has_slow_steps or self._recorder.has_uncommitted_edits:
+            return None
+        change, active = self._folder_change, log.segment_list.active
+        synced_offset = self._offsets.synced_end_offset
+        segments, folders = [active], []
+        if change is not self._synced_folder_change or synced_offset < active.base_offset:
+            # A segment that ends at the synced end may have been truncated.
+            segments = [segment for segment in log.segments if segment.next_offset >= synced_offset]
+            folders = [] if self._is_folder_synced_at_start else [self._folder]
+        files = [segment.files.log for segment in segments if segment.files.log is not None]
+        if len(files) < len(segments) or self.extra_folder_to_sync is not None:
+            return None
+        if self._is_metadata_file_dirty and change is not self._synced_folder_change:
+            folders.append(os.path.dirname(self._folder))
+            if not self._is_folder_synced_at_start:
+                try:
+                    files.append(self._vfs.open(self._metadata_path, OpenMode.WRITE))
+                except OSError:
+                    return None
+        is_flush = not (
+            self.names_dirty
+            or self._recorder.is_dirty
+            or log.recovery_point < active.base_offset
+            or active.transactions.unsaved
+            or self._flush_lock.locked()  # last: a flush resets the others before it has synced
+        )
+        return UnsyncedFiles(files, folders, end_offset, truncations, change, is_flush)
+
+    def note_synced(self, synced: UnsyncedFiles) -> None:
+        """Raise the log's offsets after the result of `unsynced_files` was synced."""
+        self._synced_folder_change = synced.folder_change
+        end_offset, truncations = synced.end_offset, synced.truncations
+        if synced.is_flush:
+            self._offsets.raise_recovery_point(end_offset, index_point=0, truncations=truncations)
+            self.flushed_ms = self._log.clock.now_ms()
+        else:
+            self._offsets.raise_synced_end_offset(end_offset, truncations=truncations)
+
+    # Flushes
 
     def take_recovery_snapshot(self, producers: bytes | None = None) -> Callable[[], None]:
         """Snapshot the log, so that recovery can begin at the present log end (replay_limit.py).
@@ -155,6 +237,7 @@ class LogFlusher:
             log_end_offset = log.log_end_offset
             segments = log.segments
             log.write_queued()
+            folder_change = self._folder_change
             active_base_offset = segments[-1].base_offset  # of the active segment
             synced_offset = log_end_offset if everything else active_base_offset
             try:
@@ -175,6 +258,8 @@ class LogFlusher:
                 self.names_dirty = True
                 self._offsets.raise_synced_end_offset(synced_offset, truncations=truncations)
                 raise
+            if everything:
+                self._synced_folder_change = folder_change
             self._offsets.raise_recovery_point(
                 synced_offset,
                 index_point=synced_offset if closing else active_base_offset,
@@ -243,9 +328,8 @@ class LogFlusher:
             self._vfs.fsync_dir(other_folder)
             self.extra_folder_to_sync = None
         if self._is_metadata_file_dirty:
-            path = os.path.join(self._folder, names.PARTITION_METADATA)
-            if self._vfs.exists(path):
-                self._vfs.open(path, OpenMode.WRITE).fsync()
+            if self._vfs.exists(self._metadata_path):
+                self._vfs.open(self._metadata_path, OpenMode.WRITE).fsync()
             self._vfs.fsync_dir(os.path.dirname(self._folder))
         if self.names_dirty:
             self.names_dirty = False  # before the sync: a segment created meanwhile sets it again

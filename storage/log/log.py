@@ -178,6 +178,8 @@ class Log(LogOffsets):
         self.key = LogKey(directory.directory_id, topic_id, partition)
         self.clock = clock
         self.vfs = vfs
+        # An earlier log in this folder may have had the same first batches.
+        directory.void_journal_entries(folder)
         recovered = recover_log(
             vfs,
             folder,
@@ -204,6 +206,8 @@ class Log(LogOffsets):
             on_names_changed=self.note_folder_changed,
             fail=self.health.on_write_failed,
         )
+        self.writes.before_change = self._void_journal_entries
+        self.writes.keeps_unsynced = config.flush_messages == 1
         self.segment_list = SegmentList(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
         )
@@ -219,6 +223,8 @@ class Log(LogOffsets):
         self.facts = ManifestUpdater(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
         self.durability = LogFlusher(self, offsets=self, snapshots=self.snapshots)
+        if self.active_segment.size and self.recovery_point == self.log_end_offset:
+            self.durability.note_folder_synced()
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
         # Drop the producer snapshots above the saved recovery point, which recovery has ignored.
         # Otherwise a later recovery would use them, once the recovery point has passed their
@@ -262,6 +268,7 @@ class Log(LogOffsets):
         """Apply new settings."""
         self.config = self.segment_list.active.expected.config = config
         self.segment_list.active.limits = None
+        self.writes.keeps_unsynced = config.flush_messages == 1
         self.on_configured(self)
         self.on_change(self)
 
@@ -273,8 +280,12 @@ class Log(LogOffsets):
         """Note that a file was created, renamed or removed, so that the next flush syncs the
         folder.
         """
-        self.durability.names_dirty = True
+        self.durability.note_folder_changed()
         self.on_change(self)
+
+    def _void_journal_entries(self) -> None:
+        self.durability.note_folder_changed()  # first, so that no round adds another entry
+        self.directory.void_journal_entries(self.folder)
 
     def note_high_watermark(self, offset: int) -> None:
         """Note the high watermark. Retention and compaction use it at once, and the next checkpoint
@@ -872,11 +883,17 @@ class Log(LogOffsets):
 
         Without a running writer, they are synced at once. `health` then reports a failure.
         """
-        if self.directory.writer.is_running:
-            self.directory.writer.submit_sync(self)
-        else:
+        writer, journal = self.directory.writer, self.directory.journal
+        if not writer.is_running:
             with contextlib.suppress(ProtocolError):
                 self.flush()
+        elif journal is None or not self.writes.is_last_write_kept:
+            writer.submit_sync(self)
+        elif journal.is_open:
+            writer.submit_journal_sync(self)
+        else:
+            journal.is_wanted = True
+            writer.submit_sync(self)
 
     def flush(self) -> None:
         """Sync everything up to the log end and move the recovery point there. Blocks."""

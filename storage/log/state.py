@@ -24,6 +24,7 @@ from storage.producers.state import ProducerState
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.segment import Segment
 from storage.segments.segment_list import SegmentList
+from storage.segments.write_queue import WriteQueue
 from storage.vfs import Vfs
 
 
@@ -41,6 +42,7 @@ class SharedLogState(Protocol):
     health: LogHealth
     recorder: ManifestRecorder
     segment_list: SegmentList
+    writes: WriteQueue
     epochs: LeaderEpochCache
     producers: ProducerState
     damage: LogDamage

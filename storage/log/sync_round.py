@@ -1,46 +1,82 @@
 """Syncs the appends of many logs of one directory together (SAFETY.md, rule 67).
 
-A *round* raises the `synced_end_offset` of its logs. For most logs, it only has to sync the file of
-the active segment. A log with other unsynced changes, such as a new segment, takes a full flush.
+A *round* raises the `synced_end_offset` of its logs. It copies small appends to the directory's
+journal, or else it syncs the logs' own files. Both functions block, and call `before_call` before
+each wait for the disk. A failed sync takes the directory offline.
 """
 
 from __future__ import annotations
 
-import contextlib
 import logging
 from collections.abc import Callable, Sequence
 
 from ottla.core.errors import ProtocolError
-from storage.log.durability import UnsyncedAppends
+from storage.directories.journal import JournalAppend
+from storage.errors import is_resource_shortage
+from storage.log.durability import UnsyncedFiles
 from storage.log.log import Log
-from storage.vfs.syncing import sync_together
+from storage.segments.write_queue import sync_segment_files
 
 logger = logging.getLogger(__name__)
 
 
-def sync_logs(logs: Sequence[Log], before_call: Callable[[], object]) -> list[Log]:
-    """Sync what the logs have written. Blocks. `before_call` runs before each wait for the disk.
-
-    Returns the logs whose sync has to be repeated, because it lacked descriptors or space. A failed
-    sync takes the directory offline instead.
-    """
-    appends: dict[Log, UnsyncedAppends] = {}
-    with contextlib.ExitStack() as locks:
+def sync_through_journal(logs: Sequence[Log], before_call: Callable[[], object]) -> list[Log]:
+    """Make the written batches durable in the journal. Returns the logs that need `sync_files`."""
+    journal = logs[0].directory.journal
+    assert journal is not None
+    appends: dict[Log, tuple[JournalAppend, int]] = {}
+    remaining = []
+    with journal.lock:
         for log in logs:
-            if (unsynced := log.durability.lock_unsynced_appends(locks)) is not None:
-                appends[log] = unsynced
-        _sync_appends(appends, before_call)
-    return [log for log in logs if log not in appends and not _try_flush(log, before_call)]
+            truncations = log.truncations
+            if (append := log.durability.journal_append(truncations)) is not None:
+                appends[log] = append, truncations
+            elif log.synced_end_offset < log.written_end_offset:
+                remaining.append(log)
+        before_call()
+        if appends and not journal.append([append for append, _ in appends.values()]):
+            return [*logs]
+    for log, (append, truncations) in appends.items():
+        log.raise_synced_end_offset(append.end_offset, truncations=truncations)
+    return remaining
 
 
-def _sync_appends(appends: dict[Log, UnsyncedAppends], before_call: Callable[[], object]) -> None:
+def sync_files(logs: Sequence[Log], before_call: Callable[[], object]) -> list[Log]:
+    """Sync the logs' own files and folders.
+
+    Returns the logs whose sync has to be repeated, because it lacked descriptors or space.
+    """
+    unsynced: dict[Log, UnsyncedFiles] = {}
+    to_flush = []
+    for log in logs:
+        if log.health.usable and log.recovery_point < log.written_end_offset:
+            if (files := log.durability.unsynced_files()) is None:
+                to_flush.append(log)
+            else:
+                unsynced[log] = files
+    if unsynced and not _try_syncing_together(unsynced, before_call):
+        to_flush += unsynced
+    return [log for log in to_flush if not _try_flush(log, before_call)]
+
+
+def _try_syncing_together(
+    unsynced: dict[Log, UnsyncedFiles], before_call: Callable[[], object]
+) -> bool:
+    """Sync the files, and then the folders. Returns False if a folder could not be opened."""
+    first_log = next(iter(unsynced))
     try:
-        sync_together([unsynced.file for unsynced in appends.values()], before_call)
+        sync_segment_files([file for each in unsynced.values() for file in each.files], before_call)
+        for folder in dict.fromkeys(path for each in unsynced.values() for path in each.folders):
+            before_call()
+            first_log.vfs.fsync_dir(folder)
     except OSError as error:
-        next(iter(appends)).directory.fail(error)
-        return
-    for log, unsynced in appends.items():
-        log.raise_synced_end_offset(unsynced.end_offset, truncations=unsynced.truncations)
+        if isinstance(error, FileNotFoundError) or is_resource_shortage(error):
+            return False
+        first_log.directory.fail(error)
+    else:
+        for log, files in unsynced.items():
+            log.durability.note_synced(files)
+    return True
 
 
 def _try_flush(log: Log, before_call: Callable[[], object]) -> bool:

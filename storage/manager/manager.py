@@ -39,7 +39,7 @@ from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
 from storage.log.retention import ArchiveRetentionConstraint
-from storage.log.sync_round import sync_logs
+from storage.log.sync_round import sync_files, sync_through_journal
 from storage.manager.absent_logs import LostLogDetector
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
@@ -212,6 +212,10 @@ class LogManager:
         """
         self._directories.start_recording_used_logs()
 
+    def enable_journals(self) -> None:
+        """Let directories use a journal. Call this once `metadata.version` 32 is finalized."""
+        self._directories.wants_journals = True
+
     async def run_writers(self, workers: Callable[[str], Worker] = WorkerThread) -> None:
         """Change the files of the logs in threads, until cancelled."""
         async with asyncio.TaskGroup() as group:
@@ -220,7 +224,8 @@ class LogManager:
                     self._clock,
                     workers,
                     probe=partial(self._probe, directory),
-                    sync=sync_logs,
+                    sync_files=sync_files,
+                    sync_through_journal=sync_through_journal,
                     counts=self.housekeeping.counts,
                 )
                 group.create_task(writing)
@@ -341,6 +346,7 @@ class LogManager:
         Blocks. Raises OSError if the disk fails.
         """
         target = self._folders.path(directory, topic, partition)
+        directory.void_journal_entries(target)
         with self._folders_lock:
             if not self.vfs.exists(target):
                 self.vfs.rename(folder, target)
@@ -453,6 +459,7 @@ class LogManager:
             if accepts_loss:  # the checkpoints lag behind an open log
                 self.checkpoints.note_high_watermark(log.key, log.log_end_offset)
         folder = self._folders.path(directory, topic, partition)
+        directory.void_journal_entries(folder)
         if is_reported := accepts_loss and self._may_have_records(folder):
             self._folders.mark_loss_accepted(folder)
         path = self._rename(directory, topic, partition, ending)
@@ -530,6 +537,8 @@ class LogManager:
             for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
                 if not closed:
                     synced_paths.discard(log.directory.path)
+        for directory in self.directories:
+            self._directories.close_journal(directory)
         self._directories.mark_failed()
         self.housekeeping.checkpoint_writer.buffer_all_log_checkpoints()
         self._directories.note_stop(self._clock.timestamp_ms())

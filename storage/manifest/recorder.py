@@ -86,7 +86,11 @@ class ManifestRecorder:
     @property
     def is_dirty(self) -> bool:
         """Whether `commit` has something to do."""
-        return self.manifest is not self._committed or self._should_import_marker_files
+        return self.has_uncommitted_edits or self._should_import_marker_files
+
+    @property
+    def has_uncommitted_edits(self) -> bool:
+        return self.manifest is not self._committed
 
     @property
     def is_log_start_durable(self) -> bool:

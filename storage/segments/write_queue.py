@@ -21,15 +21,18 @@ from __future__ import annotations
 import contextlib
 import io
 import threading
+from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import islice
+from operator import itemgetter
 from typing import Final, TypeAlias
 
 from ottla.core.system.operating_system import write_back
 from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.vfs import Buffer, VfsFile, write_all
+from storage.vfs.syncing import sync_together
 
 COALESCED_WRITE_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
@@ -44,8 +47,18 @@ syncs, and also appends for which ext4 has to read its allocation bitmaps.
 """
 
 
+JOURNALED_BYTES_MAX: Final = 64 * 1024
+"""Up to this many unsynced bytes of a file are kept in memory, for the directory's journal.
+
+More bytes cost less to sync in their own file than to write twice.
+"""
+
+
 _UnwrittenChunk: TypeAlias = tuple[int, Buffer]
 """The position in the file and the bytes of a queued append."""
+
+_UnsyncedChunk: TypeAlias = tuple[int, Buffer, int]
+"""The position in the file, the bytes of written batches, and the offset after them."""
 
 
 class QueuedFile:
@@ -59,10 +72,16 @@ class QueuedFile:
         "_create",
         "_is_cut",
         "_queue",
+        "_sync_error",
+        "_sync_lock",
+        "_unsynced_lock",
         "_write_back_error",
         "_write_back_lock",
+        "durable_size",
         "file",
         "path",
+        "synced_size",
+        "unsynced",
         "unwritten",
         "written",
         "written_back",
@@ -81,6 +100,15 @@ class QueuedFile:
         self.written = size
         """The number of bytes that the file has."""
         self.unwritten: deque[_UnwrittenChunk] = deque()
+        self.synced_size = 0
+        """The number of bytes that the file is known to have on the disk."""
+        self.durable_size = 0
+        """The number of bytes that survive a power cut, in the file or in the journal."""
+        self.unsynced: list[_UnsyncedChunk] = []
+        """Written batches above `durable_size`. Large ones are left out."""
+        self._unsynced_lock = threading.Lock()
+        self._sync_lock = threading.Lock()
+        self._sync_error: OSError | None = None
         self._queue = queue
         self.written_back = size - size % WRITE_BACK_BYTES
         """The position up to which write-back was requested.
@@ -130,6 +158,7 @@ class QueuedFile:
             self._is_cut = False
 
         self.unwritten.clear()
+        self.unsynced.clear()
         self.written, self._is_cut = size, True
         self._queue.add(cut)
 
@@ -155,15 +184,47 @@ class QueuedFile:
         return self.file.fileno()
 
     def fsync(self) -> None:
-        """Sync what is written so far. A backlog reaches the disk in parts."""
+        """Sync what is written so far. A backlog reaches the disk in parts.
+
+        The kernel reports a failed write to only one sync. So syncs take turns, and all later ones
+        repeat the error (SAFETY.md, rule 18).
+        """
+        size = self.written
         for _ in range(1, self.pending_write_back_count):
             self.write_back()
-        if self.file is not None:
-            self.file.fsync()
-        with self._write_back_lock:  # a write-back that still runs may have consumed the error
-            error, self._write_back_error = self._write_back_error, None
-        if error is not None:
-            raise error
+        with self._sync_lock:
+            try:
+                if self.file is not None and self._sync_error is None:
+                    self.file.fsync()
+            except OSError as error:
+                self._sync_error = error
+            with self._write_back_lock:  # a write-back that still runs may have consumed the error
+                self._sync_error = self._sync_error or self._write_back_error
+            if self._sync_error is not None:
+                raise self._sync_error
+        self.note_synced(size)
+
+    def note_synced(self, size: int) -> None:
+        """Note that the first `size` bytes of the file are on the disk."""
+        self.synced_size = max(self.synced_size, size)
+        self.note_durable(size)
+
+    def note_durable(self, size: int) -> None:
+        """Note that the first `size` bytes survive a power cut, and forget their copies."""
+        with self._unsynced_lock:
+            self.durable_size = max(self.durable_size, size)
+            del self.unsynced[: bisect_left(self.unsynced, size, key=itemgetter(0))]
+
+    def unsynced_tail(self) -> tuple[int, bytes, int] | None:
+        """Return the position and the bytes that continue the durable ones, and the offset after
+        them. Returns None if the file keeps no such bytes.
+        """
+        if not (chunks := self.unsynced.copy()) or chunks[0][0] > self.durable_size:
+            return None
+        (position, _, _), (last_position, last_data, end_offset) = chunks[0], chunks[-1]
+        data = b"".join(map(itemgetter(1), chunks))
+        is_whole = position + len(data) == last_position + len(last_data)
+        return (position, data, end_offset) if is_whole else None
 
     def size(self) -> int:
         return self.written + sum(len(chunk) for _, chunk in [*self.unwritten])
@@ -180,6 +241,16 @@ class QueuedFile:
     def close(self) -> None:
         if self.file is not None:
             self.file.close()
+
+
+def sync_segment_files(
+    files: Sequence[VfsFile], before_call: Callable[[], object] = lambda: None
+) -> None:
+    """Call `sync_together`, and note the synced size of each queued file. Raises OSError."""
+    sizes = {file: file.written for file in files if isinstance(file, QueuedFile)}
+    sync_together(files, before_call)
+    for file, size in sizes.items():
+        file.note_synced(size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,10 +278,13 @@ class WriteQueue:
         "_lock",
         "_on_batches_written",
         "appended_bytes",
+        "before_change",
         "counted_bytes",
         "done_bytes",
         "fail",
+        "is_last_write_kept",
         "is_stopped",
+        "keeps_unsynced",
         "on_names_changed",
         "refusal",
         "shortage",
@@ -238,6 +312,11 @@ class WriteQueue:
         self.shortage: OSError | None = None
         """The error because of which the first step has to be repeated, or None."""
         self.is_stopped = False
+        self.keeps_unsynced = False
+        """Whether small writes are kept in their file's `unsynced`."""
+        self.is_last_write_kept = False
+        self.before_change: Callable[[], object] = lambda: None
+        """Runs before each slow step, in its thread. An OSError keeps the step from running."""
         self.write_back_file: QueuedFile | None = None
         """A file with enough new bytes for a write-back.
 
@@ -307,7 +386,8 @@ class WriteQueue:
         """Skip all steps from now on, and drop the references to the log."""
         self.is_stopped, self.write_back_file = True, None
         self._on_batches_written = lambda _: None
-        self.on_names_changed, self.fail = lambda: None, lambda _: None
+        self.before_change = self.on_names_changed = lambda: None
+        self.fail = lambda _: None
 
     def run(self, bytes_max: int | None = None) -> None:
         """Run the steps that are queued now.
@@ -355,6 +435,8 @@ class WriteQueue:
             if step.is_last:
                 step.work()
             elif not self.is_stopped:
+                if step.is_slow and not self._try_before_change():
+                    return
                 step.work()
                 self.on_names_changed()
         except OSError as error:
@@ -364,6 +446,17 @@ class WriteQueue:
             self._stop(error)
         self.shortage = None
         self.steps.popleft()
+
+    def _try_before_change(self) -> bool:
+        """Call `before_change`. Returns False if a full disk makes it necessary to repeat that."""
+        try:
+            self.before_change()
+        except OSError as error:
+            if error.errno not in DISK_FULL_ERRNOS:
+                raise
+            self.shortage = error
+            return False
+        return True
 
     def _write_coalesced_appends(self, first: _Append, count_max: int) -> int:
         """Write the first appends in one system call, and return their number."""
@@ -398,7 +491,14 @@ class WriteQueue:
                 if not self._roll_back_failed_write(queued, error):
                     return
             else:
+                position = queued.written
                 queued.written += len(data)
+                self.is_last_write_kept = (
+                    self.keeps_unsynced
+                    and queued.written - queued.durable_size <= JOURNALED_BYTES_MAX
+                )
+                if self.is_last_write_kept:
+                    queued.unsynced.append((position, data, end_offset))
                 queued.unwritten.popleft()
                 self._on_batches_written(end_offset)
                 if queued.written - queued.written_back >= WRITE_BACK_BYTES:

@@ -212,6 +212,15 @@ def write_all(file: VfsFile, data: Buffer) -> None:
         written_bytes += count
 
 
+def pwrite_all(file: VfsFile, data: Buffer, position: int) -> None:
+    """Write all of `data` at `position`, and repeat after short writes."""
+    rest = memoryview(data)
+    while rest:
+        if (count := file.pwrite(rest, position)) <= 0:
+            raise OSError(errno.EIO, "a write took no bytes", file.path)
+        rest, position = rest[count:], position + count
+
+
 def read_file(vfs: Vfs, path: str) -> bytes:
     """Return the whole content of a small file."""
     file = vfs.open(path, OpenMode.READ)

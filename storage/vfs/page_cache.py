@@ -11,7 +11,6 @@ If the operating system has no non-blocking file reads, all data is treated as c
 from __future__ import annotations
 
 import contextlib
-import errno
 import io
 import os
 import threading
@@ -19,7 +18,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
 from ottla.core.system.operating_system import read_without_waiting, write_directly
-from storage.vfs.interface import Buffer, VfsFile
+from storage.vfs.interface import Buffer, VfsFile, pwrite_all
 
 T = TypeVar("T")
 
@@ -131,7 +130,4 @@ def write_bypassing_cache(file: VfsFile, data: Buffer, position: int) -> None:
     with contextlib.suppress(io.UnsupportedOperation):
         count = write_directly(file.fileno(), rest, position)
         rest, position = rest[count:], position + count
-    while rest:
-        if (count := file.pwrite(rest, position)) <= 0:
-            raise OSError(errno.EIO, "a write took no bytes", file.path)
-        rest, position = rest[count:], position + count
+    pwrite_all(file, rest, position)

@@ -34,6 +34,8 @@ from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 from ottla.record.batch import BatchHeader
 from storage import names
 from storage.directories import marks
+from storage.directories.journal_replay import read_journal
+from storage.directories.journal_view import with_journals
 from storage.producers.state import MIRRORED_ID_MIN
 from storage.segments.checked_batches import BatchWalker
 from storage.segments.indexes import OFFSET_ENTRY_SIZE
@@ -86,6 +88,7 @@ def read_inventory(vfs: Vfs, directories: Sequence[str]) -> BrokerDiskInventory 
     Returns None if no broker has used any of them. Raises ConfigError if they belong to different
     nodes or to a newer release, and OSError if the disk fails.
     """
+    vfs = with_journals(vfs)
     metas = {path: meta for path in directories if (meta := marks.read_meta_properties(vfs, path))}
     if not metas:
         return None
@@ -96,6 +99,8 @@ def read_inventory(vfs: Vfs, directories: Sequence[str]) -> BrokerDiskInventory 
     logs: list[FoundLog] = []
     copies: list[MetadataCopy] = []
     for path in metas:
+        if not read_journal(vfs, path)[1]:
+            faults.append(f"the journal of {path} is missing or damaged, so records may be missing")
         for folder in log_folders(vfs, path):
             if not vfs.is_dir(folder.path):
                 continue

@@ -159,6 +159,8 @@ class Level:
     """Replicas report their leader epochs for the election of the longest log."""
     LASTING_MARKS: Final = 32
     """A log directory's mark stays valid across incarnations of a broker that never served."""
+    JOURNALS: Final = 32
+    """A log directory syncs the small appends of all its logs in one journal."""
     LONGER_SUCCESSORS: Final = 32
     """Followers send their newest leader epochs when they subscribe. A leader on probation can
     resign in favour of a follower whose log extends its own.

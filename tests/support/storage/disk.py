@@ -136,9 +136,9 @@ class Disk:
         self.vfs.timestamp_ms = lambda: self.clock.timestamp_ms()
         self.manager = self.start()
 
-    def start(self) -> LogManager:
-        """A new process; the old one must be gone."""
-        self.manager = LogManager.open(
+    def open_manager(self) -> LogManager:
+        """Open the directory, as a process does before it registers."""
+        return LogManager.open(
             ["/data"],
             cluster_id="c",
             node_id=1,
@@ -147,6 +147,10 @@ class Disk:
             checkpoints=Checkpoints(self.store),
             has_write_caching=self.has_write_caching,
         )
+
+    def start(self) -> LogManager:
+        """A new process; the old one must be gone."""
+        self.manager = self.open_manager()
         self.manager.mark_running(1)
         if self.manifests:
             self.manager.enable_manifests(with_blocks=self.blocks)

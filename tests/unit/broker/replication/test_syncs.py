@@ -124,7 +124,7 @@ async def test_a_sync_that_found_no_descriptor_is_repeated(monkeypatch: pytest.M
     async with writing() as (host, syncs):
         partition = host.partition(replicas=(1,), configs=SYNCED)
         await write(partition)
-        host.vfs.fail("fsync_dir", errno.EMFILE)
+        host.vfs.fail("fsync_dir", errno.EMFILE, times=2)  # in the round, and in a flush
         await syncs.run_round()
         assert partition.high_watermark == 0
         await syncs.run_round()
@@ -137,9 +137,10 @@ async def test_synced_batches_count_although_a_full_disk_refuses_their_indexes()
         (partition,) = await synced_partitions(host, syncs, 1)
         await write(partition)
         partition.log.roll(host.clock.timestamp_ms())
+        partition.log.durability.extra_folder_to_sync = "/logs"  # so that the round takes a flush
         host.vfs.capacity = host.vfs.used_bytes()
         await syncs.run_round()
-        assert (partition.high_watermark, partition.log.recovery_point) == (2, 1)
+        assert (partition.high_watermark, partition.log.recovery_point) == (2, 0)
 
 
 @in_loop

@@ -9,14 +9,13 @@ import pytest
 from storage.checkpoints.cache import Checkpoints
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.log.sync_round import sync_logs
 from storage.manager.ageing import PRODUCER_EXPIRATION_MS, RETENTION_INTERVAL_MS
 from storage.manager.housekeeping import (
     CHECKPOINT_INTERVAL_MS,
     IDLE_FILE_CLOSE_MS,
-    RECOVERY_POINT_INTERVAL_MS,
     STARTUP_SYNC_DELAY_MS_MAX,
 )
+from storage.manager.journal_upkeep import SETTLE_INTERVAL_MS
 from tests.support.storage.disk import TOPIC_ID, Disk, append, batch, fill
 
 
@@ -36,8 +35,8 @@ def test_the_recovery_point_follows_the_synced_end_after_an_interval() -> None:
     fill(log, 1)
     log.flush()
     fill(log, 2)
-    sync_logs([log], lambda: None)
-    disk.keep_house(RECOVERY_POINT_INTERVAL_MS - 1)
+    log.raise_synced_end_offset(3, truncations=log.truncations)
+    disk.keep_house(SETTLE_INTERVAL_MS - 1)
     assert (log.recovery_point, log.synced_end_offset) == (1, 3)
     disk.keep_house(1)
     assert log.recovery_point == 3

@@ -1,0 +1,265 @@
+"""The journal of a log directory: one sync makes the small appends of many logs durable.
+
+Appends are written to their segments as usual. A *round* then copies them into the journal, and
+syncs only that file. After a power cut, a start writes them to the segments again
+(journal_replay.py). journal_format.py has the layout.
+
+The journal only repeats (SAFETY.md, rule 72):
+
+- Before a log's files change in another way than by an append, `void` syncs them and durably voids
+  their entries.
+- `retire` syncs the files of all entries, and only then lets the ring reuse their space. `erase`
+  overwrites the retired entries, so that deleted records do not stay here.
+
+Each process creates its own journal when it first has appends for one. Without a journal, or while
+it is full, each log syncs its own file. Any thread may call the methods, and they block.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import secrets
+import threading
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+from storage import names
+from storage.ballast import retry_freeing_ballast
+from storage.directories.journal_format import (
+    BLOCK_BYTES,
+    JournalHeader,
+    encode_entry,
+    encode_round,
+    encode_void,
+)
+from storage.errors import DISK_FULL_ERRNOS
+from storage.segments.write_queue import QueuedFile, sync_segment_files
+from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, pwrite_all
+from storage.vfs.syncing import in_groups
+
+RING_BYTES_MAX: Final = 32 << 20
+RING_BYTES_MIN: Final = 16 * BLOCK_BYTES
+DISK_TO_RING_RATIO_MIN: Final = 32
+"""On a small disk, the journal uses at most 1/32 of the space."""
+ZEROS_BYTES: Final = 256 << 10
+"""Zeros are written and synced in pieces of this size, so that a round waits for little of them."""
+
+
+class JournalAppend(NamedTuple):
+    """The batches below `end_offset` that `file` has at `position`.
+
+    `identity` is the file's encoded `SegmentIdentity`.
+    """
+
+    folder_name: str
+    identity: bytes
+    file: QueuedFile
+    position: int
+    data: bytes
+    end_offset: int
+
+
+class _NewestEntry(NamedTuple):
+    """The position of a file's newest entry in the ring, and where its bytes end in the file."""
+
+    round_position: int
+    file_size: int
+
+
+class LiveEntries(NamedTuple):
+    """The files that have entries below `position`, which `retire` has to sync."""
+
+    position: int
+    files: list[tuple[QueuedFile, _NewestEntry]]
+
+
+class AppendJournal:
+    """Writes the journal of one directory. `fail` takes the directory offline."""
+
+    def __init__(self, vfs: Vfs, directory_path: str, fail: Callable[[OSError], object]) -> None:
+        self.path = os.path.join(directory_path, names.JOURNAL_FILE)
+        self.is_open = False
+        """Whether the journal takes appends. The directory's mark must name it first."""
+        self.is_wanted = False
+        """Whether there were appends that a journal could have taken."""
+        self.lock = threading.RLock()
+        """Keeps `void` from running between the choice of a round's appends and their entries."""
+        self._vfs = vfs
+        self._fail = fail
+        self._file: VfsFile | None = None
+        self._has_failed = False
+        self._header = JournalHeader(salt=0, broker_epoch=-1, ring_bytes=0)
+        # These four are positions in the ring (journal_format.py), in ascending order.
+        self._erased_below = 0
+        self._live_from = 0
+        self._entries_end = 0
+        self._head = 0
+        self._files_by_folder: dict[str, dict[QueuedFile, _NewestEntry]] = {}
+
+    @property
+    def has_entries(self) -> bool:
+        """Whether the file contains bytes of records, live or not."""
+        return self._entries_end > self._erased_below
+
+    @property
+    def has_live_entries(self) -> bool:
+        return self._entries_end > self._live_from
+
+    @property
+    def is_half_full(self) -> bool:
+        return self.is_open and 2 * (self._head - self._live_from) > self._header.ring_bytes
+
+    def create(self, broker_epoch: int, reserve_bytes: int) -> bool:
+        """Write an empty journal durably. Returns False if the disk has too little space.
+
+        All blocks are written, so that a round changes no metadata of the file system. Raises
+        OSError.
+        """
+        vfs, folder = self._vfs, os.path.dirname(self.path)
+        ring_bytes = RING_BYTES_MAX
+        if total_bytes := vfs.total_bytes(folder):
+            ring_bytes = min(ring_bytes, total_bytes // DISK_TO_RING_RATIO_MIN)
+        ring_bytes -= ring_bytes % BLOCK_BYTES
+        if ring_bytes < RING_BYTES_MIN or vfs.free_bytes(folder) < 2 * (reserve_bytes + ring_bytes):
+            return False
+        self.remove()
+        header = JournalHeader(secrets.randbits(32), broker_epoch, ring_bytes)
+        file = vfs.open(self.path, OpenMode.CREATE_NEW)
+        try:
+            disable_copy_on_write(file.fileno)
+            pwrite_all(file, header.encode(), 0)
+            for position in range(0, ring_bytes, ZEROS_BYTES):
+                write_ring(file, header, position, bytes(min(ZEROS_BYTES, ring_bytes - position)))
+            write_ring(file, header, 0, encode_round(header.salt, 0, 0, ()))
+            file.fsync()
+            vfs.fsync_dir(folder)
+        except OSError:
+            self.remove()
+            raise
+        self._file, self._header, self._head = file, header, BLOCK_BYTES
+        self._erased_below = self._live_from = self._entries_end = 0
+        return True
+
+    def remove(self) -> None:
+        """Remove the file. It must have no live entries, and no mark may name it."""
+        self._file, self._entries_end = None, 0
+        if self._vfs.exists(self.path):
+            self._vfs.unlink(self.path)
+
+    def append(self, appends: Sequence[JournalAppend]) -> bool:
+        """Make the appends durable with one round. Returns False if they do not fit."""
+        entries = [encode_entry(each.identity, each.position, each.data) for each in appends]
+        with self.lock:
+            position = self._head
+            try:
+                if not (self.is_open and self._try_round(entries)):
+                    return False
+            except OSError:
+                return False
+            self._entries_end = self._head
+            for folder_name, _, file, file_position, data, _ in appends:
+                size = file_position + len(data)
+                self._files_by_folder.setdefault(folder_name, {})[file] = _NewestEntry(
+                    position, size
+                )
+                file.note_durable(size)
+        return True
+
+    def void(self, folder_name: str) -> None:
+        """Sync the files of a log's folder that have entries, and then void those entries durably.
+
+        Raises OSError. The files must not change then.
+        """
+        with self.lock:
+            if not (files := [*self._files_by_folder.get(folder_name, {}).items()]):
+                return
+        self._sync(files)  # most of the work, while rounds continue
+        with self.lock:
+            self._sync(self._files_by_folder.get(folder_name, {}).items())
+            if not self._try_round([encode_void(folder_name)]):
+                self.retire(self.live_entries())
+            self._files_by_folder.pop(folder_name, None)
+
+    def live_entries(self) -> LiveEntries:
+        with self.lock:
+            files = [item for files in self._files_by_folder.values() for item in files.items()]
+            return LiveEntries(self._head, files)
+
+    def retire(self, entries: LiveEntries) -> None:
+        """Sync the files of these entries, and then free their space. Raises OSError."""
+        position = entries.position
+        self._sync(entries.files)
+        with self.lock:
+            # Such a round frees more than its own block, so the ring always keeps one block free.
+            if position > self._live_from:
+                self._write_round(encode_round(self._header.salt, self._head, position, ()))
+                self._live_from = position
+            self._files_by_folder = {
+                folder_name: live
+                for folder_name, files in self._files_by_folder.items()
+                if (live := {f: new for f, new in files.items() if new.round_position >= position})
+            }
+
+    def erase(self) -> None:
+        """Overwrite the retired rounds with zeros. Raises OSError."""
+        end = self._live_from
+        while self._erased_below < end:
+            with self.lock:
+                # Newer rounds have overwritten all that is more than one ring behind the head.
+                start = min(max(self._erased_below, self._head - self._header.ring_bytes), end)
+                zeros = bytes(min(ZEROS_BYTES, end - start))
+                self._write_and_sync(start, zeros)
+                self._erased_below = start + len(zeros)
+
+    def _try_round(self, entries: Iterable[bytes]) -> bool:
+        """Write a round durably. Returns False unless it leaves a block free for `retire`."""
+        data = encode_round(self._header.salt, self._head, self._live_from, entries)
+        if self._head + len(data) + BLOCK_BYTES > self._live_from + self._header.ring_bytes:
+            return False
+        self._write_round(data)
+        return True
+
+    def _write_round(self, data: bytes) -> None:
+        self._write_and_sync(self._head, data)
+        self._head += len(data)
+
+    def _write_and_sync(self, position: int, data: bytes) -> None:
+        """Raises OSError. Only a write that a full disk has refused may be repeated."""
+        if self._has_failed or (file := self._file) is None:
+            raise OSError(errno.EIO, "the journal has failed", self.path)
+        write = partial(write_ring, file, self._header, position, data)
+        try:
+            retry_freeing_ballast(self._vfs, os.path.dirname(self.path), write, is_routine=True)
+        except OSError as error:
+            if error.errno not in DISK_FULL_ERRNOS:
+                self._note_failure(error)
+            raise
+        try:
+            file.fsync()
+        except OSError as error:
+            self._note_failure(error)
+            raise
+
+    def _sync(self, files: Iterable[tuple[QueuedFile, _NewestEntry]]) -> None:
+        unsynced = [file for file, newest in files if file.synced_size < newest.file_size]
+        try:
+            for group in in_groups(unsynced):
+                sync_segment_files(group)
+        except OSError as error:
+            self._note_failure(error)
+            raise
+
+    def _note_failure(self, error: OSError) -> None:
+        """Write nothing more, so that the next start replays all entries (SAFETY.md, rule 18)."""
+        self._has_failed, self.is_open = True, False
+        self._fail(error)
+
+
+def write_ring(file: VfsFile, header: JournalHeader, position: int, data: bytes) -> None:
+    """Write `data` at a position of the ring, and wrap around at its end. Raises OSError."""
+    start = position % header.ring_bytes
+    fitting_bytes = header.ring_bytes - start
+    pwrite_all(file, data[:fitting_bytes], BLOCK_BYTES + start)
+    pwrite_all(file, data[fitting_bytes:], BLOCK_BYTES)

@@ -1,0 +1,143 @@
+"""Writes the entries of a directory's journal to their segments, before any log is opened.
+
+A replay only restores bytes that the same file had at the same position (SAFETY.md, rule 72). It
+creates no file, and leaves no hole. It skips a file that somebody has removed, replaced or
+shortened, and recovery then reports that file as it would without a journal.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from functools import partial
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import HEADER_SIZE, read_header
+from storage import names
+from storage.ballast import retry_freeing_ballast
+from storage.directories import marks
+from storage.directories.journal import write_ring
+from storage.directories.journal_format import (
+    JournalContent,
+    JournalEntry,
+    SegmentIdentity,
+    decode_journal,
+    encode_round,
+)
+from storage.vfs import OpenMode, Vfs, VfsFile, pwrite_all, read_file
+from storage.vfs.syncing import in_groups, sync_together
+
+logger = logging.getLogger(__name__)
+
+
+class Restoration(NamedTuple):
+    """The bytes that the segment's file at `path` has to have from `position` on."""
+
+    path: str
+    position: int
+    data: bytes
+
+
+def replay_journal(vfs: Vfs, directory: str) -> bool:
+    """Replay the journal, sync the segments, and empty the journal. Blocks.
+
+    Returns False if the directory's mark names a journal that is missing or damaged. Batches that
+    have counted may then be lost. Raises OSError and NewerFormat.
+    """
+    content, is_whole = read_journal(vfs, directory)
+    if not is_whole:
+        logger.error(
+            "%s is missing or damaged, so the newest records of the logs may be lost",
+            os.path.join(directory, names.JOURNAL_FILE),
+        )
+    if content is not None and content.entries:
+        restorations = _restorations(vfs, directory, content)
+        for group in in_groups(restorations):
+            sync_together([_restore(vfs, directory, restoration) for restoration in group])
+        if content.is_damaged:  # emptied, it would look whole to the next start
+            vfs.unlink(os.path.join(directory, names.JOURNAL_FILE))
+            vfs.fsync_dir(directory)
+        else:
+            _empty(vfs, directory, content)
+    return is_whole
+
+
+def pending_restorations(vfs: Vfs, directory: str) -> list[Restoration]:
+    """Return what `replay_journal` would write. Blocks. Raises OSError and NewerFormat."""
+    content, _ = read_journal(vfs, directory)
+    return [] if content is None else [*_restorations(vfs, directory, content)]
+
+
+def read_journal(vfs: Vfs, directory: str) -> tuple[JournalContent | None, bool]:
+    """Return the content of the last process's journal, and whether it has all that it should.
+
+    A journal from before the mark is ignored, because the files may have changed since.
+    """
+    path = os.path.join(directory, names.JOURNAL_FILE)
+    is_required = marks.names_journal(vfs, directory)
+    content = decode_journal(path, read_file(vfs, path)) if vfs.exists(path) else None
+    marked_epoch = marks.read_broker_epoch(vfs, directory)
+    if content is None or (marked_epoch is not None and content.header.broker_epoch < marked_epoch):
+        return None, not is_required
+    return content, not (is_required and content.is_damaged)
+
+
+def _restorations(vfs: Vfs, directory: str, content: JournalContent) -> Iterator[Restoration]:
+    """Yield what to write to each segment that is still the file that its entries were made for."""
+    for folder_name, folder_entries in content.entries.items():
+        folder = os.path.join(directory, folder_name)
+        for segment, entries in groupby(folder_entries, attrgetter("segment")):
+            path = os.path.join(folder, names.segment_name(segment.base_offset) + names.LOG_SUFFIX)
+            if (size := _size_of_same_file(vfs, path, segment)) is None:
+                continue
+            for position, data in _contiguous_parts([*entries]):
+                if position <= size:
+                    size = max(size, position + len(data))
+                    yield Restoration(path, position, data)
+
+
+def _size_of_same_file(vfs: Vfs, path: str, segment: SegmentIdentity) -> int | None:
+    """Return the size of the file at `path`. Returns None if it is missing or another file."""
+    if not vfs.exists(path):
+        return None
+    if marks.read_partition_metadata(vfs, os.path.dirname(path)) not in (None, segment.topic_id):
+        return None
+    with closing(vfs.open(path, OpenMode.READ)) as file:
+        try:
+            first_batch = read_header(file.pread(HEADER_SIZE, 0))
+        except DecodeError:
+            return None
+        return file.size() if first_batch.crc == segment.first_crc else None
+
+
+def _contiguous_parts(entries: Sequence[JournalEntry]) -> list[tuple[int, bytes]]:
+    """Join the entries of one file. A gap lies where the file has been synced by itself."""
+    parts: list[tuple[int, bytearray]] = []
+    for _, position, data in entries:
+        if parts and position == parts[-1][0] + len(parts[-1][1]):
+            parts[-1][1].extend(data)
+        else:
+            parts.append((position, bytearray(data)))
+    return [(position, bytes(data)) for position, data in parts]
+
+
+def _restore(vfs: Vfs, directory: str, restoration: Restoration) -> VfsFile:
+    """Write the bytes even if the file shows them: after a failed sync, they are only cached."""
+    file = vfs.open(restoration.path, OpenMode.WRITE)
+    write = partial(pwrite_all, file, restoration.data, restoration.position)
+    retry_freeing_ballast(vfs, directory, write)
+    return file
+
+
+def _empty(vfs: Vfs, directory: str, content: JournalContent) -> None:
+    """Add a round that needs no earlier one, since recovery is about to change the files."""
+    header, position = content.header, content.end_position
+    data = encode_round(header.salt, position, position, ())
+    with closing(vfs.open(os.path.join(directory, names.JOURNAL_FILE), OpenMode.WRITE)) as file:
+        retry_freeing_ballast(vfs, directory, partial(write_ring, file, header, position, data))
+        file.fsync()
