@@ -136,6 +136,7 @@ class GroupCoordinator:
         self._unknown_topic_ids: set[Uuid] = set()
         self._view: TopicsView | None = None
         self._view_version = 0
+        self._name_history: list[str] = []
         replicas.add_leadership_listener(self._on_leadership)
         metadata.subscribe(self._on_metadata)
 
@@ -432,8 +433,12 @@ class GroupCoordinator:
         # These are the deleted topics that can still be undeleted.
         recoverable = {topic.topic_id: topic.name for topic, _ in state.undeletable_topics()}
         mirrored = state.mirrored_topics.copy()
+        by_name = {t.name: (t.topic_id, len(t.partitions)) for t in paced(topics)}
+        if len(self._name_history) > 2 * len(by_name):  # most of these topics are deleted
+            self._name_history = []
+        self._name_history += sorted(by_name.keys() - self._name_history)
         view = TopicsView(
-            {t.name: (t.topic_id, len(t.partitions)) for t in paced(topics)},
+            by_name,
             version,
             recoverable,
             any(topic.undeleted_partition_count for topic in topics),
@@ -442,6 +447,7 @@ class GroupCoordinator:
                 for topic in (topics if mirrored else ())
                 if topic.topic_id in mirrored and state.is_mirrored(topic.topic_id)
             },
+            self._name_history,
         )
         if version == self._view_version:
             self._view = view

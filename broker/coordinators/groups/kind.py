@@ -14,7 +14,7 @@ supports.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, ClassVar, Final, Generic, Protocol, TypeAlias, TypeVar, cast
@@ -53,6 +53,12 @@ class TopicsView:
     mirror_period_by_topic: Mapping[str, int] = field(default_factory=dict)
     """For each topic that is still being mirrored, by name, the number that identifies the current
     period of mirroring (see mirrored_offsets.py).
+    """
+    name_history: Sequence[str] | None = None
+    """The names of `topics` and of some other topics, in the order of their first appearance.
+
+    Consecutive views share this list, and only append to it. A group therefore matches its
+    expressions only against the new names.
     """
 
     @cached_property

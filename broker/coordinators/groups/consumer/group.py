@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
+from typing import NamedTuple
 
 from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from broker.coordinators.groups.consumer.records import (
@@ -52,6 +53,14 @@ class ConsumerGroupState(Enum):
     Previous: ASSIGNING, RECONCILING."""
 
 
+class RegexMatches(NamedTuple):
+    """The sorted `names` that match an expression, among the checked ones of `name_history`."""
+
+    name_history: Sequence[str]
+    checked_count: int
+    names: tuple[str, ...]
+
+
 class ConsumerGroup(ReconcilingGroup[StoredMemberMetadata, tuple[Uuid, int], CurrentAssignment]):
     __slots__ = (
         "assigned_since",
@@ -59,6 +68,7 @@ class ConsumerGroup(ReconcilingGroup[StoredMemberMetadata, tuple[Uuid, int], Cur
         "held",
         "needs_downgrade_check",
         "pending",
+        "regex_matches",
         "regexes",
         "regexes_due_ms",
         "view_version",
@@ -72,6 +82,8 @@ class ConsumerGroup(ReconcilingGroup[StoredMemberMetadata, tuple[Uuid, int], Cur
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.regexes: dict[str, ResolvedRegex] = {}
+        self.regex_matches: dict[str, RegexMatches] = {}
+        """The names that each expression has matched, whatever the rights. Not in the log."""
         self.regexes_due_ms = 0
         """When to match the regular expressions again, even if no topic changed. Not in the log."""
         self.assigned_since: dict[str, dict[int, TopicPartitions]] = {}

@@ -22,7 +22,11 @@ from typing import Any, Final
 from zlib import crc32
 
 from broker.coordinators.groups.consumer.assignors import assign, choose_assignor
-from broker.coordinators.groups.consumer.group import ConsumerGroup, subscribed_topic_names
+from broker.coordinators.groups.consumer.group import (
+    ConsumerGroup,
+    RegexMatches,
+    subscribed_topic_names,
+)
 from broker.coordinators.groups.consumer.records import (
     CurrentAssignment,
     RegexRecord,
@@ -208,12 +212,13 @@ def _resolve_regexes(
     if not used and not group.regexes:
         return group.regexes
     regexes: dict[str, ResolvedRegex] = {}
+    group.regex_matches = {r: matches for r, matches in group.regex_matches.items() if r in used}
     for regex in sorted(used):
         stored_regex = group.regexes.get(regex)
         if stored_regex is not None and regex in frozen_regexes:
             regexes[regex] = stored_regex
             continue
-        topics = tuple(filter(may_describe, paced(matching_topics(regex, view.topics))))
+        topics = tuple(filter(may_describe, paced(_current_matches(group, regex, view))))
         if stored_regex is not None and stored_regex.topics == topics:
             regexes[regex] = stored_regex
             continue
@@ -226,6 +231,19 @@ def _resolve_regexes(
         records.append(RegexRecord(group.group_id, regex, regexes[regex]))
     records += [RegexRecord(group.group_id, regex, None) for regex in group.regexes.keys() - used]
     return regexes
+
+
+def _current_matches(group: ConsumerGroup, regex: str, view: TopicsView) -> list[str]:
+    """Return the sorted topics that match `regex`. Only names that are new to it are matched."""
+    history = [*view.topics] if view.name_history is None else view.name_history
+    known = group.regex_matches.get(regex)
+    if known is None or known.name_history is not history:
+        known = RegexMatches(history, 0, ())
+    new_names, names = history[known.checked_count :], known.names
+    if new_matches := matching_topics(regex, new_names):
+        names = tuple(sorted_with_pauses((*names, *new_matches)))
+    group.regex_matches[regex] = RegexMatches(history, known.checked_count + len(new_names), names)
+    return [name for name in paced(names) if name in view.topics]
 
 
 def _metadata_hash(

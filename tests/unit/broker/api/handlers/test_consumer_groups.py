@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from broker.api.handlers import consumer_group_describe, consumer_group_heartbeat, offset_fetch
+from broker.coordinators.groups.consumer import step
 from broker.coordinators.groups.settings import GroupSettings
 from controller.metadata.state import AclAdded
 from ottla.core.errors import ErrorCode
@@ -108,6 +109,29 @@ async def test_a_regular_expression_is_taken_and_a_wrong_one_explained() -> None
         right = beat(subscribed_topic_names=None, subscribed_topic_regex="t.*")
         reply = await call(cluster, consumer_group_heartbeat, 1, right)
         assert reply.assignment.topic_partitions[0].partitions == [0, 1, 2]
+
+
+@in_loop
+async def test_an_expression_is_matched_only_against_new_names(monkeypatch) -> None:
+    matched, match = [], step.matching_topics
+    monkeypatch.setattr(
+        step, "matching_topics", lambda regex, names: matched.extend(names) or match(regex, names)
+    )
+    async with await ready_cluster() as cluster:
+        await cluster.lead(index_of("g"))
+        joining = beat(subscribed_topic_names=None, subscribed_topic_regex="t.*")
+        reply = await call(cluster, consumer_group_heartbeat, 1, joining)
+        matched.clear()
+        new_id, recreated_id = bytes([2] * 16), bytes([3] * 16)
+        cluster.create_topic("to", new_id)
+        cluster.delete_topic(TOPIC_ID)
+        for topic_ids in ({new_id}, {new_id, recreated_id}):
+            again = beat("m", 0, subscribed_topic_names=None, subscribed_topic_regex="t.*")
+            reply = await call(cluster, consumer_group_heartbeat, 1, again)
+            assert {topic.topic_id for topic in reply.assignment.topic_partitions} == topic_ids
+            if recreated_id not in topic_ids:
+                cluster.create_topic("t", recreated_id)
+        assert matched == ["to"]
 
 
 @in_loop
