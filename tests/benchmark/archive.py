@@ -20,7 +20,7 @@ from ottla.client import Admin, Producer
 from ottla.protocol.calls.backup import RestoreRequest
 from ottla.testing import Cluster
 from tests.benchmark.compare import librdkafka
-from tests.benchmark.measure import Brokers
+from tests.benchmark.measure import Brokers, SyncedCluster
 from tests.benchmark.recorded import Figures, Parser
 
 MB = 1_000_000
@@ -54,7 +54,9 @@ def sustained(size: Size, rounds: int) -> Figures:
             os.sync()
             with (
                 _archive() as url,
-                Cluster(3, archive=url if is_on else None, settings={LAG: size.lag_ms}) as cluster,
+                SyncedCluster(
+                    3, archive=url if is_on else None, settings={LAG: size.lag_ms}
+                ) as cluster,
             ):
                 topic, brokers = cluster.fresh_topic(partitions=PARTITIONS), Brokers(cluster)
                 _produce_for_interval(cluster, topic, size)
@@ -76,7 +78,7 @@ def restore(size: Size, rounds: int) -> Figures:
             cluster_id = _fill(url, megabytes)
             os.sync()
             for _ in range(rounds):
-                with Cluster(1, archive=url) as cluster:
+                with SyncedCluster(1, archive=url) as cluster:
                     seconds = _restore(cluster, cluster_id)
                     figures.note("the restored cluster serves after", seconds, "s", column)
                     rate = megabytes / _consume(cluster, megabytes * MB // LARGE_RECORD_BYTES)
@@ -105,7 +107,10 @@ def _archive() -> Iterator[str]:
 def _fill(url: str, megabytes: int) -> str:
     """Let a broker tier a topic. Returns the cluster's id."""
     settings = {LAG: 2_000, "log.retention.check.interval.ms": 1_000}
-    with Cluster(1, archive=url, settings=settings) as cluster, Admin(cluster.bootstrap) as admin:
+    with (
+        SyncedCluster(1, archive=url, settings=settings) as cluster,
+        Admin(cluster.bootstrap) as admin,
+    ):
         tiered = {
             "remote.storage.enable": "true",
             "segment.bytes": str(SEGMENT_BYTES),

@@ -36,7 +36,7 @@ from ottla.testing import Cluster
 from storage.config import LogConfig
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
-from tests.benchmark.measure import Brokers, Measure, print_table
+from tests.benchmark.measure import Brokers, Measure, SyncedCluster, print_table
 from tests.benchmark.requests import produce_request, read_response
 from tests.support.cluster.topics import create_topic
 
@@ -157,7 +157,7 @@ def recovery(measures: list[Measure], tries: int, total: int) -> None:
         batches = "large" if records else "small"
         name = f"SIGKILL with {size / GB:.2f} GB of {batches} batches in {partitions} logs → serves"
         measure = Measure(name, "s", True)
-        with Cluster(brokers=1, start_seconds_max=_OPEN_PARTITIONS_SECONDS_MAX) as cluster:
+        with SyncedCluster(brokers=1, start_seconds_max=_OPEN_PARTITIONS_SECONDS_MAX) as cluster:
             if partitions:
                 note(f"writing {size / GB:.1f} GB into {partitions} partitions")
                 create_topic(cluster.bootstrap, _TOPIC, partitions, 1)
@@ -223,7 +223,7 @@ def partitions(measures: list[Measure], brokers: int, count: int) -> None:
     """Many partitions: each step once."""
     factor = min(3, brokers)
     steps = Steps(measures, f"{count:,} partitions, {brokers} broker(s)", count)
-    cluster = Cluster(brokers, start_seconds_max=_OPEN_PARTITIONS_SECONDS_MAX)
+    cluster = SyncedCluster(brokers, start_seconds_max=_OPEN_PARTITIONS_SECONDS_MAX)
     with closing(cluster):
         steps.time("start, empty", cluster.__enter__)
         steps.look(cluster, "when empty")

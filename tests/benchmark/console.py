@@ -35,6 +35,7 @@ from ottla.client import Admin, Producer
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
 from tests.benchmark.many_partitions import SECONDS_MAX
+from tests.benchmark.measure import SyncedCluster
 from tests.support.http import web
 from tests.support.waiting import wait_until
 
@@ -110,7 +111,7 @@ def fill(cluster: Cluster) -> None:
 
 
 def scale() -> None:
-    with Cluster(brokers=3) as cluster, web.client(cluster) as http:
+    with SyncedCluster(brokers=3) as cluster, web.client(cluster) as http:
         fill(cluster)
         time.sleep(15)  # the new logs are synced
         values = [_SPAWN.RawValue("d") for _ in cluster.node_ids]
@@ -202,7 +203,7 @@ def spread(values, form: str) -> str:
 
 
 def noise(rounds: int) -> None:
-    with Cluster(brokers=3) as cluster, web.client(cluster) as http:
+    with SyncedCluster(brokers=3) as cluster, web.client(cluster) as http:
         web.ok(http.post("/v1/topics", json={"name": "load", "partitions": 3}))
         producer = confluent_kafka.Producer({**cluster.client_config, "enable.idempotence": True})
         for path in BUSY_PAGES:
@@ -266,7 +267,7 @@ def search(rounds: int, count: int, *, with_producer: bool) -> None:
     assert shutil.which("kcat"), "install kcat"
     print("| codec | records a batch | console, records/s | kcat and grep, records/s | ratio |")
     print("|---|--:|--:|--:|--:|")
-    with Cluster(brokers=1) as cluster, web.client(cluster) as http:
+    with SyncedCluster(brokers=1) as cluster, web.client(cluster) as http:
         topics = [fill_orders(cluster, codec, size, count) for codec, size in SEARCHED]
         ways = {search_console: http, search_kcat: cluster}
         for (codec, per_batch), topic in zip(SEARCHED, topics, strict=True):
@@ -313,7 +314,7 @@ def api() -> None:
     print("|--:|--:|--:|--:|--:|")
     wait_ms = _SPAWN.RawValue("d")
     with (
-        Cluster(brokers=3) as cluster,
+        SyncedCluster(brokers=3) as cluster,
         web.client(cluster) as http,
         processes(ping, [(cluster.address(1), wait_ms)]),
     ):

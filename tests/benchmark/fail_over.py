@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.benchmark.measure import Brokers, Measure
+from tests.benchmark.measure import Brokers, Measure, SyncedCluster
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.topics import create_topic
 
@@ -112,7 +112,7 @@ def fail_over(measures: list[Measure], kills: int, pauses: int) -> None:
     fenced = Measure("SIGSTOP of the active controller, a leader → fenced", "s", True)
     written = Measure("the same → next acknowledged write", "s", True)
     rejoined = Measure("SIGCONT after 30 s → a member and in sync", "s", True)
-    with Cluster(brokers=3) as cluster:
+    with SyncedCluster(brokers=3) as cluster:
         tries = FailOvers(cluster)
 
         def kill_leader(topic: str, producer: SteadyProducer) -> None:

@@ -11,7 +11,7 @@ from confluent_kafka import Producer
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, OffsetSpec
 from ottla.testing import Cluster
-from tests.benchmark.measure import Brokers
+from tests.benchmark.measure import Brokers, SyncedCluster
 from tests.benchmark.recorded import Figures, Parser
 from tests.support.waiting import attempts, wait_until
 
@@ -135,7 +135,7 @@ def main() -> None:
     options, figures = parser.parse_args(), Figures()
     for _ in range(options.rounds):
         os.sync()
-        with Cluster(brokers=REPLICAS) as cluster:
+        with SyncedCluster(brokers=REPLICAS) as cluster:
             run = Run(cluster, options.partitions, figures)
             run.idle("the idle cluster without partitions")
             run.create()

@@ -12,6 +12,13 @@ from ottla.testing import Cluster
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
+class SyncedCluster(Cluster):
+    """A test cluster that syncs its temporary folder, as a node does by default."""
+
+    def _with_caching(self, settings):
+        return settings
+
+
 @dataclass(eq=False)
 class Measure:
     """One line of the table."""

@@ -28,10 +28,10 @@ from confluent_kafka.cimpl import NewTopic
 
 from docs.generator.results import format_number
 from docs.generator.tables import table
-from ottla.testing import Cluster
 from tests.benchmark.compare.open_loop import quantile
 from tests.benchmark.compare.session import QUIET, Session, create_topics
 from tests.benchmark.compare.system import PARTITIONS
+from tests.benchmark.measure import SyncedCluster
 from tests.support.waiting import attempts
 
 RATE = 200
@@ -265,7 +265,7 @@ def main() -> None:
         parser.error(f"--seconds must be at least {1 / RATE}")
     rows = [["the quiet producer", "p50, ms", "p99, ms", "worst, ms", "the neighbour"]]
     with contextlib.ExitStack() as stack:
-        bootstrap = options.bootstrap or stack.enter_context(Cluster(brokers=3)).bootstrap
+        bootstrap = options.bootstrap or stack.enter_context(SyncedCluster(brokers=3)).bootstrap
         neighbourhood = Neighbourhood(bootstrap)
         producer = stack.enter_context(neighbourhood.quiet_producer())
         for name in names:

@@ -96,7 +96,9 @@ def run_cluster(folder: str, options: str) -> None:
     with (
         patch("ottla.tools.local.processes.server_command", lambda: command),
         patch("ottla.tools.local.cluster.shared_launcher", lambda: None),
-        Cluster(3, start_seconds_max=180, **json.loads(options)) as cluster,
+        Cluster(
+            3, directory=f"{folder}/cluster", start_seconds_max=180, **json.loads(options)
+        ) as cluster,
     ):
         pids = [cluster.pid(node_id) for node_id in cluster.node_ids]
         print(json.dumps([cluster.client_config, pids, str(cluster.directory)]), flush=True)

@@ -4,10 +4,10 @@ import time
 from importlib.metadata import version
 
 from ottla.client.admin import Admin
-from ottla.testing import Cluster
 from tests.benchmark.listener.programs import PROGRAMS
 from tests.benchmark.listener.sampling import fill, measure
 from tests.benchmark.listener.work import Job
+from tests.benchmark.measure import SyncedCluster
 from tests.benchmark.recorded import Figures, Parser
 
 _PACKAGES = ("confluent-kafka", "faststream")
@@ -18,7 +18,7 @@ def main() -> None:
     parser = Parser("listener", __doc__)
     options, figures = parser.parse_args(), Figures()
     software = [f"{name} {version(name)}" for name in _PACKAGES]
-    with Cluster(1, settings=_SETTINGS) as cluster, Admin(cluster.bootstrap) as admin:
+    with SyncedCluster(1, settings=_SETTINGS) as cluster, Admin(cluster.bootstrap) as admin:
         fill(admin, cluster.bootstrap)
         for task, sends in (("consume", False), ("consume and send", True)):
             for number in range(options.rounds):

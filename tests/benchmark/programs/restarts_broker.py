@@ -1,8 +1,10 @@
 import sys
+from tempfile import TemporaryDirectory
 
 from ottla.testing import Cluster
 
-with Cluster(1) as cluster:
+# With a folder of its own, a test cluster syncs as a node does by default.
+with TemporaryDirectory() as folder, Cluster(1, directory=f"{folder}/cluster") as cluster:
     print(cluster.bootstrap, flush=True)
     for line in sys.stdin:
         getattr(cluster, line.strip())(1)

@@ -27,12 +27,13 @@ from tests.benchmark.services.cases import (
     overload_failures,
     warm_up,
 )
-from tests.benchmark.services.clusters import FLOOR, RELEASE, Target, running
+from tests.benchmark.services.clusters import CACHING, FLOOR, RELEASE, Target, running
 from tests.benchmark.services.load import CLIENTS, command_of, started
 from tests.support.waiting import WaitTimeoutError
 
 TOPICS = [f"service-{number}" for number in range(20)]
 _COLUMNS = {"p50_ms": ("median", "ms"), "p99_ms": ("p99", "ms"), "cores": ("cores", "")}
+_OTHER_BUILDS = {RELEASE: "the release", CACHING: "write caching"}
 _SETTLE_SECONDS = 7
 _FAILURES = (RuntimeError, OSError, KafkaException, WaitTimeoutError, subprocess.SubprocessError)
 
@@ -48,8 +49,8 @@ def turns(cases: Sequence[Case], other: str, rounds: int) -> Iterator[tuple[str,
         yield OTTLA, group
         if group[0].is_overload:
             continue
-        if other == RELEASE:
-            yield RELEASE, group
+        if other in _OTHER_BUILDS:
+            yield other, group
         elif other == KAFKA and number == 0 and group is groups[0]:
             yield KAFKA, [one for one in group if one.partitions == group[0].partitions] * rounds
 
@@ -94,14 +95,14 @@ def samples_of(system: str, case: Case, values: Mapping[str, float]) -> Iterator
 def main() -> None:
     parser = Parser("services", __doc__)
     parser.add_argument("--only", default=DEFAULT, help="the cases")
-    parser.add_argument("--beside", choices=(KAFKA, RELEASE, "nothing"), default=KAFKA)
+    parser.add_argument("--beside", choices=(KAFKA, *_OTHER_BUILDS, "nothing"), default=KAFKA)
     parser.add_argument("--client", choices=CLIENTS, default=CLIENTS[0])
     parser.add_argument("--seconds", type=int, default=10, help="of each case")
     parser.add_argument("--warm-up", type=int, default=540, help="seconds at most, for Kafka")
     options = parser.parse_args()
     if options.seconds < 1:
         parser.error("a case needs at least one second")
-    if options.render and (options.beside == RELEASE or options.client != CLIENTS[0]):
+    if options.render and (options.beside in _OTHER_BUILDS or options.client != CLIENTS[0]):
         parser.error(f"the manual shows only {CLIENTS[0]} and Kafka: leave out RENDER")
     try:
         cases = sorted(map(Case.named, options.only.split(",")))
@@ -126,8 +127,8 @@ def main() -> None:
                     failures.append(f"{system}: {error!r}")
                     print(failures[-1], flush=True)
     finally:  # an interrupted run keeps its figures
-        if options.beside == RELEASE:
-            print(figure_table(figures_of(samples), other="the release"))
+        if options.beside in _OTHER_BUILDS:
+            print(figure_table(figures_of(samples), other=_OTHER_BUILDS[options.beside]))
         else:
             parser.report(options, "services", figures_of(samples), *software)
     sys.exit("\n".join(failures) or None)

@@ -1,4 +1,6 @@
-"""Three nodes of this checkout, of the latest release, of Kafka or of floor.py."""
+"""Three nodes of this checkout, also with write caching, of the latest release, of Kafka or of
+floor.py.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +20,13 @@ from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from ottla.tools.local.secure_files import librdkafka_settings
 from tests.benchmark import release
 from tests.benchmark.compare.kafka_system import PASSWORD, KafkaSystem
-from tests.benchmark.compare.samples import KAFKA, OTTLA
+from tests.benchmark.compare.samples import KAFKA
 from tests.benchmark.compare.system import NODES
 from tests.support.paths import program_text
 from tests.support.waiting import attempts
 from tests.upgrade.releases import RELEASES, released
 
-RELEASE, FLOOR = "release", "floor"
+RELEASE, CACHING, FLOOR = "release", "caching", "floor"
 _SECONDS_MAX = 180
 _FLOOR_PORT = 9_870
 """It needs this port and the next five."""
@@ -76,8 +78,9 @@ def running(system: str, folder: Path, *, secure: bool) -> Iterator[Target]:
         yield from _floor(folder)
         return
     if system != KAFKA:
-        python = sys.executable if system == OTTLA else released(RELEASES[-1]).with_name("python")
-        options = json.dumps({"secure": secure, "settings": _SETTINGS})
+        python = released(RELEASES[-1]).with_name("python") if system == RELEASE else sys.executable
+        caching = {"ottla.log.write.caching": True} if system == CACHING else {}
+        options = json.dumps({"secure": secure, "settings": _SETTINGS | caching})
         with release.cluster(Path(python), _OTTLA, options) as found:
             yield Target(*found)
         return
