@@ -15,6 +15,7 @@ LOSS = "agrees with the committed one only|truncated committed records"
 OUTAGE = "two of three do not serve"
 SYMPTOMS = {
     "a round syncs nothing": LOSS,
+    "a start replays no journal": LOSS,
     "the last epoch decides": LOSS,
     "an emptied log loses": LOSS,
     "every cut is unclean": OUTAGE,

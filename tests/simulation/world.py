@@ -23,8 +23,9 @@ from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
 from controller.settings import ControllerSettings
 from ottla.core import checked
 from ottla.core.errors import ErrorCode
+from storage.directories import journal
 from storage.process.slicing import guard
-from storage.segments import checksums
+from storage.segments import checksums, write_queue
 from tests.simulation.broker_node import CLUSTER_ID, BrokerNode, watched_move
 from tests.simulation.clients import RECORDS_MS, Client, Consumer, Producer
 from tests.simulation.controller_node import ControllerNode
@@ -518,6 +519,8 @@ def observed(world: World) -> Iterator[None]:
                 COALESCED_WRITE_BYTES_MAX=400,
                 INLINE_WRITE_BYTES_MAX=300,
             ),
+            mock.patch.object(journal, "RING_BYTES_MAX", 8 * journal.RING_BYTES_MIN),
+            mock.patch.object(write_queue, "JOURNALED_BYTES_MAX", 1_000),
             mock.patch.object(checksums, "BLOCK_BYTES", SMALL_BLOCK_BYTES),
             mock.patch.object(partition_machine, "LEAVE_ISR_AFTER_MS", 500),
             mock.patch.multiple(

@@ -11,7 +11,7 @@ from broker.replication.state.probation import LeaderProbation
 from controller.partitions import elections
 from controller.partitions.longest_log import highest_epoch_and_end
 from ottla.core.levels import Level
-from storage.directories import marks
+from storage.directories import marks, startup
 from storage.log import sync_round
 from storage.segments.epochs import LeaderEpochCache
 from tests.simulation.blackouts.settings import (
@@ -64,7 +64,13 @@ BLACKOUT_PLANTED = (
     _planted(
         "a round syncs nothing",
         "67: what counts is synced",
-        lambda: [(sync_round, "sync_together", lambda *_: None)],
+        lambda: [(sync_round, "sync_segment_files", lambda *_: None)],
+        Blackout(CALM),
+    ),
+    _planted(
+        "a start replays no journal",
+        "72: a replay restores what the journal has made durable",
+        lambda: [(startup, "replay_journal", lambda *_: True)],
         Blackout(CALM),
     ),
     _planted(
