@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 
 from ottla.testing import Cluster
 from tests.support.cluster.partition_probes import Sender, partitions
+from tests.support.slow_syncs import build_library, slow_down_syncs
 from tests.support.waiting import attempts, wait_until
 
 WIDE_TOPIC = "events"
@@ -54,18 +54,12 @@ def test_nobody_leaves_if_all_disks_are_slow() -> None:
 @pytest.fixture
 def wide_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Three nodes with so many partitions that a round of slow syncs takes 15 s."""
-    library, source = tmp_path / "slow_syncs.so", Path(__file__).parent / "programs/slow_syncs.c"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
-    monkeypatch.setenv("LD_PRELOAD", str(library))
+    monkeypatch.setenv("LD_PRELOAD", str(build_library(tmp_path)))
     with Cluster(brokers=3, topics=[f"{WIDE_TOPIC}:{WIDE_PARTITIONS}"]) as cluster:
         for _ in writing_everywhere(cluster, rounds=1):  # the first syncs also save new names
             pass
         cluster.wait_in_sync(WIDE_TOPIC)
         yield cluster
-
-
-def slow_down_syncs(cluster: Cluster, node: int) -> None:
-    (cluster.directory / f"node-{node}" / "slow").touch()
 
 
 def writing_everywhere(cluster: Cluster, rounds: int) -> Iterator[set[frozenset[int]]]:

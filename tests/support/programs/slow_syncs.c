@@ -1,7 +1,8 @@
 /* A library for LD_PRELOAD. While a node's folder has the file `slow`, each sync below its folder
-   `log` takes 0.1 s longer. Writes stay fast, unlike with `Cluster.slow_disk`. */
+   `log` takes longer: 1 ms for each byte of that file. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -11,7 +12,8 @@ static int delayed(long call, int descriptor) {
     char *log = readlink(link, path, sizeof path - 8) > 0 ? strstr(path, "/log/") : NULL;
     if (log) {
         strcpy(log, "/slow");
-        if (access(path, F_OK) == 0) usleep(100000);
+        struct stat file;
+        if (stat(path, &file) == 0 && file.st_size) usleep(1000 * file.st_size);
     }
     return syscall(call, descriptor);
 }
