@@ -16,6 +16,7 @@ from storage.errors import is_resource_shortage
 from storage.log.durability import UnsyncedFiles
 from storage.log.log import Log
 from storage.segments.write_queue import sync_segment_files
+from storage.vfs.syncing import sync_folders_together
 
 logger = logging.getLogger(__name__)
 
@@ -66,9 +67,8 @@ def _try_syncing_together(
     first_log = next(iter(unsynced))
     try:
         sync_segment_files([file for each in unsynced.values() for file in each.files], before_call)
-        for folder in dict.fromkeys(path for each in unsynced.values() for path in each.folders):
-            before_call()
-            first_log.vfs.fsync_dir(folder)
+        folders = [path for each in unsynced.values() for path in each.folders]
+        sync_folders_together(first_log.vfs, folders, before_call)
     except OSError as error:
         if isinstance(error, FileNotFoundError) or is_resource_shortage(error):
             return False

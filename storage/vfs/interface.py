@@ -139,6 +139,10 @@ class Vfs(Protocol):
         """Make the names in a folder durable."""
         ...
 
+    def begin_dir_sync(self, path: str) -> int | None:
+        """Start the sync of a folder, as `operating_system.begin_sync` does for a file."""
+        ...
+
     def boot_id(self) -> str:
         """Return an id that changes at every boot of the machine."""
         ...

@@ -9,6 +9,7 @@ import resource
 import shutil
 import sys
 import uuid
+from collections.abc import Iterator
 from pathlib import Path
 
 from ottla.core.system import operating_system
@@ -203,11 +204,12 @@ class OsVfs:
         shutil.rmtree(path)
 
     def fsync_dir(self, path: str) -> None:
-        descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
+        with _open_folder(path) as descriptor:
             operating_system.sync(descriptor, is_folder=True)
-        finally:
-            os.close(descriptor)
+
+    def begin_dir_sync(self, path: str) -> int | None:
+        with _open_folder(path) as descriptor:
+            return operating_system.begin_sync(descriptor)
 
     def boot_id(self) -> str:
         return operating_system.boot_id() or _random_identity()
@@ -290,3 +292,12 @@ def _has_inode_limit(path: str, stats: os.statvfs_result) -> bool:
         mount = operating_system.mount_of(path)
         return mount is None or not mount[1].startswith(_REMOTE_FILE_SYSTEMS)
     return True
+
+
+@contextlib.contextmanager
+def _open_folder(path: str) -> Iterator[int]:
+    descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)

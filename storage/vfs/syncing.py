@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from ottla.core.system import operating_system
-from storage.vfs.interface import VfsFile
+from storage.vfs.interface import Vfs, VfsFile
 
 T = TypeVar("T")
 
@@ -31,14 +31,34 @@ def sync_together(
     The write-back of all files starts first, so the disk receives their bytes together. Raises
     OSError if a sync fails. It is then unknown which files are durable (SAFETY.md, rule 18).
     """
-    remaining: dict[int | VfsFile, VfsFile] = {}
-    for file in files:
-        before_call()
-        try:
-            device = operating_system.begin_sync(file.fileno())
-        except io.UnsupportedOperation:  # a file in memory
-            device = None
-        remaining[file if device is None else device] = file
-    for file in remaining.values():
+    for file in _begin_all(files, _begin_file_sync, before_call):
         before_call()
         file.fsync()
+
+
+def sync_folders_together(
+    vfs: Vfs, paths: Iterable[str], before_call: Callable[[], object]
+) -> None:
+    """Like `sync_together`, for the names in folders."""
+    for path in _begin_all(paths, vfs.begin_dir_sync, before_call):
+        before_call()
+        vfs.fsync_dir(path)
+
+
+def _begin_all(
+    items: Iterable[T], begin: Callable[[T], int | None], before_call: Callable[[], object]
+) -> Iterable[T]:
+    """Begin the sync of each item, and return those that still need a sync of their own."""
+    remaining: dict[int | T, T] = {}
+    for item in dict.fromkeys(items):
+        before_call()
+        device = begin(item)
+        remaining[item if device is None else device] = item
+    return remaining.values()
+
+
+def _begin_file_sync(file: VfsFile) -> int | None:
+    try:
+        return operating_system.begin_sync(file.fileno())
+    except io.UnsupportedOperation:  # a file in memory
+        return None

@@ -145,7 +145,7 @@ def _move(cluster: Cluster, topic: str) -> None:
     """Move each partition to the next broker."""
     with Admin(cluster.bootstrap) as admin:
         partitions = admin.describe_topic(topic).partitions
-        admin.alter_reassignments({(topic, p.index): [p.leader % 3 + 1] for p in partitions})
+        admin.alter_reassignments({(topic, p.index): [p.leader_id % 3 + 1] for p in partitions})
         while admin.list_reassignments():
             time.sleep(0.01)
 

@@ -365,6 +365,9 @@ class MemoryVfs:
             guard.crash_if_due()
             self._folder(path).sync()
 
+    def begin_dir_sync(self, path: str) -> None:
+        pass
+
     def boot_id(self) -> str:
         return f"boot-{self._boots}"
 
