@@ -26,7 +26,7 @@ from tests.benchmark.recorded import Figures, Parser
 from tests.support.archive.restores import restore
 from tests.support.slow_syncs import build_library, slow_down_syncs
 
-type Timings = Iterator[tuple[str, float]]
+Timings = Iterator[tuple[str, float]]
 """The name and the seconds of each operation."""
 
 DISKS = {
