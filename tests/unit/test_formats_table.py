@@ -10,6 +10,7 @@ from controller.quorum import bootstrap, first_users, journal_format, snapshot
 from ottla.record.batch import MAGIC
 from ottla.tools.local.plan import PLAN_VERSION
 from storage.checkpoints import cache as checkpoints
+from storage.directories import journal_format as appends_journal
 from storage.directories import marks
 from storage.manifest import manifest
 from storage.segments import transaction_index
@@ -19,6 +20,7 @@ TABLE = TEXT.partition("### Formats and versions")[2]
 WRITTEN = {
     "`meta.properties`": marks.FORMAT_VERSION,
     "`stop.mark`": marks.FORMAT_VERSION,
+    "`appends.journal`": appends_journal.FORMAT_VERSION,
     "`checkpoints.lmdb`": checkpoints.FORMAT_VERSION,
     "`partition.metadata`": marks.PARTITION_METADATA_VERSION,
     "`moving`": marks.MOVING_FILE_VERSION,

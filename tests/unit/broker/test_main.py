@@ -53,7 +53,7 @@ def test_check_prints_what_is_taken_from_where(
     monkeypatch.setenv("OTTLA_NUM_PARTITIONS", "4")
     code, output, errors = run(capsys, "--check", "--config", str(file))
     assert code == 0
-    assert errors.startswith("warning: num.partitions: on a broker, this applies only to ")
+    assert errors.startswith("warning: num.partitions: on a broker, this applies to topics that ")
     assert f"node.id = 1  ({file}, line 2)" in output.splitlines()
     assert "num.partitions = 4  (OTTLA_NUM_PARTITIONS)" in output.splitlines()
 

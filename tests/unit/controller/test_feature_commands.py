@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import pytest
 
-from controller.callers import NODE_NAMES_FEATURE
 from controller.decisions.features import finalized_levels
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
@@ -104,10 +103,11 @@ def test_what_is_refused_changes_nothing(
     wanted: list[tuple[str, int]], downgrade: bool, code: ErrorCode
 ) -> None:
     cluster = Cluster()
+    before = dict(cluster.state.features)
     result = update(cluster, *wanted, downgrade=downgrade)
     assert result.error_code == code
     assert result.message
-    assert cluster.state.features.keys() == {METADATA_VERSION_FEATURE, NODE_NAMES_FEATURE}
+    assert cluster.state.features == before
 
 
 def test_a_higher_level_is_no_downgrade() -> None:
