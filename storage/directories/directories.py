@@ -149,6 +149,9 @@ class Directories:
                 directory.running = True
                 self.checkpoints.note_last_used_broker_epoch(directory.directory_id, broker_epoch)
         self.checkpoints.on_store_failed = self._remove_checkpoints_from_marks
+        # If the broker became ready, its next start would be taken for one with older disks.
+        if all(directory.failure_errno in DISK_FULL_ERRNOS for directory in self.all):
+            raise ConfigError(f"{self.all[0].path} is too full for a start: free some space")
 
     def awaits_synced_mark(self, directory: LogDirectory) -> bool:
         """Whether an earlier process may have left batches that have counted without a sync."""

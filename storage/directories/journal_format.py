@@ -82,7 +82,7 @@ class JournalContent:
     end_position: int = 0
     """The position after the newest valid round."""
     is_damaged: bool = False
-    """Whether a needed round is missing. `entries` then ends before it."""
+    """Whether a needed round is missing. `entries` then has those of the other rounds."""
 
 
 class _Round(NamedTuple):
@@ -121,15 +121,16 @@ def decode_journal(path: str, data: bytes) -> JournalContent | None:
     if not rounds:  # the newest round is never erased
         content.is_damaged = True
         return content
-    position, content.end_position, _ = rounds[max(rounds)]
-    while position in rounds:
-        _, position, entries = rounds[position]
+    live_from, content.end_position, _ = rounds[max(rounds)]
+    expected = live_from
+    for position in sorted(position for position in rounds if position >= live_from):
+        content.is_damaged |= position != expected
+        _, expected, entries = rounds[position]
         for entry in _decode_entries(entries):
             if entry.data:
                 content.entries.setdefault(entry.segment.folder_name, []).append(entry)
             else:
                 content.entries.pop(entry.segment.folder_name, None)
-    content.is_damaged |= position != content.end_position
     return content
 
 

@@ -1,13 +1,13 @@
 """Writes the entries of a directory's journal to their segments, before any log is opened.
 
 A replay only restores bytes that the same file had at the same position (SAFETY.md, rule 72). It
-creates no file, and leaves no hole. It skips a file that somebody has removed, replaced or
-shortened, and recovery then reports that file as it would without a journal.
+creates no segment, and leaves no hole. It skips a file that somebody has removed or replaced, and
+recovery then reports that file as it would without a journal. Batches behind a hole are saved in a
+`.cut` file, from which an operator can send them again.
 """
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -29,10 +29,8 @@ from storage.directories.journal_format import (
     decode_journal,
     encode_round,
 )
-from storage.vfs import OpenMode, Vfs, VfsFile, pwrite_all, read_file
+from storage.vfs import OpenMode, Vfs, VfsFile, pwrite_all, read_file, replace_file
 from storage.vfs.syncing import in_groups, sync_together
-
-logger = logging.getLogger(__name__)
 
 
 class Restoration(NamedTuple):
@@ -41,36 +39,38 @@ class Restoration(NamedTuple):
     path: str
     position: int
     data: bytes
+    follows_hole: bool
+    """Whether the file ends before `position`, because earlier bytes are lost."""
 
 
-def replay_journal(vfs: Vfs, directory: str) -> bool:
+def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> bool:
     """Replay the journal, sync the segments, and empty the journal. Blocks.
 
     Returns False if the directory's mark names a journal that is missing or damaged. Batches that
     have counted may then be lost. Raises OSError and NewerFormat.
     """
     content, is_whole = read_journal(vfs, directory)
-    if not is_whole:
-        logger.error(
-            "%s is missing or damaged, so the newest records of the logs may be lost",
-            os.path.join(directory, names.JOURNAL_FILE),
-        )
-    if content is not None and content.entries:
-        restorations = _restorations(vfs, directory, content)
-        for group in in_groups(restorations):
-            sync_together([_restore(vfs, directory, restoration) for restoration in group])
-        if content.is_damaged:  # emptied, it would look whole to the next start
-            vfs.unlink(os.path.join(directory, names.JOURNAL_FILE))
-            vfs.fsync_dir(directory)
-        else:
-            _empty(vfs, directory, content)
+    restorations = [] if content is None else [*_restorations(vfs, directory, content)]
+    for group in in_groups(part for part in restorations if not part.follows_hole):
+        sync_together([_restore(vfs, directory, restoration) for restoration in group])
+    for restoration in restorations:
+        if restoration.follows_hole:
+            save = partial(_save_as_cut_file, vfs, restoration, timestamp_ms)
+            retry_freeing_ballast(vfs, directory, save)
+    path = os.path.join(directory, names.JOURNAL_FILE)
+    if not is_whole and vfs.exists(path):  # emptied, it would look whole to the next start
+        vfs.rename(path, os.path.join(directory, names.DAMAGED_JOURNAL_FILE))
+        vfs.fsync_dir(directory)
+    elif content is not None and content.entries:
+        _empty(vfs, directory, content)
     return is_whole
 
 
 def pending_restorations(vfs: Vfs, directory: str) -> list[Restoration]:
     """Return what `replay_journal` would write. Blocks. Raises OSError and NewerFormat."""
     content, _ = read_journal(vfs, directory)
-    return [] if content is None else [*_restorations(vfs, directory, content)]
+    restorations = () if content is None else _restorations(vfs, directory, content)
+    return [part for part in restorations if not part.follows_hole]
 
 
 def read_journal(vfs: Vfs, directory: str) -> tuple[JournalContent | None, bool]:
@@ -96,9 +96,9 @@ def _restorations(vfs: Vfs, directory: str, content: JournalContent) -> Iterator
             if (size := _size_of_same_file(vfs, path, segment)) is None:
                 continue
             for position, data in _contiguous_parts([*entries]):
+                yield Restoration(path, position, data, follows_hole=position > size)
                 if position <= size:
                     size = max(size, position + len(data))
-                    yield Restoration(path, position, data)
 
 
 def _size_of_same_file(vfs: Vfs, path: str, segment: SegmentIdentity) -> int | None:
@@ -132,6 +132,12 @@ def _restore(vfs: Vfs, directory: str, restoration: Restoration) -> VfsFile:
     write = partial(pwrite_all, file, restoration.data, restoration.position)
     retry_freeing_ballast(vfs, directory, write)
     return file
+
+
+def _save_as_cut_file(vfs: Vfs, restoration: Restoration, timestamp_ms: int) -> None:
+    name = f"{timestamp_ms}-{read_header(restoration.data).base_offset}{names.CUT_SUFFIX}"
+    path = os.path.join(os.path.dirname(restoration.path), name)
+    replace_file(vfs, path, restoration.data)
 
 
 def _empty(vfs: Vfs, directory: str, content: JournalContent) -> None:

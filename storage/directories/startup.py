@@ -7,6 +7,7 @@ cluster or node, or to a newer release. All directories are checked before any i
 
 from __future__ import annotations
 
+import logging
 import os
 import random
 from collections.abc import Sequence
@@ -24,6 +25,8 @@ from storage.directories.journal_replay import replay_journal
 from storage.directories.preloading import preload_logs
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.vfs import UNLIMITED_FREE_BYTES, Vfs, VfsLock
+
+logger = logging.getLogger(__name__)
 
 
 def open_directories(
@@ -67,7 +70,7 @@ def open_directories(
             try:
                 if path in failures:
                     raise failures[path]
-                directory = _open_directory(vfs, path, cluster_id, node_id)
+                directory = _open_directory(vfs, path, cluster_id, node_id, clock)
                 free_space = FreeSpace(
                     path,
                     measure=partial(_free_bytes, vfs, directory),
@@ -124,7 +127,9 @@ def _check_owner_and_read_id(vfs: Vfs, path: str, cluster_id: str, node_id: int)
     return meta.directory_id
 
 
-def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
+def _open_directory(
+    vfs: Vfs, path: str, cluster_id: str, node_id: int, clock: Clock
+) -> LogDirectory:
     """Read the identity of a locked directory, and replay its journal. A new directory gets an
     identity.
     """
@@ -135,7 +140,7 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
         marks.write_meta_properties(vfs, path, meta)
     # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
-    is_journal_whole = replay_journal(vfs, path)
+    is_journal_whole = replay_journal(vfs, path, clock.timestamp_ms())
     if not is_journal_whole:
         state = StopState.UNCLEAN
     broker_epoch = marks.read_broker_epoch(vfs, path)
@@ -148,6 +153,13 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
         checkpoints_id=marks.read_checkpoints_id(vfs, path),
     )
     directory.has_kept_counted_batches = is_journal_whole and marks.is_marked_synced(vfs, path)
+    if not is_journal_whole:
+        loss = (
+            f"{os.path.join(path, names.JOURNAL_FILE)} was missing or damaged, so partitions "
+            "without another in-sync replica may have lost their newest records"
+        )
+        logger.error("%s", loss)
+        directory.losses.note(loss, clock.now_ms())
     directory.journal = AppendJournal(vfs, path, directory.fail)
     directory.mount_point = vfs.mount_point(path)
     directory.has_manifests, directory.has_blocks = meta.has_manifests, meta.has_blocks

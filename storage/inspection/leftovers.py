@@ -115,6 +115,8 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
             yield Severity.WARNING, name, what
         elif name.startswith(f"{names.CHECKPOINTS_FOLDER}.damaged"):
             yield Severity.WARNING, name, "damaged checkpoints, moved aside; never opened again"
+        elif name == names.DAMAGED_JOURNAL_FILE:
+            yield Severity.WARNING, name, "a damaged journal, moved aside; never opened again"
         elif name.endswith(names.TEMPORARY_SUFFIX):
             yield Severity.INFO, name, "an unfinished file; not used"
         elif name in _QUORUM_RECOVERY_FILES:

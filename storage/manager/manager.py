@@ -194,7 +194,10 @@ class LogManager:
         )
 
     def mark_running(self, broker_epoch: int) -> None:
-        """Record durably that from now on the directories may hold unsynced data. Blocks."""
+        """Record durably that from now on the directories may hold unsynced data. Blocks.
+
+        Raises ConfigError if the disks are too full for that.
+        """
         self._directories.mark_running(broker_epoch)
 
     def enable_manifests(self, *, with_blocks: bool = True) -> None:

@@ -134,7 +134,28 @@ def test_a_missing_or_damaged_journal_is_an_unclean_stop(harm, log_end_offset):
         assert manager.directories[0].reported_stop_state is StopState.UNCLEAN
         disk.vfs.process_crash()
     disk.start()
-    assert disk.open().log_end_offset == log_end_offset
+    log = disk.open()
+    assert log.log_end_offset == log_end_offset
+    (problem,) = log.directory.losses.problems(1, log.clock.now_ms())
+    assert "appends.journal was missing or damaged" in problem.cause
+
+
+def test_the_batches_behind_a_damaged_round_and_the_journal_are_kept():
+    disk, log = journaled()
+    last_batch = bytes(log.read(3, 1, end_offset=4).read())
+    overwrite(disk, 3 * BLOCK_BYTES + 100, b"x")
+    damaged = read_file(disk.vfs, JOURNAL)
+    log = disk.power_cut()
+    assert [read_file(disk.vfs, path) for path in log.directory.cut_paths] == [last_batch]
+    assert read_file(disk.vfs, JOURNAL + ".damaged") == damaged
+
+
+def test_a_void_behind_a_damaged_round_still_counts():
+    disk, log = journaled()
+    log.truncate_to(1)
+    log.flush()
+    overwrite(disk, 3 * BLOCK_BYTES + 100, b"x")
+    assert disk.power_cut().log_end_offset == 1
 
 
 def test_a_torn_last_round_is_no_damage():

@@ -135,6 +135,14 @@ def test_the_mark_is_durable_before_the_first_append() -> None:
     assert disk.manager.directories[0].stop_state is StopState.UNCLEAN
 
 
+def test_a_start_ends_if_a_full_disk_refuses_the_mark() -> None:
+    vfs = MemoryVfs()
+    manager = take(vfs, "/a")
+    vfs.fail("write", errno.ENOSPC, times=100)
+    with pytest.raises(ConfigError, match="/a is too full for a start: free some space"):
+        manager.mark_running(1)
+
+
 def test_a_stop_before_the_mark_leaves_it_as_it_was() -> None:
     vfs = MemoryVfs()
     manager = take(vfs, "/a")
