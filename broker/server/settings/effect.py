@@ -28,6 +28,7 @@ _FOLDER_SETTINGS: Final = frozenset({"log.dirs", "metadata.log.dir"})
 If both are set, the folder of a role that the node lacks therefore causes no warning.
 """
 _NEW_TOPIC_DEFAULT_SETTINGS: Final = ("num.partitions", "default.replication.factor")
+_FLUSH_SETTINGS: Final = frozenset({"log.flush.interval.messages", "log.flush.interval.ms"})
 
 
 def no_effect_warnings(settings: NodeSettings) -> list[str]:
@@ -53,6 +54,8 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
                 causes[f"only nodes with the role {spec.role} read this; set it there"].append(name)
         elif _lacks_prerequisite(spec, by_name[name], present):
             causes[_describe_missing_prerequisite(spec, present)].append(name)
+        elif name in _FLUSH_SETTINGS and not settings.storage.has_write_caching:
+            causes["every record is synced unless ottla.log.write.caching is true"].append(name)
     for name, cause in _ineffective_listener_settings(settings, listeners, by_name):
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]

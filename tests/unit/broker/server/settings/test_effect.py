@@ -45,6 +45,13 @@ def test_a_controller_warns_about_a_setting_of_brokers(name: str) -> None:
     assert not no_effect_warnings(node("controller", settings_shared="true", **{name: 7}))
 
 
+def test_the_flush_settings_need_write_caching() -> None:
+    (warning,) = no_effect_warnings(node("broker", log_flush_interval_messages=10_000))
+    assert warning.startswith("log.flush.interval.messages: no effect, since every record is")
+    caching = node("broker", log_flush_interval_ms=5, ottla_log_write_caching="true")
+    assert not no_effect_warnings(caching)
+
+
 @pytest.mark.parametrize("role", ["broker", "controller"])
 def test_settings_that_both_roles_read_cause_no_warning(role: str) -> None:
     both = {"broker_session_timeout_ms": 9_000, "broker_heartbeat_interval_ms": 900}
