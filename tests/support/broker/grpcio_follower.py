@@ -67,10 +67,13 @@ class GrpcioFollower:
             start = 24 if kind == proto.DATA else 26 + int.from_bytes(body[24:26])
             self._append(body[start:])
             return _frame(proto.ACKNOWLEDGE, number, struct.pack(">q", self.log_end_offset))
+        if kind == proto.SUBSCRIBED:
+            (number,) = struct.unpack_from(">I", body)
+            return _frame(proto.ACKNOWLEDGE, number, struct.pack(">q", self.log_end_offset))
         if kind == proto.STATE:
             self.high_watermark, _ = struct.unpack(">qq", body)
         else:
-            assert kind in (proto.SUBSCRIBED, proto.HEARTBEAT), proto.FrameKind.Name(kind)
+            assert kind == proto.HEARTBEAT, proto.FrameKind.Name(kind)
         return b""
 
     def _append(self, batches):
