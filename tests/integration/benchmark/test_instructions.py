@@ -15,6 +15,8 @@ pytestmark = pytest.mark.skipif(
     sys.version_info[:2] != (3, 14), reason="each Python has its own bytecode"
 )
 
+INSTRUCTIONS_OF_SYNCS = 4_700
+"""What syncs add for each record, through the journal."""
 INSTRUCTIONS = {
     "plain": 17_800,
     "two-partitions": 27_100,
@@ -28,7 +30,7 @@ INSTRUCTIONS = {
 
 @pytest.fixture(scope="module")
 def cluster():
-    with counted_cluster(settings=SETTINGS) as counted:
+    with counted_cluster(settings={**SETTINGS, "ottla.log.write.caching": True}) as counted:
         yield counted
 
 
@@ -41,3 +43,12 @@ def test_the_instructions_of_a_record_do_not_rise_by_a_tenth(cluster, case):
     ), step.details(25)
     assert "broker/api/handlers/fetch.py" not in step.files
     assert "broker/api/handlers/produce.py" not in step.files
+
+
+def test_the_instructions_of_a_synced_record_do_not_rise_by_a_tenth():
+    warm_up, _, case, *_ = CASES
+    with counted_cluster(settings=SETTINGS) as synced:
+        count_step(synced, warm_up, rank=1)  # the journals are created meanwhile
+        step = count_step(synced, case, rank=1)
+    expected = INSTRUCTIONS[case.name] + INSTRUCTIONS_OF_SYNCS
+    assert expected / 2 < step.instructions.total() < 1.1 * expected, step.details(25)
