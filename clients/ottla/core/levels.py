@@ -167,6 +167,12 @@ class Level:
     """
     REPLICATED_DEFAULTS: Final = 32
     """A cluster that is created at this level replicates its topics by default."""
+    ARRIVAL_TIMES: Final = 32
+    """Segments and their copies have the time at which their last batch arrived."""
+    RESUME_OFFSETS: Final = 32
+    """An election that may lose committed records stores an offset above all lost ones."""
+    KEPT_TOPICS: Final = 32
+    """A deleted topic can be undeleted by default, also if its name is in use again."""
 
     LATEST: Final = 32
     """The highest level that this release supports."""
