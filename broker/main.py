@@ -32,6 +32,7 @@ from broker.node.systemd import Notify, ServiceManagerReporter, service_manager_
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import loopback_name_warnings
 from broker.server.settings.check import validate
+from broker.server.settings.folders import refuse_empty_unset_folders, unset_folder_warnings
 from broker.server.settings.loading import load_node_settings
 from broker.server.settings.memory import fit_buffer_defaults_to_memory
 from broker.settings.loading import LoadedSettings
@@ -193,6 +194,8 @@ def main(
         node = nodes[0]
         if node.settings.process_log.is_json_output:  # so that errors of the checks are JSON too
             configure_logging("info", "json", node_id=node.settings.node_id)
+        if not (options.initialize or options.join):
+            refuse_empty_unset_folders(node.settings.identity, node.sources)
         if options.brokers is not None:
             node, is_restart, notify = _fork_brokers(nodes, notify)
             options.exit_with_parent = True
@@ -296,6 +299,7 @@ def _check_and_print_settings(nodes: Sequence[LoadedSettings[NodeSettings]]) -> 
     """Serve `--check`: print the warnings, the first node's settings, and how the others differ."""
     warnings = [text for node in nodes for text in validate(node.settings, tries_grpc=True)]
     warnings += loopback_name_warnings(nodes[0].settings)
+    warnings += unset_folder_warnings(nodes[0].settings.identity, nodes[0].sources)
     for warning in dict.fromkeys([*_unknown_variable_warnings(nodes[0]), *warnings]):
         print(f"warning: {without_secrets(warning)}", file=sys.stderr)  # noqa: T201
     first_node_lines = nodes[0].describe()
@@ -393,6 +397,7 @@ def _validate_and_configure_logging(
     """Check and log the settings, and configure the process log from them."""
     settings = loaded.settings
     warnings = validate(settings) + loopback_name_warnings(settings)
+    warnings += unset_folder_warnings(settings.identity, loaded.sources)
     log = settings.process_log
     try:
         configure_logging(

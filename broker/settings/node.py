@@ -52,13 +52,15 @@ class IdentitySettings:
     log_dirs: tuple[str, ...] = setting(
         "log.dirs",
         ("data/log",),
-        "The folders in which a broker keeps its records, one for each disk.",
+        "The folders in which a broker keeps its records, one for each disk. "
+        "A new node needs this setting or --initialize.",
         role=BROKER_ROLE,
     )
     metadata_log_dir: str = setting(
         "metadata.log.dir",
         "data/metadata",
-        "The folder in which a controller keeps the metadata of the cluster.",
+        "The folder in which a controller keeps the metadata of the cluster. "
+        "A new node needs this setting or --initialize.",
         role=CONTROLLER_ROLE,
     )
     is_shared_between_roles: bool = setting(

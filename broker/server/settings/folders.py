@@ -7,6 +7,7 @@ exist yet. An existing folder may contain data that an earlier version of Ottla 
 from __future__ import annotations
 
 import os
+from collections.abc import Container
 from itertools import combinations, permutations
 
 from broker.ports.addresses import has_placeholder
@@ -65,6 +66,54 @@ def check_folders(settings: IdentitySettings) -> list[str]:
             f"{name}: '{folder}' lies in '{other}' of log.dirs; give each a folder of its own"
         )
     return warnings
+
+
+def unset_folder_warnings(settings: IdentitySettings, given_names: Container[str]) -> list[str]:
+    """Return a warning for each folder that depends on the working folder, because its setting is
+    not among `given_names`.
+    """
+    return [
+        f"{name} is not set, so the node's data depends on the working folder, and is now in "
+        f"{folder}; set {name} to an absolute path"
+        for name, folder in _unset_folders(settings, given_names).items()
+    ]
+
+
+def refuse_empty_unset_folders(settings: IdentitySettings, given_names: Container[str]) -> None:
+    """Raise ConfigError if the node has default folders, and all of them are empty.
+
+    The defaults are relative to the working folder. A node that is started in the wrong place would
+    form an empty cluster, or join its cluster without its data. Data in one default folder proves
+    that the working folder is the right one.
+    """
+    folders = _unset_folders(settings, given_names)
+    if folders and all(map(_is_empty, folders.values())):
+        names = " and ".join(folders)
+        raise ConfigError(
+            f"{names} {'is' if len(folders) == 1 else 'are'} not set, and the working folder has "
+            f"no data in {' or '.join(folders.values())}. If this node has run before, start it in "
+            f"the folder in which it ran. Otherwise set {names}, and use absolute paths"
+        )
+
+
+def _unset_folders(settings: IdentitySettings, given_names: Container[str]) -> dict[str, str]:
+    """Return the absolute path of each default folder that the node uses, by its setting."""
+    folders = {}
+    if settings.is_broker and "log.dirs" not in given_names:
+        folders["log.dirs"] = os.path.abspath(settings.log_dirs[0])
+    if settings.is_controller and "metadata.log.dir" not in given_names:
+        folders["metadata.log.dir"] = os.path.abspath(settings.metadata_log_dir)
+    return folders
+
+
+def _is_empty(folder: str) -> bool:
+    """Return whether a folder is missing, or has only what a file system or a lock leaves in it."""
+    try:
+        return all(name == "lost+found" or name.startswith(".") for name in os.listdir(folder))
+    except FileNotFoundError:
+        return True
+    except OSError:
+        return False  # the node reports the error when it opens the folder
 
 
 def refuse_kafka_data(setting: str, folder: str) -> None:

@@ -218,3 +218,60 @@ def test_check_warns_of_a_listener_whose_name_leads_to_loopback(
     )
     code, _, errors = run(capsys, "--check", "--config", str(file))
     assert (code, "loopback address 127.0.1.1" in errors) == (0, warns)
+
+
+WITHOUT_FOLDERS = """
+node.id = 1
+cluster.id = "AAAAAAAAAAAAAAAAAAAAAQ"
+listeners = ["PLAINTEXT://127.0.0.1:9092"]
+internal.listener = "127.0.0.1:19092"
+raft.listener = "127.0.0.1:29092"
+controller.quorum.voters = ["1@127.0.0.1:29092"]
+controller.quorum.bootstrap.servers = ["127.0.0.1:19092"]
+controller.quorum.auto.join.enable = true
+"""
+
+
+@pytest.mark.parametrize(
+    ("lines", "file", "options", "unset"),
+    [
+        ("", "", "", "log.dirs and metadata.log.dir are"),
+        ("", "", "--brokers 2", "log.dirs and metadata.log.dir are"),
+        ("", "data/log/.lock", "", "log.dirs and metadata.log.dir are"),
+        ('log.dirs = "elsewhere"', "data/log/meta.properties", "", "metadata.log.dir is"),
+        ('metadata.log.dir = "elsewhere"', "elsewhere/voter.mark", "", "log.dirs is"),
+        ('process.roles = "controller"', "", "", "metadata.log.dir is"),
+        ('process.roles = "broker"', "", "", "log.dirs is"),
+        ("", "data/log/meta.properties", "", None),
+        ("", "data/metadata/voter.mark", "", None),
+        ("", "", "--initialize", None),
+        ("", "", "--join", None),
+        ('log.dirs = "data/log"\nmetadata.log.dir = "data/metadata"', "", "", None),
+    ],
+)
+def test_a_node_does_not_start_by_itself_in_empty_default_folders(
+    tmp_path, capsys, monkeypatch, lines, file, options, unset
+):
+    started = []
+    monkeypatch.setattr("broker.main._run", lambda settings, *_, **__: started.append(settings))
+    monkeypatch.setattr("broker.main.configure_logging", lambda *_, **__: None)
+    monkeypatch.setattr(signal, "pthread_sigmask", lambda *_: None)
+    monkeypatch.chdir(tmp_path)
+    Path("node.toml").write_text(WITHOUT_FOLDERS + lines)
+    if file:
+        Path(file).parent.mkdir(parents=True)
+        Path(file).touch()
+    before = sorted(tmp_path.rglob("*"))
+    code, _, errors = run(capsys, "--config", "node.toml", *options.split())
+    assert (code, len(started)) == ((2, 0) if unset else (0, 1)), errors
+    assert unset is None or errors.startswith(f"error: {unset} not set")
+    assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_check_only_warns_of_default_folders(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("node.toml").write_text(WITHOUT_FOLDERS)
+    code, _, errors = run(capsys, "--check", "--config", "node.toml")
+    assert code == 0
+    assert "warning: log.dirs is not set" in errors
+    assert f"{tmp_path}/data/metadata; set metadata.log.dir to an absolute path" in errors
