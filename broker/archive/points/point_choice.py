@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
 from broker.archive.view import CommittedManifestCache
@@ -31,6 +31,8 @@ from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, RestorePoint, Topic
 
 SEARCHED_POINTS_MAX: Final = 60
+LISTED_TOPICS_MAX: Final = 10
+"""An error lists the points of at most this many topics that had one name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +90,7 @@ async def choose_point(
 
     By default, a single topic comes from this cluster, and a whole cluster comes from the only
     other cluster in the archive. Raises RESOURCE_NOT_FOUND if no point fits, INVALID_REQUEST if
-    several clusters fit, and ArchiveError.
+    several clusters or several topics of the name fit, and ArchiveError.
     """
     store, members = view.store, await cluster_ids(view.store)
     if request.cluster_id is not None:
@@ -129,6 +131,8 @@ async def choose_point(
             "with --cluster-id",
         )
     ((member, points),) = matching_by_cluster.items()
+    if request.topic is not None and not _describe_criteria(request):
+        await _refuse_ambiguous_topic(store, points, request.topic)
     clock_notes: list[str] = []
     if request.point_name is None and request.timestamp_ms is not None:
         points, clock_notes = _points_certainly_before(
@@ -158,6 +162,43 @@ async def choose_point(
             raise await _damaged_point_error(store, object_finder, points, request, lacks)
         notes.append(f"Consumers stop where {lacks}, until 'ottla backup repair' gives them up.")
     return replace(source, notes=tuple(notes))
+
+
+async def _refuse_ambiguous_topic(store: Store, points: list[RestorePoint], name: str) -> None:
+    """Raise INVALID_REQUEST if the points have several topics of this name. The error lists the
+    last point of each.
+
+    The last point of a deleted topic has the flag `precedes_deletion`. That point may have expired
+    or been thinned out, so the search also reads the named points, the oldest and the newest, and
+    bisects between two points that differ in the topic.
+    """
+    topic_ids: dict[int, bytes | None] = {}  # by the index in `points`
+
+    async def read(index: int) -> None:
+        topic_ids[index] = None
+        with contextlib.suppress(DamagedObject):  # such a point cannot be restored either
+            if (topic := (await _read_point(store, points[index])).topic(name)) is not None:
+                topic_ids[index] = topic.topic_id
+
+    for index, point in enumerate(points):
+        if point.precedes_deletion or point.name or index in (0, len(points) - 1):
+            await read(index)
+    if len({*topic_ids.values()} - {None}) < 2:
+        return
+    for low, high in pairwise(sorted(topic_ids)):
+        while high - low > 1 and topic_ids[low] not in (None, topic_ids[high]):
+            await read(middle := (low + high) // 2)
+            low, high = (middle, high) if topic_ids[middle] == topic_ids[low] else (low, middle)
+    last_points = {topic_ids[i]: points[i] for i in sorted(topic_ids) if topic_ids[i] is not None}
+    choices = [f"--point {p.generation} of {time_text(p)}" for p in last_points.values()]
+    if len(choices) > LISTED_TOPICS_MAX:
+        choices[LISTED_TOPICS_MAX // 2 : -LISTED_TOPICS_MAX // 2] = ["..."]
+    raise ProtocolError(
+        ErrorCode.INVALID_REQUEST,
+        f"{len(last_points)} topics have had the name '{shown(name)}', since it was deleted and "
+        f"created again. Their last restore points are, oldest topic first: {', '.join(choices)}. "
+        "Choose one, or name a --time",
+    )
 
 
 def _points_certainly_before(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Container
 from functools import partial
 from typing import Any
@@ -204,3 +205,48 @@ def test_a_topic_that_existed_briefly_is_found_among_the_recent_points() -> None
     store = MemoryStore()
     add_cluster(store, "own", 100, range(75, 76))
     assert chosen(store, topic="t") == ("own", 75)
+
+
+def archive_of_one_name(topics: str, flagged: Container[int]) -> MemoryStore:
+    """Point n has the topic "t" whose id is letter n of `topics`. A blank means no topic."""
+    store, manifest = MemoryStore(), Manifest(cluster_id="own")
+    store.objects[layout.cluster_member_key("own")] = b""
+    for number, letter in enumerate(topics, 1):
+        key = layout.manifest_key("own", number, "x")
+        manifest.points.add(
+            generation=number,
+            timestamp_ms=number,
+            manifest_key=key,
+            precedes_deletion=number in flagged,
+        )
+        del manifest.topics[:]
+        if letter != " ":
+            manifest.topics.add(name="t", topic_id=letter.encode() * 16)
+        store.objects[key] = layout.encode(manifest)
+    store.objects[layout.head_key("own", len(topics))] = layout.encode(Head(manifest_key=key))
+    return store
+
+
+@pytest.mark.parametrize(
+    ("topics", "flagged", "listed"),
+    [
+        (" aabb", {3}, [3, 5]),
+        (" a bb  ", {2, 5}, [2, 5]),
+        ("aabcc", {2, 3}, [2, 3, 5]),
+        ("aaaaabbb", (), [5, 8]),
+        ("abcdefghijkl", range(12), [1, 2, 3, 4, 5, 8, 9, 10, 11, 12]),
+    ],
+)
+def test_a_name_that_several_topics_had_needs_a_point_or_a_time(
+    topics: str, flagged: Container[int], listed: list[int]
+) -> None:
+    store = archive_of_one_name(topics, flagged)
+    with pytest.raises(ProtocolError, match="topics have had the name 't'") as refusal:
+        chosen(store, topic="t")
+    assert [*map(int, re.findall(r"--point (\d+)", str(refusal.value)))] == listed
+    assert chosen(store, topic="t", point_name=str(listed[0])) == ("own", listed[0])
+    assert chosen(store, topic="t", timestamp_ms=listed[0]) == ("own", listed[0])
+
+
+def test_a_topic_that_was_deleted_and_undeleted_counts_once() -> None:
+    assert chosen(archive_of_one_name("aa aa", {2}), topic="t") == ("own", 5)
