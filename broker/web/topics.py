@@ -11,6 +11,7 @@ from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.model import ConfigEntry, CreatedTopic
+from ottla.core.configs.repartition import repartition_risk
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import topic_name_fault
 from ottla.core.security.acls import Operation, ResourceType
@@ -35,6 +36,22 @@ def create_topic(
 
 def delete_topic(user: UserRequest, name: str) -> None:
     user.admin.delete_topic(name)
+
+
+def refuse_repartition(
+    user: UserRequest, name: str, total: int, remedy: str, changes: Mapping[str, str | None]
+) -> None:
+    """Raise a Problem if a compacted topic would grow to `total` partitions.
+
+    `changes` are the settings that change first. `remedy` says how to accept the risk.
+    """
+    if total <= len(user.topic(name).partitions):
+        return
+    policy = changes.get("cleanup.policy")
+    if policy is None and (entries := settings_of(user, name)) is not None:
+        policy = next(entry.value or "" for entry in entries if entry.name == "cleanup.policy")
+    if risk := repartition_risk(name, policy):
+        raise Problem(422, f"{risk}; to accept that, {remedy}", ErrorCode.POLICY_VIOLATION.name)
 
 
 def add_partitions(user: UserRequest, name: str, total: int) -> None:

@@ -51,6 +51,9 @@ class TopicChange(Request):
     settings: Annotated[dict[Name, Value | None], Meta(max_length=SETTINGS_PER_REQUEST_MAX)] = (
         field(default_factory=dict)
     )
+    allow_repartition: Annotated[
+        bool, Meta(description="Required to add partitions to a compacted topic.")
+    ] = False
 
 
 class TopicSummary(Struct):
@@ -118,11 +121,20 @@ def describe(call: ValidatedApiRequest[None, None]) -> Topic:
 
 
 def change(call: ValidatedApiRequest[None, TopicChange]) -> Topic:
-    name = call.path["topic"]
-    if call.body.settings:
-        topics.change_settings(call.user, name, call.body.settings)
-    if call.body.partitions is not None:
-        topics.add_partitions(call.user, name, call.body.partitions)
+    name, body = call.path["topic"], call.body
+
+    def check_repartition(changes: dict[str, str | None]) -> None:
+        if body.partitions is not None and not body.allow_repartition:
+            remedy = 'add "allow_repartition": true'
+            topics.refuse_repartition(call.user, name, body.partitions, remedy, changes)
+
+    check_repartition(body.settings)
+    if body.settings:
+        topics.change_settings(call.user, name, body.settings)
+        if body.settings.get("cleanup.policy", "") is None:  # the default may be compaction
+            check_repartition({})
+    if body.partitions is not None:
+        topics.add_partitions(call.user, name, body.partitions)
     return _describe_topic(call.user, name)
 
 

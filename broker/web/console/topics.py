@@ -138,7 +138,10 @@ def _why_records_cannot_be_deleted(
 
 def add_partitions(request: PageRequest) -> Redirect:
     total = parse_number(request.form.get("partitions", ""), "the number of partitions")
-    topics.add_partitions(request.user, request.path["topic"], total or 0)
+    name = request.path["topic"]
+    if "allow_repartition" not in request.form:
+        topics.refuse_repartition(request.user, name, total or 0, "tick the box in the form", {})
+    topics.add_partitions(request.user, name, total or 0)
     return Redirect(request.link(done="changed"))
 
 

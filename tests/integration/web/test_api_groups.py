@@ -26,7 +26,10 @@ def test_a_topic_is_created_changed_and_deleted(cluster, http):
     assert (created.status_code, created.json()["replication_factor"]) == (201, 3)
     assert "exists" in problem(http.post("/v1/topics", json=new), 409)
     change = {"partitions": 4, "settings": {"retention.ms": None, "cleanup.policy": "compact"}}
-    changed = ok(http.patch("/v1/topics/managed", json=change))
+    assert "allow_repartition" in problem(http.patch("/v1/topics/managed", json=change), 422)
+    assert ok(http.get("/v1/topics/managed"))["settings"] == new["settings"]
+    changed = ok(http.patch("/v1/topics/managed", json={**change, "allow_repartition": True}))
+    assert "is compacted" in problem(http.patch("/v1/topics/managed", json={"partitions": 5}), 422)
     assert (len(changed["partitions"]), changed["settings"]) == (4, {"cleanup.policy": "compact"})
     wrong = http.patch("/v1/topics/managed", json={"settings": {"retention.ms": "soon"}})
     assert "retention.ms" in problem(wrong, 422)

@@ -160,3 +160,15 @@ def test_the_console_can_be_turned_off_alone(tmp_path):
         ok(http.get("/v1/topics"))
         refused = User(tmp_path).ottla("console", "--bootstrap", cluster.bootstrap)
         assert "http.console.enable is false" in refused.error
+
+
+def test_a_compacted_topic_grows_only_if_the_box_is_ticked(http):
+    new = {"name": "ticked", "partitions": 1, "settings": {"cleanup.policy": "compact"}}
+    ok(http.post("/v1/topics", json=new))
+    page = http.get("/console/topics/ticked")
+    assert 'name="allow_repartition"' in page.text
+    form = {"action": "add", "partitions": "2", "token": token_of(page)}
+    refused = http.post("/console/topics/ticked", data=form)
+    assert (refused.status_code, "is compacted" in text_of(refused)) == (422, True)
+    http.post("/console/topics/ticked", data={**form, "allow_repartition": "on"})
+    assert len(ok(http.get("/v1/topics/ticked"))["partitions"]) == 2

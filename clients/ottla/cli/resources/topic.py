@@ -273,11 +273,15 @@ def add_partitions(
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
+    allow_repartition: Annotated[
+        bool, typer.Option("--allow-repartition", help="Allow it for a compacted topic too.")
+    ] = False,
 ) -> None:
     """Add partitions to a topic. They cannot be removed again.
 
     Records stay where they are, but most keys get another partition. A consumer can therefore
-    receive a key's new records before its old ones.
+    receive a key's new records before its old ones. A compacted topic would keep a key's old value
+    for ever, and needs --allow-repartition.
 
     Examples:
 
@@ -304,6 +308,8 @@ def add_partitions(
                 f"topic '{name}' has {old_count} partitions, and none can be removed; "
                 f"--add {new_count} adds {new_count} more"
             )
+        if new_count > old_count and not allow_repartition:
+            _refuse_compacted_topic(admin, name)
         if execute and new_count > old_count:
             admin.create_partitions(name, new_count)
     if json_output:
@@ -321,6 +327,23 @@ def add_partitions(
         verb = "has" if execute else "would have"
         say(f"Topic {name} {verb} {new_count} partitions instead of {old_count}.")
         note("Records stay where they are. New records of a key may go to another partition.")
+
+
+def _refuse_compacted_topic(admin: Admin, name: str) -> None:
+    """Raise OttlaError if the topic is compacted, or if the user may not read its settings."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+    from ottla.core.configs.repartition import repartition_risk
+    from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+
+    try:
+        entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name))
+        policy = next((e.value or "" for e in entries if e.name == "cleanup.policy"), "")
+    except ProtocolError as error:
+        if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        policy = None
+    if risk := repartition_risk(name, policy):
+        raise OttlaError(f"{risk}; to accept that, add --allow-repartition")
 
 
 delete = app.command()(topic_deletion.delete)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.errors import ErrorCode
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 from ottla.record.build import build_batch
@@ -186,6 +186,30 @@ def test_add_partitions(ottla: CommandLine) -> None:
     assert grow("--add", "3") == (0, 5)
     assert grow("--total", "6") == grow("--total", "6", "--json") == (0, 6)
     assert grow("--total", "4") == (1, 6)
+
+
+@pytest.mark.parametrize("policy", ["compact", "compact,delete"])
+def test_a_compacted_topic_grows_only_with_consent(ottla: CommandLine, policy: str) -> None:
+    ottla.kafka.create("prices", 2)
+    ottla.kafka.topic_configs["prices"] = {"cleanup.policy": policy}
+    grow = ("topic", "add-partitions", "prices", "--total")
+    for options in ((), ("--dry-run",), ("--execute",)):
+        refused = ottla(*grow, "3", *options)
+        assert (refused.code, "--allow-repartition" in refused.errors) == (1, True)
+    assert (ottla(*grow, "2").code, len(ottla.kafka.topics["prices"])) == (0, 2)
+    assert ottla(*grow, "3", "--allow-repartition").code == 0
+    assert len(ottla.kafka.topics["prices"]) == 3
+
+
+def test_a_topic_with_unreadable_settings_grows_only_with_consent(ottla, monkeypatch):
+    def refuse(*_):
+        raise ProtocolError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+
+    monkeypatch.setattr("ottla.client.Admin.describe_configs", refuse)
+    ottla.kafka.create("prices", 2)
+    grow = ("topic", "add-partitions", "prices", "--add", "1")
+    assert "may be compacted" in ottla(*grow).errors
+    assert (ottla(*grow, "--allow-repartition").code, len(ottla.kafka.topics["prices"])) == (0, 3)
 
 
 @pytest.mark.parametrize(
