@@ -28,6 +28,7 @@ from ottla.cli.options.folder import (
     existing_cluster,
     running_bootstrap,
 )
+from ottla.cli.options.safeguards import YesOption, confirm, must_ask
 from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note, say, suggest
 from ottla.cli.terminal.status_view import (
@@ -69,8 +70,11 @@ def down(
         bool, typer.Option("--delete", help="Delete the cluster's data as well.")
     ] = False,
     json_output: JsonOption = False,
+    yes: YesOption = False,
 ) -> None:
     """Stop the cluster and keep its data, unless --delete is given.
+
+    On a terminal, --delete asks first.
 
     Examples:
 
@@ -81,6 +85,9 @@ def down(
     from ottla.tools.local.cluster import locked
 
     existing_cluster(data)
+    if delete and must_ask(yes):
+        line = f"The cluster in {data.absolute()}: all topics with their records, groups and users"
+        confirm([line], "Delete it for good")
     with locked(data):
         cluster = existing_cluster(data)
         running_ids = cluster.running()
