@@ -68,9 +68,9 @@ class ControllerSettings:
     )
     undelete_ms: int = setting(
         "ottla.topic.undelete.ms",
-        0,
+        86_400_000,
         "How long `ottla topic undelete` can bring back a deleted topic. Its folders stay on the "
-        "disks for this time, unless a disk fills.",
+        "disks for this time, unless a disk fills. With 0, they are removed at once.",
         minimum=0,
     )
     lease_ms: int = setting(

@@ -119,7 +119,8 @@ def fill_in_delete_topics(command: pb.DeleteTopics, proposer: ProposalContext) -
 
 
 def _add_undeletion_times(command: pb.DeleteTopics, proposer: ProposalContext) -> None:
-    command.undelete_ms = proposer.settings.undelete_ms
+    is_supported = proposer.level() >= Level.DELETED_TOPICS
+    command.undelete_ms = proposer.settings.undelete_ms if is_supported else 0
     command.timestamp_ms = proposer.clock.timestamp_ms() if command.undelete_ms else 0
 
 

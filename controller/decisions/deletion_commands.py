@@ -17,11 +17,14 @@ The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. The entry
 is kept while the topic can be undeleted, or while a broker that had a replica is fenced.
 `DELETED_TOPICS_MAX` is a hard limit that also applies to those entries. A broker reports the
 folders of a forgotten topic as unknown, and leaves them alone.
+
+From `metadata.version` 32 on, a deletion also purges earlier ones if the undeletable topics would
+have more than `KEPT_PARTITIONS_MAX` partitions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -65,6 +68,8 @@ from ottla.protocol.extensions.deleted_topics import parse_deleted_name
 
 DELETED_TOPICS_KEPT: Final = 10_000
 DELETED_TOPICS_MAX: Final = 100_000
+KEPT_PARTITIONS_MAX: Final = 100_000
+"""The most partitions of undeletable topics, inclusive. Only a single command can exceed it."""
 MISSED_MARKERS_MAX: Final = 1_000
 """The most missed transaction markers that are stored for one partition."""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
@@ -96,6 +101,8 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
         else:
             changes[topic.topic_id] = [*_deletion_records(state, topic, command)]
     records = [record for topic_records in changes.values() for record in topic_records]
+    if finalized_level(state) >= Level.KEPT_TOPICS:
+        records += _early_purge_records(state, changes, records)
     added = len(changes.keys() - state.deleted_topics.keys())
     return Decision(result, [*records, *_deleted_topic_eviction_records(state, added)])
 
@@ -160,6 +167,33 @@ def _deletion_records(
     yield replace(deleted, undeletion=UndeletionInfo(command.timestamp_ms, until_ms, configs))
     for part in partition_records(topic.topic_id, topic.partitions):
         yield DeletedPartitions(topic.topic_id, part.partitions)
+
+
+def _early_purge_records(
+    state: ClusterState, changed_ids: Container[Uuid], records: Sequence[Record]
+) -> list[Record]:
+    """Return the records that purge earlier deletions, so that the partitions which `records` keep
+    fit under `KEPT_PARTITIONS_MAX`. `changed_ids` are the topics that `records` delete or purge.
+
+    A loop that creates and deletes one name must not displace other topics. So the topics between
+    the first and the last of a name are purged first, and then the oldest deletions.
+    """
+    added = sum(len(record.partitions) for record in records if type(record) is DeletedPartitions)
+    if not added or added + sum(map(len, state.deleted_partitions.values())) <= KEPT_PARTITIONS_MAX:
+        return []
+    kept = [topic for topic, _ in state.undeletable_topics() if topic.topic_id not in changed_ids]
+    excess = added + sum(len(state.deleted_partitions[t.topic_id]) for t in kept)
+    excess -= KEPT_PARTITIONS_MAX
+    first_by_name = {topic.name: topic for topic in reversed(kept)}
+    last_by_name = {topic.name: topic for topic in kept}
+    kept.sort(key=lambda t: t is first_by_name[t.name] or t is last_by_name[t.name])
+    purges: list[Record] = []
+    for topic in kept:
+        if excess <= 0:
+            break
+        excess -= len(state.deleted_partitions[topic.topic_id])
+        purges.append(replace(topic, undeletion=None))
+    return purges
 
 
 def _deleted_topic_eviction_records(state: ClusterState, added: int) -> list[Record]:
@@ -281,10 +315,15 @@ def _check_name_available(state: ClusterState, deleted: DeletedTopic, name: str)
             "an undeletion can neither give nor change the name of an internal topic",
         )
     if name in state.topic_ids:
+        remedy = (
+            "stop all clients and delete it"
+            if name in INTERNAL_TOPICS
+            else "choose another name with --as, which keeps the records of both topics"
+        )
         raise ProtocolError(
             ErrorCode.TOPIC_ALREADY_EXISTS,
             f"another topic has the name '{name}', perhaps because a client created it again: "
-            "stop its clients and delete it, or choose another name with --as",
+            f"{remedy}",
         )
     TopicNames(state.topic_ids).check_new(name)
 

@@ -262,7 +262,7 @@ def _empty_topic_step(topic_logs: Sequence[Log], state: ClusterState) -> Step:
 
 def _delete_topic_step(topic_logs: Sequence[Log], state: ClusterState, lacking: DiskSpace) -> Step:
     # Without --purge, a deleted topic's logs are kept for an undelete. The broker erases them early
-    # if it lacks bytes, but not if it lacks inodes.
+    # if it lacks bytes. If it lacks inodes, it does so only when the disk is nearly out of them.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
         f"give up a whole topic with all its records ({_topic_size_text(topic_logs, state)}) "

@@ -196,7 +196,13 @@ class _DiskSpaceAdvisor:
                     f"such as {folders[0].path}, {remark}"
                 )
         other_bytes = space.capacity.size_bytes - space.free - own_bytes
-        if other_bytes > stored_bytes:
+        if any(self._broker_id in t.broker_ids for t, _ in self._state.undeletable_topics()):
+            text += (
+                f"; up to {bytes_text(max(other_bytes, 0))} are deleted topics that the broker "
+                "keeps until the disk is nearly full ('ottla topic list --deleted' shows them, "
+                "and 'ottla topic delete --purge' frees them)"
+            )
+        elif other_bytes > stored_bytes:
             text += f"; {bytes_text(other_bytes)} are not records of this broker"
         if any(map(self._awaits_archiving, self._replicas)):
             text += "; retention keeps what is not archived yet ('ottla backup status')"

@@ -4,7 +4,8 @@ What happens to such a folder depends on the cluster metadata:
 
 - If the topic is permanently deleted, the folder is removed.
 - If the topic can still be undeleted, the folder is *kept*: it gets the suffix `-kept`. When a disk
-  is nearly full, kept folders are removed, starting with the topic that was deleted first.
+  is nearly out of bytes or inodes, kept folders are removed, starting with the topic that was
+  deleted first.
 - If the partition has moved to other brokers, the folder gets the suffix `-stray`. The broker never
   opens or removes a folder with that suffix.
 - If the metadata does not know the topic, the folder stays and is reported to the operator. It
@@ -40,6 +41,11 @@ folders every SPACE_CHECKS_PER_SCAN * SPACE_CHECK_MS milliseconds."""
 FREE_SPACE_MARGIN_BYTES_MIN: Final = 4 << 20
 """Folders kept for undeletion are removed when free space falls below ottla.log.min.free.bytes plus
 a margin. The margin is half of that setting, but at least this many bytes."""
+FREE_INODES_MIN: Final = 10_000
+"""Folders kept for undeletion are also removed when fewer inodes are free, unless a twentieth of
+the disk's inodes is free."""
+FOLDERS_PER_TURN: Final = 1_000
+"""A scan lets the event loop run after this many folders."""
 
 
 class FolderStatus(Enum):
@@ -100,8 +106,10 @@ class FolderCleanup:
         unknown: list[UnusedFolder] = []
         self._kept = []
         unused_folders = await asyncio.to_thread(self._unused.find_all)
-        for folder in unused_folders:
+        for number, folder in enumerate(unused_folders, 1):
             await self._clean_up_folder(unknown, folder)
+            if number % FOLDERS_PER_TURN == 0:
+                await asyncio.sleep(0)
         self._unused.unknown = unknown
 
     def _folder_status(self, folder: UnusedFolder) -> FolderStatus:
@@ -175,4 +183,7 @@ async def _is_low_on_space(directory: LogDirectory) -> bool:
         free = await asyncio.to_thread(free_space.measure)
     except OSError:
         return False  # housekeeping takes the directory offline
+    inodes = free_space.capacity.inodes
+    if inodes is not None and inodes.free < min(FREE_INODES_MIN, inodes.total // 20):
+        return True
     return free < free_space.reserve + max(free_space.reserve // 2, FREE_SPACE_MARGIN_BYTES_MIN)

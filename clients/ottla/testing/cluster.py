@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from ottla.schemas.client import RegistryClient
 
 _WRITE_CACHING = "ottla.log.write.caching"
+_UNDELETE_MS = "ottla.topic.undelete.ms"
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
 _NEW_TOPIC_SECONDS_MAX = 5.0
@@ -55,6 +56,7 @@ class Cluster(Faults, Helpers):
     Use it in a ``with`` statement. The cluster is ready when the block begins. At the end of the
     block, the processes are killed and the temporary folder is removed. The processes also end if
     the test process dies. Logs in the temporary folder are not synced (`ottla.log.write.caching`).
+    A deleted topic is removed at once, unless `settings` has `ottla.topic.undelete.ms`.
 
     With `secure`, all connections use TLS, and clients need a user and rights. `client_config` then
     contains the identity of an administrator, who may do everything.
@@ -300,7 +302,7 @@ class Cluster(Faults, Helpers):
         previous_settings = self._cluster.plan.settings
         if self._initial_settings is None:
             self._initial_settings = self._settings if self._temporary else previous_settings
-        new_settings = self._with_caching({**self._initial_settings, **settings})
+        new_settings = self._with_test_defaults({**self._initial_settings, **settings})
         if new_settings == previous_settings:
             return
         check_listeners(replace(self._cluster.plan, settings=new_settings))
@@ -584,10 +586,17 @@ class Cluster(Faults, Helpers):
         self._fixed_ports.claim(self._brokers)
         on_free_ports = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
         nodes = tuple(map(self._fixed_ports.applied_to, on_free_ports))
-        return ClusterPlan(cluster_id, nodes, self._with_caching(self._settings), self._secure)
+        return ClusterPlan(
+            cluster_id, nodes, self._with_test_defaults(self._settings), self._secure
+        )
 
-    def _with_caching(self, settings: Mapping[str, SettingValue]) -> Mapping[str, SettingValue]:
-        """Add write caching to `settings` if `close` removes the logs."""
+    def _with_test_defaults(
+        self, settings: Mapping[str, SettingValue]
+    ) -> Mapping[str, SettingValue]:
+        """Turn undeletion off unless `settings` name it. Add write caching if `close` removes the
+        logs.
+        """
+        settings = {_UNDELETE_MS: 0, **settings}
         is_removed = self._temporary is not None and "log.dirs" not in settings
         return {_WRITE_CACHING: True, **settings} if is_removed else settings
 

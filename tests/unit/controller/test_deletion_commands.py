@@ -173,3 +173,19 @@ def test_an_undeleted_topic_continues_the_leader_epochs_of_a_later_topic_of_its_
     delete(cluster)
     undelete(cluster, topic_id)
     assert cluster.partition().leader_epoch == 4
+
+
+@pytest.mark.parametrize(
+    ("level", "names", "kept"),
+    [(32, "axxxxx", [0, 1, 4, 5]), (32, "abcdef", [2, 3, 4, 5]), (31, "abcdef", [*range(6)])],
+)
+def test_too_many_kept_partitions_purge_a_repeated_name_first_and_then_the_oldest_topic(
+    monkeypatch: pytest.MonkeyPatch, level: int, names: str, kept: list[int]
+) -> None:
+    monkeypatch.setattr(deletion_commands, "KEPT_PARTITIONS_MAX", 4)
+    cluster, topic_ids = Cluster(1, level=level), []
+    for name in names:
+        cluster.topic(name, [1])
+        topic_ids.append(delete(cluster, name).topic_id)
+    assert [topic_ids.index(topic_id) for topic_id in cluster.state.deleted_partitions] == kept
+    assert remembered(cluster) == [*names]

@@ -75,6 +75,9 @@ def delete(
 ) -> None:
     """Delete topics with all their records.
 
+    By default, 'ottla topic undelete' can bring a topic back for a day, and its records stay on the
+    disks for that time. --purge frees the space at once.
+
     On a terminal, the command shows what it deletes and asks first. Internal topics, the audit
     topic and the schema registry's topic need --execute.
 
@@ -204,14 +207,17 @@ def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) 
 
 
 def _note_how_to_undelete(bootstrap: str | None, names: set[str]) -> None:
-    """Print until when each of these deleted topics can be undeleted."""
+    """Print until when each of these deleted topics can be undeleted, and how to purge it."""
+    from ottla.core.identifiers import uuid_text
+
     with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
             if name in names:
                 until = _time_text(topic.until_timestamp_ms)
                 note(
                     f"'ottla topic undelete {name}' brings it back until {until}, unless a disk "
-                    "is full or becomes full."
+                    f"is full or becomes full. To free its space now, run 'ottla topic delete "
+                    f"{name} --purge --id={uuid_text(topic.topic_id)}'."
                 )
 
 
@@ -392,8 +398,9 @@ def undelete(
 ) -> None:
     """Bring back a deleted topic with its records, its settings and the offsets of its groups.
 
-    This is possible for the time that the controllers' setting ottla.topic.undelete.ms gives. The
-    exit code is 1 if a partition cannot be read afterwards.
+    This is possible for a day, or for the controllers' ottla.topic.undelete.ms. If a client has
+    created the name again, use --as: both topics then keep their records. The exit code is 1 if a
+    partition cannot be read afterwards.
 
     Examples:
 
@@ -419,6 +426,8 @@ def undelete(
             if execute
             else None
         )
+    if execute and name != topic.name:
+        _note_successor(bootstrap, topic.name, name)
     if json_output:
         print_json({"name": name, "topic_id": uuid_text(topic.topic_id), "undeleted": execute})
     else:
@@ -427,6 +436,17 @@ def undelete(
     if fault is not None:
         fail(fault)
         raise typer.Exit(1)
+
+
+def _note_successor(bootstrap: str | None, former_name: str, name: str) -> None:
+    """Print a note if another topic has the former name of the undeleted topic `name`."""
+    with _best_effort_admin(bootstrap) as admin:
+        admin.describe_topic(former_name)
+        note(
+            f"Clients of {former_name} still use the newer topic of that name, which has not "
+            f"inherited the partitions and settings of {name}. Compare them with 'ottla topic "
+            "describe'."
+        )
 
 
 def _await_undeleted_readable(

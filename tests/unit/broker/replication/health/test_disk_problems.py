@@ -19,6 +19,7 @@ from storage.log.retention import ArchiveRetentionConstraint
 from storage.vfs import FileSystemCapacity, InodeCounts
 from tests.support.controller.healing_cluster import HealingCluster
 from tests.support.storage.disk import Disk, fill
+from tests.unit.controller.topic_deletions import delete
 
 PLAIN = LogConfig(segment_bytes=150_000)
 COMPACTED = LogConfig.from_topic_configs({"cleanup.policy": "compact"})
@@ -118,6 +119,15 @@ def test_no_deletion_is_advised_if_other_files_would_keep_the_disk_full() -> Non
     problem = broker.full(300_000)
     assert "6.4 MB are not records of this broker" in problem.cause
     assert plans(problem) == []
+
+
+def test_a_disk_problem_names_deleted_topics_and_how_to_free_their_space() -> None:
+    broker = Broker()
+    broker.cluster.add("t", [1])
+    assert not delete(broker.cluster).error_code
+    cause = broker.full(300_000).cause
+    assert "are deleted topics" in cause
+    assert "ottla topic delete --purge" in cause
 
 
 def test_no_deletion_is_advised_if_the_disk_refuses_writes_although_it_has_space() -> None:

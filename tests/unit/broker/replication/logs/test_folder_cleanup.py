@@ -22,6 +22,7 @@ from ottla.core.health.problems import ProblemKind
 from ottla.protocol.extensions.deleted_topics import deleted_name
 from storage.directories.directory import StopState
 from storage.log.log import Log
+from storage.vfs.interface import FileSystemCapacity, InodeCounts
 from tests.support.broker.replica_manager import IsrController
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
@@ -302,3 +303,23 @@ async def test_the_last_replica_without_its_folder_leads_only_if_the_loss_is_acc
         await broker.log()
         assert broker.replicas.partition("t", 0).is_leader
         assert not [*broker.replicas.problems()]
+
+
+@in_loop
+async def test_a_disk_that_runs_out_of_inodes_loses_the_oldest_deleted_topic(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    node = StoredNode()
+    for name in ("a", "b"):
+        await node.filled(name=name)
+        node.delete(name)
+
+    def capacity_of(*_: object) -> FileSystemCapacity:
+        return FileSystemCapacity(inodes=InodeCounts(1_000, 49 if len(node.folders()) > 1 else 50))
+
+    async with node.running():
+        await async_wait_until(lambda: node.folders() == ["a-0-kept", "b-0-kept"])
+        monkeypatch.setattr(type(node.disk.vfs), "capacity_of", capacity_of)
+        await async_wait_until(lambda: node.folders() == ["b-0-kept"])
+        await asyncio.sleep(0.05)
+        assert node.folders() == ["b-0-kept"]
