@@ -196,7 +196,7 @@ def elections_after_config_change(
         if topic_configs is not None and topic.name not in topic_configs:
             continue
         values = (topic_configs or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
-        rules = _election_rules(state, {**defaults, **cluster_configs, **values})
+        rules = _election_rules(state, topic.name, {**defaults, **cluster_configs, **values})
         if rules != ElectionRules.of(state, topic.name):
             records += change_topic_partitions(
                 state,
@@ -208,14 +208,12 @@ def elections_after_config_change(
     return records
 
 
-def _election_rules(state: ClusterState, values: ConfigValues) -> ElectionRules:
-    return ElectionRules(
-        int(values[MIN_INSYNC_REPLICAS]) if MIN_INSYNC_REPLICAS in values else None,
-        values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
-        tracks_unmatched_replicas=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
-        tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
-        verifies_before_removal=finalized_level(state) >= Level.PROOFS,
-        moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
+def _election_rules(state: ClusterState, topic_name: str, values: ConfigValues) -> ElectionRules:
+    min_isr = values.get(MIN_INSYNC_REPLICAS)
+    return replace(
+        ElectionRules.of(state, topic_name),
+        min_insync_replicas=None if min_isr is None else int(min_isr),
+        unclean_allowed=values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
     )
 
 
