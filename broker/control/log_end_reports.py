@@ -2,7 +2,8 @@
 
 If every replica that could lead may have lost data, the controller waits for the log ends of all of
 them. It then elects the replica with the longest log (rule 68). A broker sees in its metadata that
-the controller waits for its report.
+the controller waits for its report. After an election that may have lost records, the new leader
+reports too, so that the controller can store the resume offset (rule 66).
 
 Below `metadata.version` 27, the controller does not record the brokers' log directories. If disks
 are not mounted, all brokers may report empty logs, and the controller would elect one of them and
@@ -100,8 +101,8 @@ class LogEndReporter:
                 self._maybe_missing.add(key)
             if awaits_log_ends(partition) and self._broker_id in partition.replicas:
                 self._leaderless.add(key)
-                if self._needs_report(partition):
-                    self._pending.add(key)
+            if self._needs_report(partition):
+                self._pending.add(key)
 
         yield from steps_for_each(delta.partitions, track, PARTITIONS_PER_RECORD)
         if self._pending:
@@ -154,7 +155,9 @@ class LogEndReporter:
         )
 
     def _needs_report(self, partition: PartitionMetadata) -> bool:
-        """Whether the partition waits for log ends and has none from this incarnation."""
+        """Whether the partition waits for a log end from this incarnation."""
+        if partition.awaits_resume_offset and partition.leader_id == self._broker_id:
+            return True
         if self._broker_id not in partition.replicas or not awaits_log_ends(partition):
             return False
         registration = self._cache.state.brokers.get(self._broker_id)
@@ -192,6 +195,8 @@ class LogEndReporter:
                 continue
             if position.is_unreadable and finalized_level(state) < Level.UNREADABLE_LOGS:
                 continue
+            if partition.leader_id is not None and not position.is_leading:
+                continue
             newest_epochs = position.epoch_starts[-EPOCHS_PER_LOG_MAX:] if has_history else ()
             report.partitions.add(
                 topic_id=position.topic_id,
@@ -202,6 +207,7 @@ class LogEndReporter:
                 is_unreadable=position.is_unreadable,
                 log_start_offset=position.log_start_offset if has_history else 0,
                 epoch_starts=epoch_start_messages(newest_epochs),
+                is_leading=position.is_leading and partition.awaits_resume_offset,
             )
             if len(report.partitions) == ITEMS_PER_COMMAND_MAX:
                 break  # the next report has the other partitions

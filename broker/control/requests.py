@@ -83,6 +83,8 @@ class LogEndPosition:
     log_start_offset: int = 0
     epoch_starts: tuple[tuple[int, int], ...] = ()
     """The log's (leader epoch, start offset) entries, ascending."""
+    is_leading: bool = False
+    """Whether the replica leads, and so has finished any download from the archive."""
 
 
 class ReplicaState(Enum):

@@ -18,7 +18,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.missing_logs import MissingUndeletedLogs
 from broker.replication.interfaces import IsrController, partition_view_of
-from broker.replication.leader.lost_offsets import require_gap
+from broker.replication.leader.lost_offsets import UNKNOWN_RESUME_OFFSET, require_gap
 from broker.replication.logs.log_removal import LogRemoval
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.opening_progress import LogOpeningProgress
@@ -276,7 +276,11 @@ class AssignedPartitions:
     def _require_gap(self, partition: Partition) -> None:
         """After an accepted loss of records, keep the replica from reusing their offsets."""
         key = (partition.topic_id, partition.index)
-        if resume_offset := self.replica_logs.resume_offsets.get(key):
+        resume_offset = self.replica_logs.resume_offsets.get(key, 0)
+        if (info := partition.metadata) is not None:
+            stored = UNKNOWN_RESUME_OFFSET if info.awaits_resume_offset else info.resume_offset
+            resume_offset = max(resume_offset, stored)
+        if resume_offset or partition.write_gap is not None:
             is_automatic = self._metadata.state.unclean_election_allowed(partition.topic)
             require_gap(partition, resume_offset, is_automatic=is_automatic)
 

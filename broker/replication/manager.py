@@ -256,7 +256,8 @@ class ReplicaManager:
                 )
                 continue
             try:
-                log = self.partition_by_id(*key).usable_log
+                replica = self.partition_by_id(*key)
+                log = replica.usable_log
             except ProtocolError:
                 continue
             position = LogEndPosition(
@@ -266,6 +267,7 @@ class ReplicaManager:
                 directory_id=log.directory_id,
                 log_start_offset=log.log_start_offset,
                 epoch_starts=log.epochs.entries,
+                is_leading=replica.is_leader,
             )
             positions.append(position)
         return positions

@@ -34,6 +34,7 @@ from controller.partitions.elections import (
     maybe_complete_reassignment,
     with_isr,
     with_log_end,
+    with_resume_offset,
 )
 from controller.partitions.missing_directories import with_log_found_in
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -205,6 +206,8 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
     """Store where a broker's logs end, for partitions that have neither in-sync nor eligible
     replicas. When the last awaited report of a partition arrives, the replica with the longest log
     is elected (SAFETY.md, rules 2 and 68).
+
+    A leader's report sets the resume offset, if its partition awaits one (rule 66).
     """
     broker = current_registration(state, command.broker_id, command.broker_epoch)
     electorate = ElectionBrokers.of(state)
@@ -213,9 +216,18 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
         partition = state.partition(report.topic_id, report.index)
         if partition is None or broker.broker_id not in partition.replicas:
             continue
+        topic = state.topics[report.topic_id]
+        if (
+            partition.awaits_resume_offset
+            and partition.leader_id == broker.broker_id
+            and report.is_leading
+        ):
+            is_exempt = topic.internal or state.is_mirrored(topic.topic_id)
+            resumed = with_resume_offset(partition, report.log_end_offset, is_exempt=is_exempt)
+            changed.setdefault(topic.topic_id, {})[partition.index] = resumed
         if not awaits_log_ends(partition):
             continue
-        rules = ElectionRules.of(state, state.topics[report.topic_id].name)
+        rules = ElectionRules.of(state, topic.name)
         end = LogEnd(
             broker.broker_id,
             broker.broker_epoch,

@@ -769,6 +769,8 @@ class PartitionRecord(_message.Message):
     MOVE_RATE_FIELD_NUMBER: _builtins.int
     GIVEN_UP_REPLICAS_FIELD_NUMBER: _builtins.int
     ORIGINAL_ORDER_FIELD_NUMBER: _builtins.int
+    RESUME_OFFSET_FIELD_NUMBER: _builtins.int
+    AWAITS_RESUME_OFFSET_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Empty inside a PartitionsRecord, which names the topic."""
     index: _builtins.int
@@ -781,6 +783,10 @@ class PartitionRecord(_message.Message):
     """The replica that led last, while the partition has no leader. From level 29 on."""
     move_rate: _builtins.int
     """Bytes per second for the reassignment; 0: no limit of its own. From level 29 on."""
+    resume_offset: _builtins.int
+    """No new record gets a lower offset, since lost records may have had it. From level 32 on."""
+    awaits_resume_offset: _builtins.bool
+    """The leader has to report its log end, which raises resume_offset. From level 32 on."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
@@ -847,10 +853,12 @@ class PartitionRecord(_message.Message):
         move_rate: _builtins.int = ...,
         given_up_replicas: _abc.Iterable[_builtins.int] | None = ...,
         original_order: _abc.Iterable[_builtins.int] | None = ...,
+        resume_offset: _builtins.int = ...,
+        awaits_resume_offset: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "last_leader_id", b"last_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "elr", b"elr", "former_directories", b"former_directories", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "awaits_resume_offset", b"awaits_resume_offset", "elr", b"elr", "former_directories", b"former_directories", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "resume_offset", b"resume_offset", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_leader_id: _TypeAlias = _typing.Literal["last_leader_id"]  # noqa: Y015
     _WhichOneofArgType__last_leader_id: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id"]  # noqa: Y015
@@ -3802,6 +3810,7 @@ class PartitionLogEnd(_message.Message):
     IS_UNREADABLE_FIELD_NUMBER: _builtins.int
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     EPOCH_STARTS_FIELD_NUMBER: _builtins.int
+    IS_LEADING_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     index: _builtins.int
     last_epoch: _builtins.int
@@ -3812,6 +3821,8 @@ class PartitionLogEnd(_message.Message):
     """The log is damaged and cannot be opened, so it has no known end. From level 29 on."""
     log_start_offset: _builtins.int
     """The log's start and its newest leader epochs, ascending (SAFETY.md, rule 68). From level 32 on."""
+    is_leading: _builtins.bool
+    """The replica leads a partition that awaits its resume offset. From level 32 on."""
     @_builtins.property
     def epoch_starts(self) -> _containers.RepeatedCompositeFieldContainer[Global___EpochStart]: ...
     def __init__(
@@ -3825,10 +3836,11 @@ class PartitionLogEnd(_message.Message):
         is_unreadable: _builtins.bool = ...,
         log_start_offset: _builtins.int = ...,
         epoch_starts: _abc.Iterable[Global___EpochStart] | None = ...,
+        is_leading: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "epoch_starts", b"epoch_starts", "index", b"index", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "epoch_starts", b"epoch_starts", "index", b"index", "is_leading", b"is_leading", "is_unreadable", b"is_unreadable", "last_epoch", b"last_epoch", "log_end_offset", b"log_end_offset", "log_start_offset", b"log_start_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

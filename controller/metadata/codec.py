@@ -143,6 +143,9 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
         message.move_rate = partition.move_rate
     if partition.given_up_replicas:
         message.given_up_replicas.extend(partition.given_up_replicas)
+    if partition.resume_offset or partition.awaits_resume_offset:
+        message.resume_offset = partition.resume_offset
+        message.awaits_resume_offset = partition.awaits_resume_offset
 
 
 _MOVE_REASONS = tuple(MoveReason)
@@ -179,6 +182,8 @@ def partition_from_message(
         message.move_rate or None,
         tuple(message.given_up_replicas[:]),
         tuple(message.original_order[:]),
+        message.resume_offset,
+        message.awaits_resume_offset,
     )
 
 

@@ -307,6 +307,14 @@ class PartitionMetadata(_GcUntracked):
     Their brokers set their logs aside."""
     original_order: tuple[int, ...] = ()
     """During a reassignment, the original replicas in their order. From level 30 on."""
+    resume_offset: int = 0
+    """No new record gets a lower offset, since lost records may have had it (SAFETY.md, rule 66).
+    From level 32 on.
+    """
+    awaits_resume_offset: bool = False
+    """Whether an election may have lost records, and no leader has reported its log end since.
+    Nothing is appended meanwhile.
+    """
 
     @property
     def replicas_missing_directory(self) -> frozenset[int]:

@@ -23,6 +23,10 @@ disk may only be unmounted (rule 21). Step 5 proceeds anyway if exactly one memb
 and others have returned. A single replaced disk therefore needs no action by an operator. A member
 that reports an unreadable log is treated like one without its directory.
 
+After steps 4 and 6, and after step 5 without a member's log, no replica may know where the lost log
+ended. The new leader then reports its own log end, and continues at the partition's *resume offset*
+(rule 66).
+
 Steps 1 to 4 skip a *demoted* broker if they have another choice (demotion.py).
 
 A replica that its broker cannot serve (*offline*) is never elected. A replica whose disk is *full*
@@ -57,6 +61,8 @@ from controller.partitions.longest_log import highest_epoch_and_end, longest_log
 from ottla.core.levels import Level
 
 NO_BROKERS: Final[frozenset[int]] = frozenset()
+LOST_OFFSETS_MAX: Final = 10_000_000_000
+"""The most offsets by which a lost log is assumed to have been longer than all known logs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +134,8 @@ class ElectionRules:
     """Whether a move waits only for the replicas that it adds: from level 30 on."""
     compares_histories: bool = True
     """Whether the election of the longest log follows rule 68 of SAFETY.md: from level 32 on."""
+    skips_lost_offsets: bool = True
+    """Whether an election that may lose records leads to a resume offset: from level 32 on."""
     loss_accepted: bool = False
     """Whether an operator has accepted a loss of records. Only an operator's command sets it, from
     level 27 on.
@@ -143,6 +151,7 @@ class ElectionRules:
             verifies_before_removal=finalized_level(state) >= Level.PROOFS,
             moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
             compares_histories=finalized_level(state) >= Level.EPOCH_HISTORIES,
+            skips_lost_offsets=finalized_level(state) >= Level.RESUME_OFFSETS,
         )
 
 
@@ -173,7 +182,8 @@ def elect(
     )
     needs_log_ends = not elected.isr and not elr
     unmatched = partition.unmatched_replicas
-    if elected.may_lack_records and not elected.has_longest_log and rules.tracks_unmatched_replicas:
+    may_lose_records = elected.may_lack_records and not elected.has_longest_log
+    if may_lose_records and rules.tracks_unmatched_replicas:
         unmatched = partition.replicas
     changed = replace(
         partition,
@@ -195,6 +205,9 @@ def elect(
         unmatched_replicas=tuple(r for r in unmatched if r not in elected.isr),
         last_leader_id=_last_leader(partition, elected, rules),
     )
+    if may_lose_records and rules.skips_lost_offsets:
+        known_ends = [partition.resume_offset, *(end.log_end_offset for end in partition.log_ends)]
+        changed = replace(changed, resume_offset=max(known_ends), awaits_resume_offset=True)
     if changed == partition:
         return partition
     return bump_epochs(partition, maybe_complete_reassignment(changed, electorate, rules))
@@ -477,6 +490,23 @@ def with_log_end(
     if elected is not reported:
         return elected
     return replace(reported, partition_epoch=partition.partition_epoch + 1)
+
+
+def with_resume_offset(
+    partition: PartitionMetadata, leader_end_offset: int, *, is_exempt: bool
+) -> PartitionMetadata:
+    """Store the offset at which a leader continues after an election that may have lost records.
+
+    Internal topics are exempt, because no group reads them. So are mirrors, whose offsets are the
+    source's.
+    """
+    known_end = max(partition.resume_offset, leader_end_offset)
+    return replace(
+        partition,
+        resume_offset=0 if is_exempt else known_end + LOST_OFFSETS_MAX,
+        awaits_resume_offset=False,
+        partition_epoch=partition.partition_epoch + 1,
+    )
 
 
 def awaits_log_ends(partition: PartitionMetadata) -> bool:

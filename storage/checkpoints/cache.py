@@ -63,6 +63,11 @@ _LOG_KEY_PREFIXES = (b"l", b"h", b"c", b"m", b"u", b"f")
 
 _PARTITION_STRUCT = Struct(">I")
 _OFFSET_STRUCT = Struct(">Q")
+OFFSETS_SINCE_CHECKPOINT_MAX = 100_000_000
+"""The most offsets that a log is assumed to have received between its last checkpoint and a crash.
+
+That is 20 million records a second, since checkpoints are written every 5 s.
+"""
 _INT64 = Struct(">q")
 _LOG_CHECKPOINT_STRUCT = Struct(">qqq")
 _EPOCH_ENTRY_STRUCT = Struct(">iq")

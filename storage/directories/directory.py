@@ -72,6 +72,7 @@ class LogDirectory:
         "free_space",
         "has_blocks",
         "has_kept_counted_batches",
+        "has_lost_journal",
         "has_manifests",
         "has_older_checkpoints",
         "health_lock",
@@ -87,6 +88,7 @@ class LogDirectory:
         "mount_point",
         "open_segments",
         "path",
+        "shortened_folders",
         "stop_state",
         "suspect",
         "used_logs",
@@ -110,6 +112,10 @@ class LogDirectory:
         self.stop_state = stop_state
         self.has_kept_counted_batches = False
         """Whether the last process left all batches synced that have ever counted here."""
+        self.has_lost_journal = False
+        """Whether the start has found the journal missing or damaged."""
+        self.shortened_folders: set[str] = set()
+        """The names of the unopened folders whose newest batches the journal could not restore."""
         self.is_marked_synced = False
         """Whether this process promises the same in its mark (marks.py)."""
         self.health_lock = threading.RLock()

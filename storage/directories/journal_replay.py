@@ -43,11 +43,19 @@ class Restoration(NamedTuple):
     """Whether the file ends before `position`, because earlier bytes are lost."""
 
 
-def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> bool:
+class JournalReplay(NamedTuple):
+    """What a replay could not restore. Batches that have counted may be lost there."""
+
+    is_whole: bool
+    """False if the directory's mark names a journal that is missing or damaged."""
+    shortened_folders: set[str]
+    """The names of the folders whose newest entry found its file removed, replaced or shortened."""
+
+
+def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> JournalReplay:
     """Replay the journal, sync the segments, and empty the journal. Blocks.
 
-    Returns False if the directory's mark names a journal that is missing or damaged. Batches that
-    have counted may then be lost. Raises OSError and NewerFormat.
+    Raises OSError and NewerFormat.
     """
     content, is_whole = read_journal(vfs, directory)
     restorations = [] if content is None else [*_restorations(vfs, directory, content)]
@@ -63,7 +71,13 @@ def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> bool:
         vfs.fsync_dir(directory)
     elif content is not None and content.entries:
         _empty(vfs, directory, content)
-    return is_whole
+    is_restored = {part.path: not part.follows_hole for part in restorations}
+    shortened_folders = {
+        name
+        for name, entries in (content.entries if content else {}).items()
+        if not is_restored.get(_path_of(directory, entries[-1].segment))
+    }
+    return JournalReplay(is_whole, shortened_folders)
 
 
 def pending_restorations(vfs: Vfs, directory: str) -> list[Restoration]:
@@ -89,16 +103,20 @@ def read_journal(vfs: Vfs, directory: str) -> tuple[JournalContent | None, bool]
 
 def _restorations(vfs: Vfs, directory: str, content: JournalContent) -> Iterator[Restoration]:
     """Yield what to write to each segment that is still the file that its entries were made for."""
-    for folder_name, folder_entries in content.entries.items():
-        folder = os.path.join(directory, folder_name)
+    for folder_entries in content.entries.values():
         for segment, entries in groupby(folder_entries, attrgetter("segment")):
-            path = os.path.join(folder, names.segment_name(segment.base_offset) + names.LOG_SUFFIX)
+            path = _path_of(directory, segment)
             if (size := _size_of_same_file(vfs, path, segment)) is None:
                 continue
             for position, data in _contiguous_parts([*entries]):
                 yield Restoration(path, position, data, follows_hole=position > size)
                 if position <= size:
                     size = max(size, position + len(data))
+
+
+def _path_of(directory: str, segment: SegmentIdentity) -> str:
+    file_name = names.segment_name(segment.base_offset) + names.LOG_SUFFIX
+    return os.path.join(directory, segment.folder_name, file_name)
 
 
 def _size_of_same_file(vfs: Vfs, path: str, segment: SegmentIdentity) -> int | None:

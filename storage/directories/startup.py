@@ -140,7 +140,7 @@ def _open_directory(
         marks.write_meta_properties(vfs, path, meta)
     # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
-    is_journal_whole = replay_journal(vfs, path, clock.timestamp_ms())
+    is_journal_whole, shortened_folders = replay_journal(vfs, path, clock.timestamp_ms())
     if not is_journal_whole:
         state = StopState.UNCLEAN
     broker_epoch = marks.read_broker_epoch(vfs, path)
@@ -153,7 +153,9 @@ def _open_directory(
         checkpoints_id=marks.read_checkpoints_id(vfs, path),
     )
     directory.has_kept_counted_batches = is_journal_whole and marks.is_marked_synced(vfs, path)
+    directory.shortened_folders = shortened_folders
     if not is_journal_whole:
+        directory.has_lost_journal = True
         loss = (
             f"{os.path.join(path, names.JOURNAL_FILE)} was missing or damaged, so partitions "
             "without another in-sync replica may have lost their newest records"

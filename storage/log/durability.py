@@ -134,7 +134,8 @@ class LogFlusher:
     def unsynced_files(self) -> UnsyncedFiles | None:
         """Return what has to be synced for the written batches. Returns None if that takes a flush.
 
-        Indexes and a first manifest can wait for the next flush, since recovery needs neither.
+        Indexes and a first manifest can wait for the next flush, since recovery needs neither. A
+        roll cannot: only the manifest would show that somebody has removed the new segment.
         """
         log = self._log
         truncations = log.truncations
@@ -144,6 +145,8 @@ class LogFlusher:
             return None
         change, active = self._folder_change, log.segment_list.active
         synced_offset = self._offsets.synced_end_offset
+        if synced_offset <= active.base_offset < end_offset and len(log.segments) > 1:
+            return None
         segments, folders = [active], []
         if change is not self._synced_folder_change or synced_offset < active.base_offset:
             # A segment that ends at the synced end may have been truncated.

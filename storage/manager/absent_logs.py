@@ -16,19 +16,11 @@ Whether a log had records is known from its checkpoints, and from the directory'
 
 from __future__ import annotations
 
-from typing import Final
-
 from ottla.core.identifiers import Uuid
-from storage.checkpoints.cache import Checkpoints, LogKey
+from storage.checkpoints.cache import OFFSETS_SINCE_CHECKPOINT_MAX, Checkpoints, LogKey
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.errors import LogDamaged
-
-OFFSETS_SINCE_CHECKPOINT_MAX: Final = 100_000_000
-"""The most offsets that a log is assumed to have received between its last checkpoint and a crash.
-
-That is 20 million records a second, since checkpoints are written every 5 s.
-"""
 
 
 class LostLogDetector:

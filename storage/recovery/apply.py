@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.checkpoints.cache import Checkpoints, LogKey
+from storage.checkpoints.cache import OFFSETS_SINCE_CHECKPOINT_MAX, Checkpoints, LogKey
 from storage.config import LogConfig
 from storage.directories.directory import LogDirectory, StopState
 from storage.errors import DISK_FULL_ERRNOS, LogDamaged
@@ -41,7 +41,7 @@ from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.loading import LoadedLog, SegmentLoader
 from storage.recovery.survey import LogFolderScan, ManifestSource, RecoveryContext, scan_log_folder
 from storage.recovery.tail_scan import SyncedTailMissing
-from storage.recovery.verdict import Finding, RecoveryDecision, Verdict, judge
+from storage.recovery.verdict import Finding, RecoveryDecision, Verdict, judge, may_lack_unknown_end
 from storage.segments import swap
 from storage.segments.cut_files import RemovedBytesSaver, SavedTailFile
 from storage.segments.entries import ManifestSegmentEntry
@@ -120,6 +120,13 @@ def recover_log(
         what = "lacks its last records" if survey.files else "has no segments"
         raise SyncedTailMissing(folder, what, judgement.synced_offset)
 
+    lacks_journaled_end = os.path.basename(folder) in directory.shortened_folders
+    if not is_replicated and (
+        lacks_journaled_end
+        or may_lack_unknown_end(survey, judgement)
+        or (directory.has_lost_journal and any(file.size for file in survey.files.values()))
+    ):
+        _save_resume_offset(checkpoints, key, judgement.synced_offset)
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
     # This writer keeps the bytes that recovery removes from the log, in separate files.
@@ -139,11 +146,16 @@ def recover_log(
         # No other replica can supply the missing end, so serve the remaining records. An empty
         # segment at the synced offset turns the missing records into a damaged range.
         logger.error("%s", missing.what)
+        if stop is not StopState.CLEAN:
+            _save_resume_offset(checkpoints, key, missing.offset)
         _create_empty_segment_file(vfs, folder, missing.offset)
         vfs.fsync_dir(folder)
         bases = sorted([*bases, missing.offset])
         loaded = replace(load(), is_shortened=True)
 
+    if lacks_journaled_end:
+        directory.shortened_folders.remove(os.path.basename(folder))
+        loaded = replace(loaded, is_shortened=True)
     manifest = _build_manifest(loaded, judgement)
     if survey.source is not ManifestSource.MANIFEST:
         file.forget()
@@ -164,6 +176,17 @@ def recover_log(
         or survey.source is ManifestSource.COPY
     )
     return RecoveredLog(loaded, recorder, keeper.files, is_changed)
+
+
+def _save_resume_offset(checkpoints: Checkpoints, key: LogKey, synced_offset: int) -> None:
+    """Keep the only replica from assigning the offsets of its lost end again (SAFETY.md, rule 66).
+
+    Call this before the folder changes, since the next start may not notice the loss.
+    """
+    known_end = max(synced_offset, checkpoints.high_watermark(key) or 0)
+    resume_offset = known_end + OFFSETS_SINCE_CHECKPOINT_MAX
+    checkpoints.note_resume_offset(key, max(resume_offset, checkpoints.resume_offset(key)))
+    checkpoints.try_commit()
 
 
 def _sync_newest_manifest(survey: LogFolderScan, file: ManifestFile) -> None:

@@ -113,6 +113,17 @@ def judge(survey: LogFolderScan) -> RecoveryDecision:
     return replace(judgement, findings=[*judgement.findings, *leftovers])
 
 
+def may_lack_unknown_end(survey: LogFolderScan, judgement: RecoveryDecision) -> bool:
+    """Whether the newest file was removed, shortened or replaced, and nothing records its end."""
+    if survey.circumstances.stop is StopState.CLEAN or not judgement.manifest.segments:
+        return False
+    newest = max(judgement.manifest.segments[-1].base_offset, max(survey.files, default=0))
+    return any(
+        finding.base_offset == newest and finding.verdict in (Verdict.MISSING, Verdict.FOREIGN)
+        for finding in judgement.findings
+    )
+
+
 def _judge_files(survey: LogFolderScan) -> RecoveryDecision:
     """Judge the surveyed files, after the stale files beyond the log's end are left out."""
     circumstances = survey.circumstances

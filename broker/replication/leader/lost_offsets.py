@@ -11,10 +11,10 @@ These batches are the *gap*. While the log lacks it, for example because the dis
 
 - The leader tries to write it before each append, and at each tick. If that fails, the append fails
   with a retriable error.
-- No follower joins the ISR. Only this broker knows the resume offset, so a successor without the
-  gap would reuse the lost offsets.
+- No follower joins the ISR, since a successor without the gap might reuse the lost offsets.
 
-The resume offset is in the broker's checkpoints, so all this also holds after a restart.
+The *resume offset* is the end of the gap. The controller stores one after an election that may have
+lost records. The only replica also stores one in its checkpoints if it notices a loss itself.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from broker.replication.leader.copied_batches import append_mirrored
-from ottla.core.errors import ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from storage.segments.placeholders import given_up
 
 if TYPE_CHECKING:
@@ -33,6 +33,8 @@ logger = logging.getLogger(__name__)
 
 EMPTY_BATCH_OFFSETS_MAX: Final = 1 << 30
 """The most offsets in one empty batch. They must fit a signed 32-bit delta."""
+UNKNOWN_RESUME_OFFSET: Final = 1 << 63
+"""Stands for a resume offset that the controller has yet to store. No log reaches it."""
 
 
 class LostOffsetsGap:
@@ -60,6 +62,11 @@ class LostOffsetsGap:
         log, resume_offset = partition.usable_log, partition.machine.resume_offset
         if log.log_end_offset >= resume_offset:
             return
+        if resume_offset == UNKNOWN_RESUME_OFFSET:
+            raise ProtocolError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER,
+                f"{log.name} may have lost records, and waits for the offset at which it continues",
+            )
         batches = bytearray()
         for base_offset in range(log.log_end_offset, resume_offset, EMPTY_BATCH_OFFSETS_MAX):
             end_offset = min(base_offset + EMPTY_BATCH_OFFSETS_MAX, resume_offset)
@@ -76,7 +83,7 @@ class LostOffsetsGap:
         partition.request_flush()
         if not self._is_loss_reported:
             self._is_loss_reported = True
-            loss = f"{log.name} has lost its records, and continues at offset {resume_offset}"
+            loss = f"{log.name} may have lost records, and continues at offset {resume_offset}"
             logger.warning("%s", loss)
             if self._is_automatic:
                 log.directory.losses.note(loss, log.clock.now_ms())

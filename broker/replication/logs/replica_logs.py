@@ -290,6 +290,9 @@ class ReplicaLogs:
             return outcome
         logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.trust])
         if len(topic.partitions[index].replicas) == 1:
+            if key in self.resume_offsets:
+                loss = f"{outcome.name} has lost its newest segment, or a part of it"
+                outcome.directory.losses.note(loss, outcome.clock.now_ms())
             return outcome
         self._note_damaged(key, UnusableLogState.SUSPECT)  # so that an intact replica leads
         return None

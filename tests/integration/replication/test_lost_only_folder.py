@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from ottla.client import Admin
 from ottla.testing import Cluster
-from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
+from storage.checkpoints.cache import OFFSETS_SINCE_CHECKPOINT_MAX
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.operating import documented, reported
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -77,7 +77,7 @@ def test_no_group_skips_new_records_after_the_only_folder_was_lost(user, stop):
         read_all = user.well("consume", "orders", "--from-beginning", "--to-end")
         assert read_all.output.count("new ") == len(new)
         if "unclean" in stop:  # no operator has accepted this loss
-            assert "orders-0 has lost its records" in reported(cluster, 1, "records_lost")
+            assert "orders-0 may have lost records" in reported(cluster, 1, "records_lost")
             user.well("scrub", "reset-count", "--broker", "1")
         user.well("doctor")
 

@@ -70,7 +70,7 @@ BLACKOUT_PLANTED = (
     _planted(
         "a start replays no journal",
         "72: a replay restores what the journal has made durable",
-        lambda: [(startup, "replay_journal", lambda *_: True)],
+        lambda: [(startup, "replay_journal", lambda *_: (True, set()))],
         Blackout(CALM),
     ),
     _planted(

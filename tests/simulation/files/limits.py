@@ -35,8 +35,10 @@ def _is_in_tail(case: Case, failure: str) -> bool:
 
 def _tail_of_only_replica(case: Case, failure: str) -> bool:
     """Only a foreign segment explains a wrong record, and only lost bytes explain a shorter log."""
-    is_shorter = failure.startswith("shortened")
-    verbs = "remove|empty|truncate|shorten|age|exchange" if is_shorter else "swap"
+    is_shorter = failure.startswith(("shortened", "skipped"))
+    verbs = "empty|truncate|shorten|age|exchange" if is_shorter else "swap"
+    if failure.startswith("skipped"):  # the replica has noticed, and has left a gap
+        verbs += "|remove|swap"
     is_touched = _has(case, rf"({verbs}):(\d+\.log|sealed)") or (
         is_shorter and _has(case, "age:all")
     )
@@ -81,7 +83,7 @@ def _older_log_of_only_replica(case: Case, _: str) -> bool:
 LIMITS = (
     Limit(
         "the only replica has crashed, and nothing had recorded its newest segments yet",
-        ("shortened", "wrong", "searched"),
+        ("shortened", "skipped", "wrong", "searched"),
         _tail_of_only_replica,
     ),
     Limit(

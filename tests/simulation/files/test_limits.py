@@ -42,11 +42,22 @@ def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) ->
     assert limit_of(Case.parse(name), failure) is None
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="After a crash, the only replica silently reuses the offsets of its newest segment if "
-    "that file was removed or shortened.",
+@pytest.mark.parametrize(
+    "name",
+    [
+        "plain/single/crash/remove:18.log",
+        "plain/single/power/remove:18.log",
+        "transactional/single/crash/truncate:14.log",
+        pytest.param(
+            "plain/single/crash/empty:18.log",
+            marks=pytest.mark.xfail(
+                strict=True,
+                raises=AssertionError,
+                reason="If somebody shortens the only replica's newest file after a crash, it "
+                "silently reuses the offsets of the last seconds' batches outside the journal.",
+            ),
+        ),
+    ],
 )
-def test_the_only_replica_notices_a_removed_active_segment_after_a_crash() -> None:
-    assert failure_of("transactional/single/crash/remove:14.log") == ""
+def test_the_only_replica_skips_the_lost_offsets_of_its_newest_segment(name: str) -> None:
+    assert failure_of(name).startswith("skipped")

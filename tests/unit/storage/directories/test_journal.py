@@ -258,3 +258,13 @@ def test_tools_see_the_records_of_the_journal_and_change_nothing():
     assert read_file(with_journals(disk.vfs), disk.path(0)) == written != stored
     assert read_inventory(disk.vfs, ["/data"]).logs[0].timestamp_ms == 9_000
     assert read_file(disk.vfs, disk.path(0)) == stored
+
+
+@pytest.mark.parametrize("path", [JOURNAL, "/data/t-0/00000000000000000000.log"])
+def test_the_only_replica_reuses_no_offset_of_batches_that_the_journal_cannot_restore(path):
+    disk, _ = journaled()
+    disk.vfs.power_cut()
+    disk.vfs.open(path, OpenMode.WRITE).truncate(0)
+    disk.start()
+    disk.manager.open_log("t", 0, TOPIC_ID, CONFIG, is_replicated=False)
+    assert disk.manager.absent.resume_offset(TOPIC_ID, 0) > 4

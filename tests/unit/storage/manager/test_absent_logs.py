@@ -9,12 +9,11 @@ import pytest
 
 from ottla.core.clock import ManualClock
 from storage import names
-from storage.checkpoints.cache import MemoryStore
+from storage.checkpoints.cache import OFFSETS_SINCE_CHECKPOINT_MAX, MemoryStore
 from storage.config import LogConfig
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.errors import DiskFull, LogDamaged
 from storage.log.log import Log
-from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
 from storage.manifest.trust import LogTrust
 from storage.vfs import OpenMode
 from tests.support.broker.partitions import TOPIC_ID, make_logs

@@ -1,0 +1,104 @@
+"""No group skips new records after an election that may have lost old ones (rule 66)."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from controller.partitions.elections import LOST_OFFSETS_MAX
+from ottla.client import Admin
+from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.testing import Cluster
+from tests.support.cluster.operating import documented, reported
+from tests.support.waiting import SECONDS_MAX, wait_until
+
+SETTINGS = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
+
+
+def write(cluster: Cluster, values: list[bytes]) -> int:
+    """Return the offset of the first value."""
+    producer, offsets = Producer({"bootstrap.servers": cluster.bootstrap, "log_level": 0}), []
+    for value in values:
+        producer.produce("orders", value, on_delivery=lambda _, sent: offsets.append(sent.offset()))
+    assert producer.flush(SECONDS_MAX) == 0
+    return offsets[0]
+
+
+def read_from(cluster: Cluster, offset: int, count: int) -> list[bytes]:
+    """Read as a consumer that would skip to the end if its offset were out of range."""
+    settings = {"group.id": "billing", "auto.offset.reset": "latest", "log_level": 0}
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, **settings})
+    consumer.assign([TopicPartition("orders", 0, offset)])
+    values = [record.value() for record in consumer.consume(count, SECONDS_MAX)]
+    consumer.close()
+    return values
+
+
+def create_orders(cluster: Cluster, replicas: list[int], configs: dict[str, str]) -> None:
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic("orders", 1, len(replicas), configs=configs)
+        admin.reassign({("orders", 0): replicas})
+        wait_until(lambda: not admin.list_reassignments())
+
+
+def wait_for_no_leader(cluster: Cluster) -> None:
+    with Admin(cluster.bootstrap) as admin:
+        wait_until(lambda: admin.describe_topic("orders").partitions[0].leader_id is None)
+
+
+@pytest.mark.parametrize("is_automatic", [False, True], ids=["command", "setting"])
+def test_a_stale_leader_continues_above_the_lost_offsets(is_automatic):
+    new = [b"new %d" % number for number in range(150)]
+    with Cluster(3, settings=SETTINGS) as cluster:
+        create_orders(cluster, [1, 2], {"min.insync.replicas": "1"})
+        write(cluster, [b"kept"] * 10)
+        cluster.stop(2)
+        write(cluster, [b"lost"] * 90)
+        cluster.kill(1)
+        cluster.start(2)
+        wait_for_no_leader(cluster)
+        if is_automatic:
+            with Admin(cluster.bootstrap) as admin:
+                change = ConfigChange("unclean.leader.election.enable", ConfigOperation.SET, "true")
+                admin.alter_configs(ConfigResource(ResourceKind.TOPIC, "orders"), [change])
+        else:
+            documented(cluster, "ottla leader elect --unclean")
+        assert write(cluster, new) == 10 + LOST_OFFSETS_MAX
+        assert read_from(cluster, 100, len(new)) == new
+        cluster.start(1)
+        assert read_from(cluster, 0, 10 + len(new)) == [b"kept"] * 10 + new
+
+
+def test_each_lost_disk_skips_further_and_a_crash_skips_nothing():
+    with Cluster(3, settings=SETTINGS) as cluster:
+        create_orders(cluster, [1], {})
+        write(cluster, [b"old"] * 100)
+        cluster.kill(1)
+        cluster.start(1)
+        assert write(cluster, [b"old"]) == 100
+        for losses in (1, 2):
+            cluster.kill(1)
+            shutil.rmtree(Path(cluster.directory) / "node-1/log")
+            cluster.start(1)
+            wait_for_no_leader(cluster)
+            documented(cluster, "ottla leader elect --unclean")
+            assert write(cluster, [b"new"]) == losses * LOST_OFFSETS_MAX
+            assert read_from(cluster, 101, 1) == [b"new"]
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_bytes(b"")])
+def test_the_only_replica_skips_the_offsets_of_a_newest_segment_that_is_gone(tmp_path, harm):
+    with Cluster(1, directory=tmp_path / "cluster", settings=SETTINGS) as cluster:
+        create_orders(cluster, [1], {"segment.bytes": "1048576"})
+        for _ in range(3):
+            write(cluster, [b"x" * 400_000])
+        wait_until(lambda: write(cluster, [b"x"]) and [*tmp_path.glob("**/appends.journal")])
+        for _ in range(3):
+            last_offset = write(cluster, [b"x"])
+        cluster.kill(1)
+        harm(max(tmp_path.glob("cluster/node-1/log/orders-0/*.log")))
+        cluster.start(1)
+        assert write(cluster, [b"new"]) > last_offset
+        assert "orders-0 has lost its newest segment" in reported(cluster, 1, "records_lost")
