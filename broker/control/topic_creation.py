@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewTopic
+from ottla.core.dead_letter_topics import with_letter_retention
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 from ottla.core.rate_limited_log import RateLimitedLogger
@@ -66,7 +67,11 @@ class AutoTopicCreator:
         time. For a topic that another request is creating, the call only waits and returns no code.
         `client` is the name of the client in the log.
         """
-        topics = (self.declared.get(name) or NewTopic(name, *self.size) for name in names)
+        topics = (
+            self.declared.get(name)
+            or NewTopic(name, *self.size, configs=with_letter_retention(name, {}))
+            for name in names
+        )
         errors = await self.create_topics(controller, topics, client)
         exists = ErrorCode.TOPIC_ALREADY_EXISTS
         return {name: error.code for name, error in errors.items() if error.code is not exists}

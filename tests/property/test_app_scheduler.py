@@ -129,9 +129,9 @@ def test_each_record_is_committed_once_in_key_order_and_no_free_key_waits():
             history.now_ms += 1
             assert history.now_ms < 50_000, seed
             history.random.choices(steps, weights)[0]()
-        assert history.committed == {
-            partition: (log[-1].offset() + 1, "") for partition, log in history.logs.items()
-        }, seed
+        for partition, log in history.logs.items():
+            bookmark = Bookmark.parse(*history.committed[partition])
+            assert bookmark == Bookmark(log[-1].offset() + 1), seed
 
 
 @pytest.mark.parametrize("step", [1, 16, 512, 10**12])

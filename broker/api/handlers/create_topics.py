@@ -26,6 +26,7 @@ from broker.control.commands import await_controller, clamp_client_timeout_ms, d
 from broker.control.requests import NewTopic, TopicResult
 from controller.decisions.bounds import check_item_count
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
+from ottla.core.dead_letter_topics import with_letter_retention
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.extensions.deleted_topics import UNDELETE
@@ -67,7 +68,7 @@ async def handle(
         context.quota_client(),
         is_strict=context.api_version >= _STRICT_QUOTA_VERSION,
     )
-    requested: dict[str, CreatableTopic] = {}
+    requested: dict[str, NewTopic] = {}
     topics = []
     for topic in paced(request.topics):
         if topic.name in duplicates:
@@ -80,7 +81,7 @@ async def handle(
                 new_topic = authorize_undelete_request(services, context.session, new_topic)
             quota.charge(topic.name, _partition_count(new_topic, services.settings.controller))
             topics.append(new_topic)
-            requested[topic.name] = topic
+            requested[topic.name] = new_topic
         except ProtocolError as error:
             results[topic.name] = _error_result(topic.name, error.code, error.message)
     if topics:
@@ -138,12 +139,13 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, "the assignment names a partition twice"
             )
     # If a setting is given twice, its last value applies, as in Kafka.
+    configs = {config.name: config.value for config in paced(topic.configs)}
     return NewTopic(
         topic.name,
         topic.num_partitions,
         topic.replication_factor,
         assignments,
-        {config.name: config.value for config in paced(topic.configs)},
+        configs if UNDELETE in configs else with_letter_retention(topic.name, configs),
     )
 
 
@@ -166,7 +168,7 @@ def _default_config_sources(services: BrokerServices) -> dict[str, int]:
 
 def _result(
     result: TopicResult,
-    requested: CreatableTopic | None,
+    requested: NewTopic | None,
     may_describe: PermissionChecker,
     sources: Mapping[str, int],
 ) -> CreatableTopicResult:
@@ -183,11 +185,7 @@ def _result(
             error_message=None,
             topic_config_error_code=int(ErrorCode.TOPIC_AUTHORIZATION_FAILED),
         )
-    explicit_names = (
-        frozenset(config.name for config in requested.configs)
-        if requested is not None
-        else frozenset()
-    )
+    explicit_names = () if requested is None else requested.configs
     return CreatableTopicResult(
         name=result.name,
         topic_id=result.topic_id,

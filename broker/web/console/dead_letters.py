@@ -113,6 +113,8 @@ def _retry(request: PageRequest, *, execute: bool) -> TemplateView:
         allowed_topics=request.query.get("allow", "").replace(",", " ").split(),
         skip_unsendable="skip" in request.query,
         include_old="old" in request.query,
+        include_superseded="superseded" in request.query,
+        skip_superseded="skip-superseded" in request.query,
         offsets=chosen_offsets,
         matches=_matcher(RecordListing(request, name)) if conditions else None,
     )

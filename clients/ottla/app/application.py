@@ -25,7 +25,7 @@ from ottla.app.engine.group_runner import GroupRunner
 from ottla.app.environment import check_can_listen, run_on
 from ottla.app.interfaces import Runner, Services
 from ottla.app.late_start import LateRunner, reach_cluster
-from ottla.app.listener import Listener
+from ottla.app.listener import Listener, consumed_dead_letter_topics
 from ottla.app.log import LogFormat, LogLevel, set_up_log
 from ottla.app.queues.runner import QueueRunner
 from ottla.app.router import Handler as Handler
@@ -38,6 +38,7 @@ from ottla.app.serving.runners import Runners
 from ottla.app.stalls import NeedsRestart
 from ottla.app.start_offsets import StartOffsets
 from ottla.app.telemetry import Metrics, configured_tracer
+from ottla.app.topics import create_dead_letter_topic
 from ottla.client.settings import redirects
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
@@ -165,6 +166,9 @@ class App(Router, Template):
         if (unreachable_reason := await self._check_cluster(connection, timeout)) is None:
             # Fail early if the handlers need a schema registry that the cluster lacks.
             await asyncio.to_thread(self._registry.check_offered)
+            # The listener that reads such a topic would create it with the default retention.
+            for topic, source in consumed_dead_letter_topics(self.listeners).items():
+                await asyncio.to_thread(create_dead_letter_topic, connection, topic, source)
         else:
             # No broker responds, so each listener keeps trying to start in the background.
             check_lock = asyncio.Lock()

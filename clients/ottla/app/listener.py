@@ -284,6 +284,19 @@ class Listener:
         return None
 
 
+def consumed_dead_letter_topics(listeners: Sequence[Listener]) -> dict[str, str]:
+    """Return the topics that one listener names as `dead_letters`, and another one reads.
+
+    The value is a topic whose letters it receives.
+    """
+    consumed = {topic for listener in listeners for topic in listener.topics}
+    return {
+        listener.dead_letters: next(iter(listener.topics), listener.dead_letters)
+        for listener in listeners
+        if listener.dead_letters is not None and listener.dead_letters in consumed
+    }
+
+
 def is_topic_name(name: object) -> bool:
     """Return whether Kafka allows this topic name."""
     return isinstance(name, str) and name not in (".", "..") and bool(_TOPIC.fullmatch(name))

@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[at
 from confluent_kafka.cimpl import NewTopic
 
 from ottla.app.connection import Connection
+from ottla.core.dead_letter_topics import UNLIMITED_RETENTION
 from ottla.core.errors import ConfigError, OttlaError
 
 logger = logging.getLogger("ottla.app")
@@ -71,7 +72,8 @@ def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None
 def create_dead_letter_topic(connection: Connection, topic: str, source: str) -> None:
     """Create the dead letter topic `topic` for `source`, unless it exists.
 
-    The topic gets as many partitions as `source`, which Spring Kafka expects.
+    The topic gets as many partitions as `source`, which Spring Kafka expects. Its letters never
+    expire.
 
     A failure is only logged: the topic may exist although this user cannot create topics.
     """
@@ -79,7 +81,7 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": False})
     try:
         metadata = admin.list_topics(source, timeout=_REQUEST_TIMEOUT_SECONDS).topics[source]
-        settings = {"cleanup.policy": "delete"}
+        settings = {"cleanup.policy": "delete", **UNLIMITED_RETENTION}
         with contextlib.suppress(KafkaException, KeyError):
             resource = ConfigResource("topic", source)
             response = admin.describe_configs([resource], request_timeout=_REQUEST_TIMEOUT_SECONDS)[
@@ -97,3 +99,20 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
     except KafkaException as error:
         if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
             logger.info("cannot create the topic %s: %s", topic, error.args[0].str())
+        _warn_if_letters_expire(admin, topic)
+
+
+def _warn_if_letters_expire(admin: AdminClient, topic: str) -> None:
+    """Log a warning if an existing topic deletes letters. The doctor knows only the usual names."""
+    resource = ConfigResource("topic", topic)
+    with contextlib.suppress(KafkaException, KeyError):
+        responses = admin.describe_configs([resource], request_timeout=_REQUEST_TIMEOUT_SECONDS)
+        entries = responses[resource].result()
+        if limits := [name for name in UNLIMITED_RETENTION if int(entries[name].value) >= 0]:
+            logger.warning(
+                "the dead letters in %s expire even if nobody has retried them; "
+                "keep them with 'ottla config set %s --topic %s'",
+                topic,
+                " ".join(f"{name}=-1" for name in limits),
+                topic,
+            )

@@ -18,7 +18,7 @@ If a dead letter fails again, the exception headers are replaced and the others 
 does not limit the size of the headers. Ottla truncates the texts, so that a long error cannot make
 a letter too large.
 
-The module also has the usual names of dead letter topics, and of the group that remembers retries.
+The module also has the name of the group that remembers retries.
 """
 
 import struct
@@ -26,6 +26,8 @@ import traceback
 from collections import Counter
 from collections.abc import Iterable
 from typing import Literal
+
+from ottla.core.dead_letter_topics import source_topic as source_topic
 
 Header = tuple[str, bytes | None]
 TimestampType = Literal["CreateTime", "LogAppendTime", "NoTimestampType"]
@@ -55,10 +57,6 @@ STACKTRACE_BYTES_MAX = 8192
 EARLIER_ORIGINS_MAX = 7
 
 _TRUNCATION_MARK = b" [...] "
-
-
-_TOPIC_SUFFIXES = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
-_SHARE_TOPIC_PREFIX = "dlq."
 
 
 def dead_letter_headers(
@@ -144,19 +142,6 @@ def _truncate_middle(text: str, bytes_max: int) -> bytes:
     if half <= 0:
         return b""
     return (data[:half] + _TRUNCATION_MARK + data[-half:]).decode(errors="ignore").encode()
-
-
-def source_topic(dead_letter_topic: str) -> str | None:
-    """Return the source topic that the name of a dead letter topic suggests.
-
-    Returns None if the name follows no usual convention.
-    """
-    for suffix in _TOPIC_SUFFIXES:
-        if dead_letter_topic.endswith(suffix):
-            return dead_letter_topic.removesuffix(suffix) or None
-    if dead_letter_topic.startswith(_SHARE_TOPIC_PREFIX):
-        return dead_letter_topic.removeprefix(_SHARE_TOPIC_PREFIX) or None
-    return None
 
 
 def retry_group(dead_letter_topic: str) -> str:

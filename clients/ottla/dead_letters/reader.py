@@ -4,7 +4,7 @@ The reader reads committed records in offset ranges that are fixed in advance. A
 ends even if new letters keep arriving.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from ottla.client.connections.cluster import ClientContext, Cluster
 from ottla.client.connections.coordinator import GroupCoordinatorLink
@@ -19,7 +19,6 @@ from ottla.core.errors import DecodeError, OttlaError
 from ottla.dead_letters.headers import retry_group
 from ottla.dead_letters.progress import Progress
 
-_READ_COMMITTED = IsolationLevel.READ_COMMITTED
 _RECORDS_MAX = 100
 _FETCH_BYTES = 128 * 1024  # small, because a lookup needs one record; a larger batch still arrives
 _WAIT_MS = 20  # a range that ends with a transaction marker costs this wait
@@ -28,14 +27,20 @@ _WAIT_MS = 20  # a range that ends with a transaction marker costs this wait
 class Reader(ClientContext):
     """Reads one range of offsets at a time. Use a reader as a context manager."""
 
-    def __init__(self, bootstrap: str, options: ClientOptions) -> None:
+    def __init__(
+        self,
+        bootstrap: str,
+        options: ClientOptions,
+        isolation: IsolationLevel = IsolationLevel.READ_COMMITTED,
+    ) -> None:
+        self._isolation = isolation
         self._cluster = Cluster(bootstrap, options)
         # A fetch can stay in flight after its range has ended, so fetches use separate connections.
         self._fetch_cluster = Cluster(bootstrap, options)
         self._fetcher = Fetcher(
             self._fetch_cluster,
             reset=OffsetSpec.EARLIEST,
-            isolation=_READ_COMMITTED,
+            isolation=isolation,
             partition_bytes=_FETCH_BYTES,
         )
 
@@ -56,7 +61,8 @@ class Reader(ClientContext):
     def ranges(self, topic: str, partition: int | None = None) -> dict[TopicPartition, range]:
         """Return the offsets from the log start offset to the last stable offset.
 
-        The result covers `partition`, or by default all partitions.
+        With `read_uncommitted`, they end at the high watermark. The result covers
+        `partition`, or by default all partitions.
         """
         keys = self.partitions(topic)
         if partition is not None:
@@ -64,7 +70,7 @@ class Reader(ClientContext):
                 raise OttlaError(f"topic '{topic}' has partitions 0–{len(keys) - 1}")
             keys = [(topic, partition)]
         starts, ends = (
-            list_offsets(self._cluster, dict.fromkeys(keys, spec), _READ_COMMITTED)
+            list_offsets(self._cluster, dict.fromkeys(keys, spec), self._isolation)
             for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
         )
         return {key: range(starts[key].offset or 0, ends[key].offset or 0) for key in keys}
@@ -81,6 +87,30 @@ class Reader(ClientContext):
         self, topic: str, *, require_stable: bool = False
     ) -> dict[TopicPartition, Progress]:
         return read_progress(self._cluster, topic, require_stable=require_stable)
+
+    def finished(self, topic: str, partition: int | None = None) -> dict[TopicPartition, range]:
+        """Return the offsets at the start of each partition in which no letter waits.
+
+        Partitions without such offsets are absent. A retry that is not committed does not count.
+        """
+        ranges = self.ranges(topic, partition)
+        retried = self.progress(topic, require_stable=True)
+        finished = {}
+        for key in sorted(ranges.keys() & retried.keys()):
+            first_waiting = next(self.waiting({key: ranges[key]}, retried), None)
+            stop = ranges[key].stop if first_waiting is None else first_waiting.offset
+            if offsets := range(ranges[key].start, stop):
+                finished[key] = offsets
+        return finished
+
+    def waiting(
+        self, ranges: Mapping[TopicPartition, range], retried: Mapping[TopicPartition, Progress]
+    ) -> Iterator[ConsumerRecord]:
+        """Yield the letters within `ranges` that are neither retried nor skipped."""
+        for key, offsets in ranges.items():
+            progress = retried.get(key, Progress())
+            letters = self.read(key, starting_at(offsets, progress.offset))
+            yield from (letter for letter in letters if not progress.is_done(letter.offset))
 
     def read(self, key: TopicPartition, offsets: range) -> Iterator[ConsumerRecord]:
         """Yield the records at `offsets`, which must lie within a result of `ranges`.

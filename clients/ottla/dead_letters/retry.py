@@ -9,27 +9,37 @@ A *letter* is a record in a dead letter topic. It *waits* until it has been retr
 - The end of every partition is fixed before the first record is sent. A record that fails again at
   once waits for the next call.
 - Letters that are not selected keep waiting, even if later letters are retried (progress.py).
+- A record names the groups that it is meant for (redelivery.py). Their letters, which are
+  *siblings*, are all finished in the record's transaction, whether or not they are selected. So a
+  group is named once for each failure, however the letters are divided among calls.
+- A letter keeps waiting if its record would replace a newer value in a compacted topic
+  (compaction.py).
 
 A retry writes with the operator's rights, but any producer of the dead letter topic can name a
 destination in a header. So a topic is not even looked up unless it is allowed.
 """
 
 import hashlib
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack
-from dataclasses import dataclass, field
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
 
 from ottla.client.admin import Admin
+from ottla.client.administration.features import finalized_level
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.errors import ProducerFencedError, TransactionAbortableError
-from ottla.client.model import GroupMetadata
+from ottla.client.inspection.survey import topic_settings
+from ottla.client.model import GroupMetadata, IsolationLevel
 from ottla.client.options import ClientOptions
 from ottla.client.transactional_producer import TransactionalProducer
+from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import topic_name_fault
+from ottla.dead_letters import redelivery
+from ottla.dead_letters.compaction import NewestValues, UncheckedError
 from ottla.dead_letters.failure import Failure, read_failure
 from ottla.dead_letters.headers import Header, retry_group, source_topic
 from ottla.dead_letters.progress import METADATA_CHARACTERS_MAX, Progress
@@ -38,8 +48,14 @@ from ottla.dead_letters.reader import Reader, starting_at
 TRANSACTION_LETTERS_MAX = 200
 TRANSACTION_BYTES = 4 * 1024 * 1024  # the record that reaches this size is the last one
 REMEMBERED_RECORDS_MAX = 100_000
-"""The most sent records that one call remembers, to detect duplicate letters."""
+"""The most records for which a call looks up siblings and newer values at a time."""
+SIBLINGS_MAX = 20
+"""The most letters that one record finishes. Further ones get a record of their own."""
+_SIBLING_METADATA_CHARACTERS_MAX = METADATA_CHARACTERS_MAX * 3 // 4
+"""Siblings leave some of a commit's metadata for the selected letters."""
 PROBLEMS_MAX = 100
+_LASTING_OFFSETS_LEVEL = 32
+"""From this `metadata.version` on, no broker lets the offsets of a retry group expire."""
 _DEFAULT_OFFSETS_RETENTION_MINUTES = 7 * 24 * 60
 _TOO_MANY_GAPS_MESSAGE = (
     "the cluster cannot remember more retried letters between waiting ones; retry the oldest "
@@ -74,6 +90,7 @@ class Originals:
         self._reader = reader
         self._allowed_topics = allowed_topics
         self._ranges: dict[TopicPartition, range] = {}
+        self._same_log_since_ms: dict[TopicPartition, int] = {}
 
     def restore(self, letter: ConsumerRecord) -> Original:
         """Return the original record of a letter.
@@ -85,6 +102,35 @@ class Originals:
         if failure.has_whole_record:
             return Original(destination, failure.offset, letter.key, letter.value, failure.headers)
         return self._read_original(letter, failure, destination)
+
+    def has_same_offset(self, letter: ConsumerRecord, original: Original) -> bool:
+        """Return False if the letter's offset belongs to another record, or to none yet.
+
+        That happens if the topic was created again. After one letter has passed, the later letters
+        about its partition pass without a lookup. So does a letter whose offset cannot be read.
+        """
+        key, offset = original.destination, original.offset
+        if offset is None or offset >= self._range(key).stop:
+            return False
+        if letter.timestamp >= self._same_log_since_ms.get(key, letter.timestamp + 1):
+            return True
+        record = None
+        if offset in self._range(key):
+            with suppress(DecodeError, ProtocolError):
+                record = next(self._reader.read(key, range(offset, offset + 1)), None)
+        if (
+            record is not None
+            and record.timestamp != read_failure(letter.headers).timestamp_ms
+            and (record.key, record.value) != (original.key, original.value)
+        ):
+            return False
+        self._same_log_since_ms[key] = letter.timestamp
+        return True
+
+    def _range(self, key: TopicPartition) -> range:
+        if key not in self._ranges:
+            self._ranges |= self._reader.ranges(*key)
+        return self._ranges[key]
 
     def _destination(self, letter: ConsumerRecord, failure: Failure) -> TopicPartition:
         """Return the partition that the letter names.
@@ -121,14 +167,12 @@ class Originals:
         offset = failure.offset
         if offset is None:
             raise UnsendableError("the header of the original offset is missing or damaged")
-        if key not in self._ranges:
-            self._ranges |= self._reader.ranges(*key)
         has_copy = failure.is_share_group and (letter.key, letter.value) != (None, None)
-        if offset < self._ranges[key].start:
+        if offset < self._range(key).start:
             if has_copy:
                 return Original(key, offset, letter.key, letter.value, (), has_lost_headers=True)
             raise UnsendableError("the original record is deleted, and the letter has no copy")
-        wanted = range(offset, min(offset + 1, self._ranges[key].stop))
+        wanted = range(offset, min(offset + 1, self._range(key).stop))
         try:
             record = next(self._reader.read(key, wanted), None)
         except DecodeError as error:
@@ -159,6 +203,8 @@ class Selection:
     If this is None, any offset is selected.
     """
     matches: Callable[[ConsumerRecord], bool] | None = None
+    include_superseded: bool = False
+    skip_superseded: bool = False
 
     def has(self, letter: ConsumerRecord) -> bool:
         """Return whether this selection includes the dead letter."""
@@ -190,26 +236,46 @@ class Report:
     duplicates: int = 0
     unsendable: int = 0
     problems: list[Problem] = field(default_factory=list)
+    held_back: int = 0
+    """The number of letters that keep waiting because their keys may have newer values."""
+    skipped_superseded: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class _RetryStep:
-    """One step of a retry, which commits `progress` for a partition of the dead letter topic."""
+    """One step of a retry, which commits `progress` for partitions of the dead letter topic."""
 
-    key: TopicPartition
-    progress: Progress
+    progress: Mapping[TopicPartition, Progress]
     record: Original | None = None
     problem: Problem | None = None
-    is_duplicate: bool = False
+    duplicates: int = 0
+    is_held_back: bool = False
+    is_skipped_superseded: bool = False
+
+
+@dataclass(slots=True)
+class _Siblings:
+    """The waiting letters about one record, and the groups for which this call has sent it."""
+
+    letters: list[tuple[int, int, str | None]] = field(default_factory=list)
+    """The partition, offset and group of each letter."""
+    sent_for: tuple[str | None, ...] = ()
 
 
 def retry(
     bootstrap: str, options: ClientOptions, selection: Selection, report: Report, *, execute: bool
 ) -> None:
     """Retry the waiting letters. `report` is valid after an exception too."""
+    if selection.include_superseded and selection.skip_superseded:
+        raise OttlaError("superseded letters can be included or skipped, but not both")
     with ExitStack() as stack:
-        reader = stack.enter_context(Reader(bootstrap, options))
-        originals_reader = stack.enter_context(Reader(bootstrap, options))
+        admin = stack.enter_context(Admin(bootstrap, options=options))
+        reader, survey_reader, originals_reader = (
+            stack.enter_context(Reader(bootstrap, options)) for _ in range(3)
+        )
+        uncommitted_reader = stack.enter_context(
+            Reader(bootstrap, options, IsolationLevel.READ_UNCOMMITTED)
+        )
         ranges = reader.ranges(selection.topic, selection.partition)
         if (selected_offsets := selection.offsets) is not None:
             ranges = {
@@ -228,23 +294,27 @@ def retry(
             )
             stack.enter_context(producer).init_transactions()
         retried = reader.progress(selection.topic, require_stable=execute)
-        if not selection.include_old:
+        if not selection.include_old and _may_forget_retries(admin):
             first_letters = (
                 next(reader.read(k, v), None) for k, v in ranges.items() if k not in retried
             )
-            _check_offsets_retention(bootstrap, options, filter(None, first_letters))
-        originals = Originals(originals_reader, selection.allowed_topics)
-        for steps in _group_into_transactions(
-            _plan_retry_steps(reader, originals, ranges, retried, selection)
-        ):
-            if producer is not None:
+            _check_offsets_retention(admin, filter(None, first_letters))
+        planner = _Planner(
+            admin, selection, retried, survey_reader, originals_reader, uncommitted_reader
+        )
+        for steps in _group_into_transactions(planner.steps(reader, ranges)):
+            if producer is not None and any(step.progress for step in steps):
                 _commit(producer, group, steps)
             _add_to_report(report, steps)
+            planner.newest_values.expire()
 
 
-def _check_offsets_retention(
-    bootstrap: str, options: ClientOptions, letters: Iterable[ConsumerRecord]
-) -> None:
+def _may_forget_retries(admin: Admin) -> bool:
+    """Return whether the offsets of a retry group expire in this cluster."""
+    return finalized_level(admin.cluster) < _LASTING_OFFSETS_LEVEL
+
+
+def _check_offsets_retention(admin: Admin, letters: Iterable[ConsumerRecord]) -> None:
     """Raise OttlaError if a letter is older than the retention of committed offsets.
 
     Committed offsets expire, so such a letter may have been retried already.
@@ -252,8 +322,8 @@ def _check_offsets_retention(
     oldest = min(letters, key=lambda letter: letter.timestamp, default=None)
     if oldest is None:
         return
-    minutes = _offsets_retention_minutes(bootstrap, options)
-    if options.clock.timestamp_ms() - oldest.timestamp > minutes * 60_000:
+    minutes = _offsets_retention_minutes(admin)
+    if admin.cluster.options.clock.timestamp_ms() - oldest.timestamp > minutes * 60_000:
         raise OttlaError(
             f"the letter at offset {oldest.offset} of {oldest.topic}-{oldest.partition} may have "
             f"been retried already: the cluster remembers retries for only {minutes / 1440:.3g} "
@@ -261,90 +331,213 @@ def _check_offsets_retention(
         )
 
 
-def _offsets_retention_minutes(bootstrap: str, options: ClientOptions) -> int:
-    with Admin(bootstrap, options=options) as admin:
-        try:
-            broker_id = admin.describe_cluster().brokers[0].broker_id
-            entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
-        except ProtocolError:  # Few users may read the settings of a broker.
-            entries = []
+def _offsets_retention_minutes(admin: Admin) -> int:
+    try:
+        broker_id = admin.describe_cluster().brokers[0].broker_id
+        entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
+    except ProtocolError:  # Few users may read the settings of a broker.
+        entries = []
     values = {entry.name: entry.value for entry in entries}
     return int(values.get("offsets.retention.minutes") or _DEFAULT_OFFSETS_RETENTION_MINUTES)
 
 
-def _plan_retry_steps(
-    reader: Reader,
-    originals: Originals,
-    ranges: Mapping[TopicPartition, range],
-    retried: Mapping[TopicPartition, Progress],
-    selection: Selection,
-) -> Iterator[_RetryStep]:
-    """Yield a step for each selected waiting letter, and one at the end of each partition.
+class _Planner:
+    """Decides what one call does with each selected letter."""
 
-    A letter that cannot be sent ends the work on its partition, unless the selection skips such
-    letters.
-    """
-    sent_digests: OrderedDict[bytes, None] = OrderedDict()
-    letter_count = 0
-    for key, offsets in ranges.items():
-        progress = retried.get(key, Progress())
-        # All letters from this offset up to the current one are done. It stays 0 until an
-        # unselected letter is passed.
-        done_from = 0
-        for letter in reader.read(key, starting_at(offsets, progress.offset)):
-            if progress.is_done(letter.offset):
-                continue
-            if not selection.has(letter):
-                done_from = letter.offset + 1
-                continue
-            if letter_count == selection.letters_max:
-                return
-            progress_after = progress.with_done(range(done_from, letter.offset + 1))
-            if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
-                yield _RetryStep(
-                    key, progress, problem=Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
-                )
-                break
-            try:
-                record = originals.restore(letter)
-            except UnsendableError as error:
-                problem = Problem(letter.partition, letter.offset, str(error))
-                if not selection.skip_unsendable:
-                    progress_before = (
-                        progress if done_from else progress.with_done(range(letter.offset))
-                    )
-                    yield _RetryStep(key, progress_before, problem=problem)
+    def __init__(
+        self,
+        admin: Admin,
+        selection: Selection,
+        retried: Mapping[TopicPartition, Progress],
+        survey_reader: Reader,
+        originals_reader: Reader,
+        uncommitted_reader: Reader,
+    ) -> None:
+        self._admin = admin
+        self._selection = selection
+        self._progress = dict(retried)
+        self._survey_reader = survey_reader
+        self._source_readers = originals_reader, uncommitted_reader
+        self._originals = Originals(originals_reader, selection.allowed_topics)
+        self._all_ranges = survey_reader.ranges(selection.topic)
+        self._cleanup_policies: dict[str, str | None] = {}
+        self._siblings: dict[bytes, _Siblings] = {}
+        self.newest_values = NewestValues(*self._source_readers)
+
+    def steps(self, reader: Reader, ranges: Mapping[TopicPartition, range]) -> Iterator[_RetryStep]:
+        """Yield a step for each selected waiting letter, and one at the end of each partition.
+
+        A letter that cannot be sent ends the work on its partition, unless the selection skips such
+        letters.
+        """
+        selection, remaining, letter_count = self._selection, dict(ranges), 0
+        for key, offsets in ranges.items():
+            progress = self._progress.setdefault(key, Progress())
+            # All letters from this offset up to the current one are done. It stays 0 until a
+            # letter is passed that keeps waiting.
+            done_from = 0
+            for letter in reader.read(key, starting_at(offsets, progress.offset)):
+                progress = self._progress[key]
+                if progress.is_done(letter.offset):
+                    continue
+                if not selection.has(letter):
+                    done_from = letter.offset + 1
+                    continue
+                if letter_count == selection.letters_max:
+                    return
+                if _identity(letter) not in self._siblings:
+                    self._survey(remaining | {key: starting_at(offsets, letter.offset)})
+                progress_after = progress.with_done(range(done_from, letter.offset + 1))
+                if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
+                    problem = Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
+                    yield _RetryStep({key: progress}, problem=problem)
                     break
-                yield _RetryStep(key, progress_after, problem=problem)
-            else:
-                if _add_if_new(sent_digests, record):
-                    yield _RetryStep(key, progress_after, record)
+                try:
+                    step = self._step(letter, progress_after)
+                except UnsendableError as error:
+                    problem = Problem(letter.partition, letter.offset, str(error))
+                    if not selection.skip_unsendable:
+                        if not done_from:
+                            self._progress[key] = progress.with_done(range(letter.offset))
+                        yield _RetryStep({key: self._progress[key]}, problem=problem)
+                        break
+                    step = _RetryStep({key: progress_after}, problem=problem)
+                self._progress |= step.progress
+                if step.is_held_back:
+                    done_from = letter.offset + 1
                 else:
-                    yield _RetryStep(key, progress_after, is_duplicate=True)
-            progress = progress_after
-            letter_count += 1
-        else:
-            # Commit once more at the end of the partition. This moves the offset past a final
-            # transaction marker, and renews the committed offset so that it does not expire.
-            end = max(offsets.start, offsets.stop)
-            yield _RetryStep(key, progress if done_from else progress.with_done(range(end)))
+                    letter_count += 1
+                yield step
+            else:
+                # Commit once more at the end of the partition. This moves the offset past a final
+                # transaction marker, and renews the committed offset where it can expire.
+                if not done_from:
+                    end = max(offsets.start, offsets.stop)
+                    self._progress[key] = self._progress[key].with_done(range(end))
+                yield _RetryStep({key: self._progress[key]})
+            del remaining[key]
+
+    def _survey(self, ranges: Mapping[TopicPartition, range]) -> None:
+        """Find the siblings of the next selected letters in `ranges`, and watch their keys."""
+        self._siblings, self.newest_values = {}, NewestValues(*self._source_readers)
+        waiting = self._survey_reader.waiting
+        for letter in filter(self._selection.has, waiting(ranges, self._progress)):
+            self._siblings[_identity(letter)] = _Siblings()
+            with suppress(UnsendableError, ProtocolError):  # The letter's step reports these.
+                record = self._originals.restore(letter)
+                if record.key is not None and self._needs_check(record):
+                    self.newest_values.watch(record.destination, record.key, record.offset)
+            if len(self._siblings) >= REMEMBERED_RECORDS_MAX:
+                break
+        for letter in waiting(self._all_ranges, self._progress):
+            siblings = self._siblings.get(_identity(letter))
+            if siblings is not None and len(siblings.letters) < SIBLINGS_MAX:
+                group = read_failure(letter.headers).group
+                siblings.letters.append((letter.partition, letter.offset, group))
+
+    def _step(self, letter: ConsumerRecord, progress_after: Progress) -> _RetryStep:
+        """Return the step for a letter. Raises UnsendableError.
+
+        `progress_after` is the progress of the letter's partition if the letter is finished.
+        """
+        key = (letter.topic, letter.partition)
+        progress = {key: progress_after}
+        siblings = self._siblings.get(_identity(letter), _Siblings())
+        groups = [read_failure(letter.headers).group]
+        if groups[0] in siblings.sent_for:
+            return _RetryStep(progress, duplicates=1)
+        record = self._originals.restore(letter)
+        if (step := self._step_if_superseded(letter, record, progress)) is not None:
+            return step
+        for index, offset, group in siblings.letters:
+            other = (letter.topic, index)
+            before = progress.get(other) or self._progress.get(other, Progress())
+            after = before.with_done(range(offset, offset + 1))
+            fits = len(after.metadata) <= _SIBLING_METADATA_CHARACTERS_MAX
+            if fits and not before.is_done(offset):
+                progress[other] = after
+                groups.append(group)
+        siblings.sent_for += tuple(groups)
+        return _RetryStep(
+            progress, self._addressed(letter, record, groups), duplicates=len(groups) - 1
+        )
+
+    def _step_if_superseded(
+        self, letter: ConsumerRecord, record: Original, progress: Mapping[TopicPartition, Progress]
+    ) -> _RetryStep | None:
+        """Return the step for a record whose key may have a newer value, or else None."""
+        if record.key is None or not self._needs_check(record):
+            return None
+        topic = record.destination[0]
+        reason = f"its key has a newer value in the compacted topic '{topic}', or is deleted"
+        try:
+            if not self.newest_values.is_superseded(
+                record.destination, record.key, record.value, record.offset
+            ):
+                return None
+            if self._selection.skip_superseded and self._cleanup_policy(topic) is not None:
+                return _RetryStep(progress, is_skipped_superseded=True)
+        except UncheckedError as error:
+            reason = f"its key may have a newer value, which cannot be checked: {error}"
+        if self._cleanup_policy(topic) is None:
+            reason = (
+                "it may replace a newer value of its key; to find out whether its topic is "
+                f"compacted, you need describe-configs on topic:{topic}"
+            )
+        problem = Problem(letter.partition, letter.offset, reason)
+        return _RetryStep({}, problem=problem, is_held_back=True)
+
+    def _addressed(
+        self, letter: ConsumerRecord, record: Original, groups: list[str | None]
+    ) -> Original:
+        """Return the record with a header that names `groups`, in place of an earlier such header.
+
+        If a group or the original offset is unknown, the record gets no header, so that every group
+        handles it.
+        """
+        headers = [header for header in record.headers if header[0] != redelivery.HEADER]
+        if (
+            record.offset is not None
+            and all(groups)
+            and self._originals.has_same_offset(letter, record)
+        ):
+            addressed = redelivery.Redelivery(
+                *record.destination,
+                offset=record.offset,
+                groups=sorted(set(filter(None, groups))),
+                is_compacted=record.key is not None and self._may_be_compacted(record),
+                checksum=redelivery.checksum(record.key, record.value),
+            )
+            headers.append(addressed.header())
+        return replace(record, headers=tuple(headers))
+
+    def _needs_check(self, record: Original) -> bool:
+        return not self._selection.include_superseded and self._may_be_compacted(record)
+
+    def _may_be_compacted(self, record: Original) -> bool:
+        policy = self._cleanup_policy(record.destination[0])
+        return policy is None or "compact" in split_list(policy)
+
+    def _cleanup_policy(self, topic: str) -> str | None:
+        """Return the topic's `cleanup.policy`, or None if the user may not read it."""
+        if topic not in self._cleanup_policies:
+            settings = topic_settings(self._admin, [topic], ["cleanup.policy"])
+            self._cleanup_policies[topic] = settings.get(topic, {}).get("cleanup.policy")
+        return self._cleanup_policies[topic]
 
 
-def _add_if_new(seen: OrderedDict[bytes, None], record: Original) -> bool:
-    """Add the record to `seen`, and return whether it is new.
+def _identity(letter: ConsumerRecord) -> bytes:
+    """Return a digest that is equal for letters about the same record.
 
     If two groups fail on a record, it has two letters. Sending both would double the letters with
-    every retry, because both groups receive both copies.
+    every retry, because most consumers receive both copies.
     """
-    if record.offset is None:
-        return True
-    digest = hashlib.sha256(repr(record).encode()).digest()
-    if digest in seen:
-        return False
-    seen[digest] = None
-    if len(seen) > REMEMBERED_RECORDS_MAX:
-        seen.popitem(last=False)
-    return True
+    failure = read_failure(letter.headers)
+    if failure.offset is None:
+        return b"%d:%d" % (letter.partition, letter.offset)
+    place = (failure.topic, failure.partition, failure.offset, failure.timestamp_ms)
+    content = (letter.key, letter.value, failure.headers, failure.has_whole_record)
+    return hashlib.sha256(repr((place, content)).encode()).digest()
 
 
 def _group_into_transactions(steps: Iterable[_RetryStep]) -> Iterator[list[_RetryStep]]:
@@ -371,7 +564,7 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_RetryStep]
         producer.begin()
         # Send the offsets first. If the user lacks the permission for the group, the transaction
         # then fails before it has written any record.
-        latest = {step.key: step.progress for step in steps}
+        latest = {key: progress for step in steps for key, progress in step.progress.items()}
         producer.send_offsets_to_transaction(
             {key: progress.offset for key, progress in latest.items()},
             GroupMetadata(group),
@@ -395,11 +588,13 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_RetryStep]
 
 def _add_to_report(report: Report, steps: list[_RetryStep]) -> None:
     for step in steps:
-        report.duplicates += step.is_duplicate
+        report.duplicates += step.duplicates
+        report.held_back += step.is_held_back
+        report.skipped_superseded += step.is_skipped_superseded
         if step.record:
             report.sent[step.record.destination] += 1
             report.without_headers += step.record.has_lost_headers
         if step.problem:
-            report.unsendable += 1
+            report.unsendable += not step.is_held_back
             if len(report.problems) < PROBLEMS_MAX:
                 report.problems.append(step.problem)

@@ -69,6 +69,11 @@ def throttles_are_left_behind(site):
     site.ottla("config", "set", "leader.replication.throttled.rate=1000", "--all-brokers")
 
 
+@case(FindingKind.LETTERS_EXPIRE, brokers=1)
+def a_dead_letter_topic_has_a_retention(site):
+    site.ottla("topic", "create", "orders.dlt", "--config", "retention.ms=604800000")
+
+
 @case(FindingKind.TRANSACTION_HANGS, brokers=1, replication_factor=1)
 def a_power_cut_makes_the_coordinator_forget_a_transaction(site):
     site.create_topic("invoices", [1])

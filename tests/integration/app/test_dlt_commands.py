@@ -254,7 +254,8 @@ def test_limits_leave_the_other_letters_waiting(topics, monkeypatch):
     assert [one["value"] for one in topics.shown()] == ["a", "c"]
 
 
-def test_a_letter_whose_retry_may_be_forgotten_needs_permission(topics):
+def test_a_letter_whose_retry_may_be_forgotten_needs_permission(topics, monkeypatch):
+    monkeypatch.setattr(retry, "finalized_level", lambda _: 31)
     two_days_ago_ms = round(time.time() - 2 * 86_400) * 1000
     topics.letter(b"a", timestamp_ms=two_days_ago_ms)
     assert "--include-old" in topics.retry(code=1).errors
@@ -324,7 +325,7 @@ def test_the_record_of_a_share_group_is_read_from_its_topic(bootstrap, copies):
         queue.ottla(f"topic delete-records {name} --partition 0 --before 1")
         report = queue.ottla(f"dlt retry dlq.{name} --skip-unsendable --json").json
         assert (report["without_headers"], report["unsendable"]) == ((1, 0) if copies else (0, 1))
-        received = [(one.key, one.value, one.headers) for one in worker.poll(SECONDS_MAX)]
+        received = [(one.key, one.value, one.headers[:-1]) for one in worker.poll(SECONDS_MAX)]
     assert received == [(b"k", b"deleted", ())] * copies + [(b"k", b"kept", OWN)]
 
 
@@ -354,3 +355,24 @@ def test_the_rights_in_the_manual_suffice(monkeypatch):
         run("acl allow User:alice write topic:orders transactional-id:ottla-dlt.orders.dlt")
         user = alice
         assert "Sent 1 record." in run("dlt retry orders.dlt").lines
+
+        with Producer(cluster.bootstrap, security=cluster.security) as producer:
+            producer.send("orders", b"old", b"k", partition=0)
+            producer.send("orders", b"new", b"k", partition=0)
+            producer.send("orders.dlt", b"old", b"k", headers=headers_of("orders", 0, 2))
+        unchecked = run("dlt retry orders.dlt --skip-superseded --skip-unsendable", 1)
+        assert "describe-configs on topic:orders" in unchecked.text
+        user = cluster.security
+        run("acl allow User:alice describe-configs topic:orders")
+        user = alice
+        assert "Would send 1 record." in run("dlt retry orders.dlt --dry-run").lines
+        user = cluster.security
+        run("config set cleanup.policy=compact --topic orders")
+        user = alice
+        assert "read on topic:orders" in run("dlt retry orders.dlt --skip-superseded", 1).text
+        assert "Sent 1 record." in run("dlt retry orders.dlt --include-superseded").lines
+        assert "orders.dlt" in run("dlt purge orders.dlt", 1).errors
+        user = cluster.security
+        run("acl allow User:alice delete topic:orders.dlt")
+        user = alice
+        assert "Deleted offsets" in run("dlt purge orders.dlt").text

@@ -12,13 +12,22 @@ in base 32, whose last digit is from `_VARINT_FINAL_DIGITS` and whose others are
 `_VARINT_CONTINUATION_DIGITS`.
 
 The metadata begins with ``held:NAME:`` while a previous owner still runs a call (handover.py).
+
+A bookmark also says since when the group has read the partition (coverage.py)::
+
+    ottla-read:OFFSET:READ_FROM:GAPLESS_FROM      if all records below END are finished
+    held:READ_FROM:ottla1:OFFSET:END:STEPS        otherwise, with 16 hexadecimal digits
+
+The second form looks like a hold, because a member of 0.8.0 would repeat the finished records after
+any other addition. Such a member finds no holder of that name, and continues. A real name is a
+random 64-bit number, and therefore above OFFSET.
 """
 
 from __future__ import annotations
 
 import math
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Final
 
@@ -34,6 +43,7 @@ _OFFSET_DELTA_PATTERN: Final = re.compile(
     f"([{re.escape(_VARINT_CONTINUATION_DIGITS)}]{{0,12}})([{_VARINT_FINAL_DIGITS}])"
 )
 _HOLDER_PATTERN: Final = re.compile("held:([0-9a-f]{16}):(.*)")
+_COVERAGE_PATTERN: Final = re.compile("ottla-read:([0-9]{1,19}):([0-9]{1,19}):([0-9]{1,19})")
 _METADATA_PATTERN: Final = re.compile(
     f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_OFFSET_DELTA_PATTERN.pattern})*)"
 )
@@ -50,6 +60,10 @@ class Bookmark:
     unfinished: tuple[int, ...] = ()
     holder: str | None = None
     """The name of the previous owner, if that member still runs a call for the partition."""
+    read_from: int | None = field(default=None, compare=False)
+    """From this offset on, the group has skipped no record. None if that is unknown."""
+    gapless_from: int | None = field(default=None, compare=False)
+    """From this offset on, the group has received a record for every offset."""
 
     @property
     def offset(self) -> int:
@@ -59,6 +73,12 @@ class Bookmark:
     def metadata(self) -> str:
         """Return the metadata to commit, which is empty if the offset alone is sufficient."""
         holder_prefix = f"held:{self.holder}:" if self.holder else ""
+        if self.read_from is not None and self.read_from <= self.offset:
+            if not self.unfinished:
+                gapless_from = self.offset if self.gapless_from is None else self.gapless_from
+                offsets = f"{self.offset}:{self.read_from}:{min(gapless_from, self.offset)}"
+                return f"{holder_prefix}ottla-read:{offsets}"
+            holder_prefix += f"held:{self.read_from:016x}:"
         if not self.unfinished:
             return holder_prefix
         steps = "".join(
@@ -70,7 +90,13 @@ class Bookmark:
     def parse(offset: int, metadata: str | None) -> Bookmark:
         """Return the bookmark of a commit. Metadata of other programs is ignored."""
         if holder_match := _HOLDER_PATTERN.fullmatch(metadata or ""):
-            return replace(Bookmark.parse(offset, holder_match[2]), holder=holder_match[1])
+            bookmark = Bookmark.parse(offset, holder_match[2])
+            if (number := int(holder_match[1], 16)) > offset:
+                return replace(bookmark, holder=holder_match[1])
+            # Without unfinished records, a tool has moved the offset.
+            return replace(bookmark, read_from=number) if bookmark.unfinished else bookmark
+        if (read := _COVERAGE_PATTERN.fullmatch(metadata or "")) and int(read[1]) == offset:
+            return Bookmark(offset, read_from=int(read[2]), gapless_from=int(read[3]))
         match = _METADATA_PATTERN.fullmatch(metadata or "")
         if match is None or int(match[1]) != offset:
             return Bookmark(offset)

@@ -121,6 +121,7 @@ class Owner(Protocol):
     def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None: ...
     def on_records(self, fetched: list[tuple[Partition, list[Message]]]) -> None: ...
     def on_revoked(self, partitions: list[Partition], release: Callable[[], None]) -> None: ...
+    def on_log_starts(self, offsets: dict[Partition, int]) -> None: ...
     def on_positions(self, positions: dict[Partition, int]) -> None: ...
     def on_failure(self, error: BaseException) -> None: ...
 
@@ -445,7 +446,18 @@ class Member:
             [TopicPartition(*partition) for partition in self._assigned]
         )
         positions = {(position.topic, position.partition): position.offset for position in offsets}
+        self._report_log_starts(self._assigned)
         self._notify_owner(self._owner.on_positions, positions)
+
+    def _report_log_starts(self, partitions: set[Partition]) -> None:
+        """Report the log start offsets of the latest fetch responses. This sends no request."""
+        offsets = {}
+        for partition in partitions:
+            with contextlib.suppress(KafkaException):  # the consumer does not know the partition
+                offsets[partition], _ = self._consumer.get_watermark_offsets(
+                    TopicPartition(*partition), cached=True
+                )
+        self._notify_owner(self._owner.on_log_starts, offsets)
 
     def _pause(self, partitions: set[Partition]) -> None:
         """Pause exactly the given partitions and the held ones, and resume all others."""
@@ -484,6 +496,7 @@ class Member:
             raise OttlaError("one fetch spans two assignments of a partition")
         if fetched:
             self.failed_probes, self._probed_at = 0, time.monotonic()
+            self._report_log_starts({partition for partition, _ in fetched})
         self._fetch_exclusions = None
         self._notify_owner(self._owner.on_records, fetched)
 

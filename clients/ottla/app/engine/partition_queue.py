@@ -22,11 +22,13 @@ sizes of values are also summed only on demand, so most records finish without b
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.app.engine.bookmark import Bookmark, fits
+from ottla.app.engine.coverage import Coverage
 from ottla.app.outages import FailureHistory
 
 Partition: TypeAlias = tuple[str, int]
@@ -47,6 +49,8 @@ class FetchedRecord(Protocol):
 
 
 R = TypeVar("R", bound=FetchedRecord)
+RecordFilter: TypeAlias = Callable[[list[R], Coverage], list[R]]
+"""Returns those of a partition's fetched records that need a call."""
 
 
 @dataclass(slots=True, eq=False)
@@ -73,6 +77,7 @@ class PartitionQueue(Generic[R]):
         self, partition: Partition, bookmark: Bookmark, *, is_serial: bool = False
     ) -> None:
         self.partition = partition
+        self.coverage = Coverage(bookmark)
         self.order_key = _constant_order_key if is_serial else _order_key
         # A record is *held* from its arrival until it is finished.
         self.unfinished_record_count = 0
@@ -127,10 +132,16 @@ class PartitionQueue(Generic[R]):
     def bookmark(self) -> Bookmark:
         """Return the progress to commit."""
         end = self._end_offset
-        return Bookmark(end, tuple(sorted(filter(end.__gt__, self._tracked_offsets))))
+        return Bookmark(
+            end,
+            tuple(sorted(filter(end.__gt__, self._tracked_offsets))),
+            read_from=self.coverage.read_from,
+            gapless_from=self.coverage.gapless_from,
+        )
 
-    def add(self, records: list[R]) -> None:
-        """Append fetched records, except those that the previous owner has finished."""
+    def add(self, records: list[R], wanted: RecordFilter[R] | None = None) -> None:
+        """Append the `wanted` fetched records, except those that the previous owner finished."""
+        self.coverage.add(records)
         first = records[0].offset()
         if self.last_offset is None and first < self.bookmark().offset:
             # The first record lies below the committed offset, so the consumer has reset an offset
@@ -141,6 +152,8 @@ class PartitionQueue(Generic[R]):
         self.last_offset = records[-1].offset()
         if self._inherited_offsets or first < self._end_offset:
             records = self._apply_inherited_bookmark(records)
+        if wanted is not None:
+            records = wanted(records, self.coverage)
         self._update_unfinished_totals(records, 1)
         self._fresh_records += records
 
@@ -151,6 +164,7 @@ class PartitionQueue(Generic[R]):
         if self.last_offset is None or self.unfinished_record_count or offset <= self._end_offset:
             return False
         self._end_offset = offset
+        self.coverage.skip_to(offset)
         return True
 
     def take(self, size: int) -> Run[R] | None:

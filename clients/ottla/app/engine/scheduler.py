@@ -17,7 +17,7 @@ from itertools import count
 from typing import Final, Generic
 
 from ottla.app.engine.bookmark import Bookmark
-from ottla.app.engine.partition_queue import Partition, PartitionQueue, R, Run
+from ottla.app.engine.partition_queue import Partition, PartitionQueue, R, RecordFilter, Run
 from ottla.core.errors import OttlaError
 
 # A fetch starts only below these limits, so one fetch can exceed them. The byte limits count only
@@ -87,8 +87,14 @@ class Scheduler(Generic[R]):
         """Whether the partition of the run is still assigned."""
         return self._queues.get(run.queue.partition) is run.queue
 
-    def add(self, partition: Partition, records: list[R]) -> None:
-        """Accept fetched records.
+    def set_log_start_offset(self, partition: Partition, offset: int) -> None:
+        if (queue := self._queues.get(partition)) is not None:
+            queue.coverage.log_start_offset = offset
+
+    def add(
+        self, partition: Partition, records: list[R], wanted: RecordFilter[R] | None = None
+    ) -> None:
+        """Accept fetched records. Those that `wanted` omits count as finished.
 
         Raises OttlaError if the offsets of the partition went backwards.
         """
@@ -102,7 +108,7 @@ class Scheduler(Generic[R]):
                 f"the offsets of topic {partition[0]}, partition {partition[1]} went backwards: "
                 "the topic was truncated or created again"
             )
-        queue.add(records)
+        queue.add(records, wanted)
         if self._batch_size:
             self._queues_with_arrivals.add(queue)
         self._ready_queues[queue] = None

@@ -16,6 +16,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, Final
 
 from confluent_kafka import Message
@@ -26,6 +27,7 @@ from ottla.app.engine.commit_buffer import CommitBuffer
 from ottla.app.engine.member import Member
 from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.partition_queue import Partition
+from ottla.app.engine.redeliveries import records_for
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.workers import Workers
 from ottla.app.engine.writer import Writer
@@ -168,11 +170,15 @@ class Session:
         self._pending_fetch_exclusions = None
         try:
             for partition, records in fetched:
-                self._scheduler.add(partition, records)
+                self._scheduler.add(partition, records, partial(records_for, self._listener.group))
         except Exception as error:  # later records must not overtake those that were not added
             self.on_failure(error)
         self._plan_fetch()
         self._workers.wake()
+
+    def on_log_starts(self, offsets: dict[Partition, int]) -> None:
+        for partition, offset in offsets.items():
+            self._scheduler.set_log_start_offset(partition, offset)
 
     def on_positions(self, positions: dict[Partition, int]) -> None:
         """Advance the bookmarks past offsets without records, such as transaction markers."""

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
 from ottla.app.environment import running_loop
-from ottla.app.listener import Listener
+from ottla.app.listener import Listener, consumed_dead_letter_topics
 from ottla.app.retries import without_delays
 from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Hosted, TestHost
@@ -115,7 +115,8 @@ def hosted(
         stack.callback(app.observers.remove, journal)
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
         handlers = [handler for listener in listeners for handler in listener.handlers]
-        topics.begin(name for handler in handlers for name in (*handler.topics, handler.to) if name)
+        names = {name for handler in handlers for name in (*handler.topics, handler.to) if name}
+        topics.begin(names - consumed_dead_letter_topics(listeners).keys())  # the app creates these
         # This client id is exempt from the faults that a test injects into the cluster.
         sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, redirect.applied_to({})))
         stack.callback(sender.close)

@@ -289,6 +289,7 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
     "acl list": _ACL_FILTER_RULES,
     "dlt show": _TOPIC_RULES,
     "dlt retry": _TOPIC_RULES,
+    "dlt purge": _TOPIC_RULES,
     "up": {
         "-d !": "--detach",
         "-d kafka|broker|redpanda": AmbiguousOption(

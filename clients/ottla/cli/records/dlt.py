@@ -1,4 +1,4 @@
-"""`ottla dlt list | show | retry`: inspect dead letter topics, and send their records again.
+"""`ottla dlt list | show | retry | purge`: inspect dead letters, retry them, and remove them.
 
 A *dead letter*, or *letter*, is a record that a consumer failed to process and wrote to a dead
 letter topic. Its headers describe the original record and the error. To *retry* a letter is to send
@@ -16,17 +16,21 @@ import typer
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
-from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.terminal.output import note
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import find_target
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.dead_letters.headers import retry_group, source_topic
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.consuming.fetcher import ConsumerRecord
     from ottla.dead_letters.progress import Progress
     from ottla.dead_letters.reader import Reader
 
@@ -42,7 +46,7 @@ PartitionOption = Annotated[
 
 @app.callback()
 def dlt() -> None:
-    """Show dead letters, and send their records again."""
+    """Show dead letters, send their records again, and delete finished ones."""
 
 
 @app.command(name="list")
@@ -83,9 +87,7 @@ def list_(
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
         for topic in topics:
             try:
-                letters = _pending_dead_letters(
-                    reader, topic, None, _retry_progress(reader, topic) or {}
-                )
+                letters = reader.waiting(reader.ranges(topic), _retry_progress(reader, topic) or {})
                 summaries.append(dlt_view.summarize(topic, letters))
             except ProtocolError as error:
                 if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
@@ -147,7 +149,7 @@ def show(
                 raise OttlaError(f"{topic}-{partition} has no committed letter at offset {offset}")
             dlt_view.print_letter(letter, retried, as_json=json_output)
             return
-        letters = _pending_dead_letters(reader, topic, partition, {} if show_all else retried or {})
+        letters = reader.waiting(reader.ranges(topic, partition), {} if show_all else retried or {})
         dlt_view.print_letters(islice(letters, max_messages), retried, as_json=json_output)
         if next(letters, None):
             note("There are more letters: raise --max-messages, or choose a --partition.")
@@ -181,7 +183,23 @@ def retry(
         bool,
         typer.Option(
             "--include-old",
-            help="Also send letters so old that the cluster may have forgotten their retry.",
+            help="Also send letters so old that the cluster may have forgotten their retry. "
+            "From metadata.version 32 on, it forgets none.",
+        ),
+    ] = False,
+    include_superseded: Annotated[
+        bool,
+        typer.Option(
+            "--include-superseded",
+            help="Also send a record to a compacted topic if that replaces a newer value of its "
+            "key, or restores a deleted key. Default: its letter keeps waiting.",
+        ),
+    ] = False,
+    skip_superseded: Annotated[
+        bool,
+        typer.Option(
+            "--skip-superseded",
+            help="Mark a letter as done if its key has a newer value in a compacted topic.",
         ),
     ] = False,
     dry_run: DryRunOption = False,
@@ -191,7 +209,8 @@ def retry(
 ) -> None:
     """Send the records of the waiting letters to their original topic and partition.
 
-    Every group that reads that topic receives them again. A second call sends only new letters.
+    A listener of ottla.app skips such a record if its group has handled the original and has no
+    letter for it. All other consumers receive it again. A second call sends only new letters.
 
     Examples:
 
@@ -208,13 +227,20 @@ def retry(
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
     selection = retrying.Selection(
-        topic, partition, max_messages, allow_topic or (), skip_unsendable, include_old
+        topic,
+        partition,
+        max_messages,
+        allow_topic or (),
+        skip_unsendable,
+        include_old,
+        include_superseded=include_superseded,
+        skip_superseded=skip_superseded,
     )
     report = retrying.Report()
     try:
         retrying.retry(target.bootstrap, options, selection, report, execute=execute)
     except (OttlaError, KeyboardInterrupt):
-        if report.sent or report.unsendable:
+        if report != retrying.Report():
             dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
         raise
     dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
@@ -223,6 +249,59 @@ def retry(
             "a letter that cannot be sent stops its partition; remove the cause, or add "
             "--skip-unsendable"
         )
+    if report.held_back:
+        raise OttlaError(
+            "some letters still wait, because their records could replace newer values; add "
+            "--skip-superseded to mark them as done, or --include-superseded to send them"
+        )
+
+
+@app.command()
+def purge(
+    topic: TopicArgument,
+    partition: PartitionOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    yes: YesOption = False,
+) -> None:
+    """Delete the letters that are retried or skipped, up to each partition's first waiting letter.
+
+    This cannot be undone. On a terminal, the command shows what it deletes and asks first.
+
+    Examples:
+
+      ottla dlt purge orders.dlt --dry-run
+
+      ottla dlt purge orders.dlt
+    """
+    from ottla.dead_letters.reader import Reader
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    target = find_target(bootstrap)
+    with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
+        finished = reader.finished(topic, partition)
+    lines = [
+        f"offsets {offsets.start} to {offsets.stop - 1} of {topic}-{index}"
+        for (_, index), offsets in finished.items()
+    ]
+    if execute and finished:
+        if must_ask(yes):
+            confirm(lines, "Delete these finished letters for good")
+        with common.admin(target) as admin:
+            admin.delete_records({key: offsets.stop for key, offsets in finished.items()})
+    if json_output:
+        partitions = [
+            {"partition": index, "low_watermark": offsets.stop}
+            for (_, index), offsets in finished.items()
+        ]
+        print_json({"executed": execute, "topic": topic, "partitions": partitions})
+        return
+    for line in lines:
+        say(f"{'Deleted' if execute else 'Would delete'} {line}.")
+    if not finished:
+        say(f"No partition of {topic} begins with a finished letter.")
 
 
 def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
@@ -237,15 +316,3 @@ def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress
             raise
         note(f"Retried letters are included: you need describe on group:{retry_group(topic)}.")
         return None
-
-
-def _pending_dead_letters(
-    reader: Reader, topic: str, partition: int | None, retried: dict[TopicPartition, Progress]
-) -> Iterator[ConsumerRecord]:
-    from ottla.dead_letters.progress import Progress
-    from ottla.dead_letters.reader import starting_at
-
-    for key, offsets in reader.ranges(topic, partition).items():
-        progress = retried.get(key, Progress())
-        letters = reader.read(key, starting_at(offsets, progress.offset))
-        yield from (letter for letter in letters if not progress.is_done(letter.offset))

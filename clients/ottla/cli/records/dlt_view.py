@@ -120,6 +120,8 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
                 "without_headers": report.without_headers,
                 "duplicates": report.duplicates,
                 "unsendable": report.unsendable,
+                "held_back": report.held_back,
+                "skipped_superseded": report.skipped_superseded,
                 "problems": [asdict(problem) for problem in report.problems],
             }
         )
@@ -139,6 +141,10 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
             f"{skip} {_count_with_noun(report.duplicates, 'further letter')} about the same "
             "records."
         )
+    if report.skipped_superseded:
+        say(f"{skip} {_count_with_noun(report.skipped_superseded, 'superseded letter')}.")
+    if report.held_back:
+        say(f"Held back {_count_with_noun(report.held_back, 'letter')}.")
     if report.unsendable and selection.skip_unsendable:
         say(f"{skip} {_count_with_noun(report.unsendable, 'unsendable letter')}.")
 

@@ -24,6 +24,7 @@ from typing import Final, TypeVar
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
 from ottla.core.configs.topic_configs import DELETION_PROTECTION
+from ottla.core.dead_letter_topics import with_letter_retention
 from ottla.core.security.acl_words import command
 from ottla.core.security.acls import Acl, AclPermission, ResourceType
 from ottla.tools.apply import plan as steps
@@ -122,6 +123,9 @@ class _Planner:
         steps_after_defaults = []
         for name, topic in state.topics.items():
             overrides = wanted.topics.get(name, topic).settings
+            if "retention.ms" in topic.settings:
+                # Keep the retention with which brokers create a dead letter topic.
+                overrides = with_letter_retention(name, overrides)
             layers_before, layers_after = (
                 Layers(topic.settings, old_defaults),
                 Layers(overrides, new_defaults),

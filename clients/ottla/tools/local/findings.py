@@ -54,6 +54,7 @@ class FindingKind(StrEnum):
     METRICS_LEFT_OUT = "metrics_left_out"
     STALLED_MEMBER = "stalled_member"
     TRANSACTION_HANGS = "transaction_hangs"
+    LETTERS_EXPIRE = "letters_expire"
     # The production checklist
     FEW_MACHINES = "few_machines"
     NOT_LINUX = "not_linux"
@@ -96,6 +97,7 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,
     FindingKind.METRICS_LEFT_OUT: procedures.METRICS_LEFT_OUT_LINK,
     FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER_LINK,
+    FindingKind.LETTERS_EXPIRE: procedures.LETTERS_EXPIRE_LINK,
     FindingKind.TRANSACTION_HANGS: procedures.HANGING_TRANSACTION_LINK,
 }
 

@@ -67,6 +67,7 @@ from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.diagnosis.facts import FENCED_BROKERS_LABEL
+from ottla.tools.local.diagnosis.hints import LETTER_SETTINGS
 from ottla.tools.local.doctor import (
     HIDDEN_TOPICS_LABEL,
     AddressFacts,
@@ -528,7 +529,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         targets = {(move.topic, move.index): move.target for move in current}
     with _record_failure_as_unchecked("the settings of topics", unseen):
         settings = topic_settings(
-            admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS]
+            admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS, *LETTER_SETTINGS]
         )
         missing = {topic.name for topic in topics} - settings.keys()
         if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:

@@ -32,6 +32,7 @@ CHANGING = {
     "certs renew": (),
     "txn abort": ("--topic", "t", "--partition", "0", "--start-offset", "0"),
     "dlt retry": ("t.dlt",),
+    "dlt purge": ("t.dlt",),
     "backup create": ("name",),
     "backup forget": ("name",),
     "backup prune": (),

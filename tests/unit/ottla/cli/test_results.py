@@ -41,6 +41,7 @@ CHANGING = {
     "group delete": COORDINATOR,
     "txn abort": "the leader confirms the marker; it fails if rights hide the transactional id",
     "dlt retry": "records and progress commit in one transaction; an unsendable letter fails",
+    "dlt purge": "each leader responds when its live replicas have deleted the letters",
     "schema register": REGISTRY,
     "schema delete": REGISTRY,
     "deploy init": FILES,

@@ -2,8 +2,8 @@
 unhealthy.
 
 There are hints about overloaded brokers, leftover replication throttles, stalled consumers, damaged
-bytes that were given up, series that the metrics leave out, and a missing backup. A hint uses the
-class `Finding`, like a real problem. This module does no I/O.
+bytes that were given up, series that the metrics leave out, dead letters that expire, and a missing
+backup. A hint uses the class `Finding`, like a real problem. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ottla.core.configs.config_spec import split_list
+from ottla.core.dead_letter_topics import UNLIMITED_RETENTION, source_topic
 from ottla.core.health.left_out_series import SERIES_BY_KIND
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
 from ottla.core.health.problems import NAMES_MAX, named
@@ -36,6 +37,10 @@ Below it, the broker has almost no load, however long it waits for a core.
 """
 _LAG_MS_HIGH = 10
 _THROTTLES_SHOWN_MAX = 10
+_LETTER_TOPICS_SHOWN_MAX = 10
+_ACCEPTS_SHARE_LETTERS = "errors.deadletterqueue.group.enable"
+LETTER_SETTINGS = (*UNLIMITED_RETENTION, "cleanup.policy", _ACCEPTS_SHARE_LETTERS)
+"""The topic settings that the hints about dead letters need."""
 
 
 def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
@@ -48,8 +53,37 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     yield from load_hints(facts)
     yield from _left_out_series_hints(facts)
     yield from _leftover_throttle_findings(facts)
+    yield from _expiring_letter_hints(facts)
     for problem in filter(is_about_given_up_bytes, facts.problems):
         yield finding_of_reported_problem(problem, [problem.node])
+
+
+def _expiring_letter_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the dead letter topics in which retention or compaction deletes waiting letters."""
+    changes_by_topic = {}
+    for topic, settings in sorted(facts.topic_settings.items()):
+        if source_topic(topic) or settings.get(_ACCEPTS_SHARE_LETTERS) == "true":
+            changes = [
+                f"{name}={unlimited}"
+                for name, unlimited in UNLIMITED_RETENTION.items()
+                if not settings.get(name, unlimited).startswith("-")
+            ]
+            if "compact" in split_list(settings.get("cleanup.policy", "")):
+                changes.append("cleanup.policy=delete")
+            if changes:
+                changes_by_topic[topic] = changes
+    topics = [*changes_by_topic]
+    for topic in topics[:_LETTER_TOPICS_SHOWN_MAX]:
+        words = ("config", "set", *changes_by_topic[topic], "--topic", topic)
+        yield _expiring_letter_hint(f"topic {topic}", command_step("keep them with {}", *words))
+    if more := topics[_LETTER_TOPICS_SHOWN_MAX:]:
+        again = manual_step(Action.WAIT, "change the topics above, and ask again for the next")
+        yield _expiring_letter_hint(named("more topic", more), again)
+
+
+def _expiring_letter_hint(place: str, step: Step) -> Finding:
+    problem = f"the dead letters in {place} expire, even if nobody has retried them"
+    return Finding.with_steps(FindingKind.LETTERS_EXPIRE, problem, step)
 
 
 def _leftover_throttle_findings(facts: ClusterFacts) -> Iterator[Finding]:

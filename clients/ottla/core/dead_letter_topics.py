@@ -1,0 +1,36 @@
+"""The usual names of dead letter topics, and the retention with which such topics are created."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, TypeVar
+
+_Value = TypeVar("_Value", bound=str | None)
+
+_TOPIC_SUFFIXES: Final = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
+_SHARE_TOPIC_PREFIX: Final = "dlq."
+
+UNLIMITED_RETENTION: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
+"""The settings with which a topic keeps all its letters."""
+
+
+def source_topic(dead_letter_topic: str) -> str | None:
+    """Return the source topic that the name of a dead letter topic suggests.
+
+    Returns None if the name follows no usual convention.
+    """
+    for suffix in _TOPIC_SUFFIXES:
+        if dead_letter_topic.endswith(suffix):
+            return dead_letter_topic.removesuffix(suffix) or None
+    if dead_letter_topic.startswith(_SHARE_TOPIC_PREFIX):
+        return dead_letter_topic.removeprefix(_SHARE_TOPIC_PREFIX) or None
+    return None
+
+
+def with_letter_retention(topic: str, settings: Mapping[str, _Value]) -> dict[str, _Value | str]:
+    """Return the settings of a new topic, with `retention.ms=-1` if it is a dead letter topic.
+
+    A letter can be the only trace of a record that was never processed. A value in `settings` has
+    precedence.
+    """
+    return {"retention.ms": "-1", **settings} if source_topic(topic) else {**settings}
