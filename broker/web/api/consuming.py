@@ -132,6 +132,15 @@ class Records(Struct):
     ] = UNSET
 
 
+def held_back_notes(reader: UserTopicReader) -> list[str]:
+    """Return a note if an open transaction hides records from the reader, or an empty list."""
+    if not (count := sum(reader.held_back.values())):
+        return []
+    return [
+        f"an open transaction holds back {count:,} offsets; isolation=read_uncommitted reads them"
+    ]
+
+
 class _FilteredReader:
     """Reads and filters the records for one request."""
 
@@ -149,6 +158,7 @@ class _FilteredReader:
         )
         ranges = reader.ranges(indexes)
         reader.assign(reader.positions(self._position, ranges))
+        self._missing = reader.missing_offsets(self._position.cursor or {}, ranges)
         self._ends = {index: offsets.stop for index, offsets in ranges.items()}
 
     def read_records(self, limit: int, seconds: float) -> list[Record]:
@@ -164,12 +174,8 @@ class _FilteredReader:
         return [to_api_record(record, self._query.format) for record in records]
 
     def notes(self) -> list[str]:
-        notes = [self._position.note, self.filter.decoder.warning]
-        if self.filter and (held_back := sum(self.reader.held_back.values())):
-            notes.append(
-                f"an open transaction holds back {held_back:,} offsets; "
-                "isolation=read_uncommitted reads them"
-            )
+        notes = [self._position.note, self.filter.decoder.warning, *self._missing.values()]
+        notes += held_back_notes(self.reader)
         if self.filter.too_large:
             notes.append(
                 f"the path was not followed in {self.filter.too_large:,} values of more than "

@@ -8,10 +8,15 @@ from __future__ import annotations
 
 from typing import Annotated, Final, Literal
 
-from msgspec import Meta, Struct, field
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from broker.http.site.problems import Problem
-from broker.web.api.consuming import PARTITIONS_PER_READ_MAX, Partitions, to_api_record
+from broker.web.api.consuming import (
+    PARTITIONS_PER_READ_MAX,
+    Partitions,
+    held_back_notes,
+    to_api_record,
+)
 from broker.web.api.membership import HttpGroupMember, refuse_share_group
 from broker.web.api.models import (
     Format,
@@ -86,6 +91,9 @@ class Polled(Struct):
 
     records: list[Record]
     commit: Commit
+    notes: Annotated[
+        list[str] | UnsetType, Meta(description="Why records may be missing or repeated.")
+    ] = UNSET
 
 
 def poll(call: ValidatedApiRequest[None, Poll]) -> Polled:
@@ -100,6 +108,11 @@ def poll(call: ValidatedApiRequest[None, Poll]) -> Polled:
     if not committed and body.member is None:
         refuse_share_group(user, group_id)
     ranges = reader.ranges(indexes)
+    if any(committed[i] > ranges[i].stop for i in reader.missing_offsets(committed, ranges)):
+        # A leader that was replaced reports an end that is too low.
+        user.cluster.confirm([body.topic])
+        ranges = reader.ranges(indexes)
+    missing = reader.missing_offsets(committed, ranges)
     ends = {index: offsets.stop for index, offsets in ranges.items()}
     if body.start == "latest":
         # Commit the current end of each partition that has no offset yet. Otherwise the next poll
@@ -112,7 +125,9 @@ def poll(call: ValidatedApiRequest[None, Poll]) -> Polled:
             {(body.topic, i): end for i, end in initial_offsets.items()},
         )
         committed |= initial_offsets
-    reader.assign(reader.positions(positions.Position("cursor", cursor=committed), ranges))
+    # A partition without a valid offset is read from its oldest record.
+    starts = {index: offset for index, offset in committed.items() if index not in missing}
+    reader.assign(reader.positions(positions.Position("cursor", cursor=starts), ranges))
     records = reader.read_records(body.limit, ends, round(body.wait * 1000))
     offsets = [
         Position(body.topic, index, offset)
@@ -120,7 +135,9 @@ def poll(call: ValidatedApiRequest[None, Poll]) -> Polled:
         if offset != committed.get(index)
     ]
     api_records = [to_api_record(record, body.format) for record in records]
-    return Polled(api_records, Commit(offsets, body.member))
+    notes = [f"{problem}; reading continues at its oldest record" for problem in missing.values()]
+    notes += held_back_notes(reader)
+    return Polled(api_records, Commit(offsets, body.member), notes or UNSET)
 
 
 def commit(call: ValidatedApiRequest[None, Commit]) -> None:

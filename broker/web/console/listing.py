@@ -18,7 +18,7 @@ from broker.web.console.rows import RecordRowBuilder
 from broker.web.records.reading import UserTopicReader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
-from ottla.core.text.positions import Position, cursor_text, parse_partitions
+from ottla.core.text.positions import Position, cursor_text, parse_partitions, selected_timestamps
 from ottla.tools.search import Filter, Scan
 
 FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
@@ -69,19 +69,32 @@ class RecordListing:
             request.user, request.shared.schemas, topic, schema, value_format
         )
         *simple_conditions, expression = (query.get(name, "") for name in FILTER_PARAMETERS)
-        self.filter = Filter(self.decoder, *simple_conditions, expressions=[expression])
+        self._start, self._until = map(self._position_from_query, ("from", "until"))
+        self.filter = Filter(
+            self.decoder,
+            *simple_conditions,
+            expressions=[expression],
+            timestamps=selected_timestamps(self._start, self._until),
+        )
         self.columns = parse_columns(query.get("columns", ""))
         self.rows = RecordRowBuilder(self.filter, self.columns.values())
         self.is_oldest_first = bool(query.get("from", "").strip())
         self.is_partial = False
         """Whether the topic has more partitions than the page reads."""
         self.offline: list[int] = []
-        self.notes: list[str] = []
+        self.notes = [
+            f"{label} is {position.note}."
+            for label, position in (("From", self._start), ("Until", self._until))
+            if position and position.note
+        ]
         """Notes on how the times in the query were interpreted."""
 
     def ranges(self, partitions_max: int | None = PARTITIONS_PER_PAGE_MAX) -> dict[int, range]:
         """Return the offsets between `from` and `until` in each chosen partition that has
         a leader.
+
+        A time in `until` sets no limit, because a record with an earlier timestamp may be at any
+        later offset. The filter compares the timestamps.
         """
         partitions, partitions_text = self.reader.partitions, self._query.get("partition", "")
         if not partitions_text.strip() and partitions_max and len(partitions) > partitions_max:
@@ -94,7 +107,8 @@ class RecordListing:
         self.offline = [index for index in indexes if partitions[index].leader_id is None]
         log_ranges = self.reader.ranges([index for index in indexes if index not in self.offline])
         self._check_from_precedes_until()
-        return self._limit_ranges("from", "until", log_ranges)
+        until = None if self._until and self._until.moment else self._until
+        return self._limit_ranges(self._start, until, log_ranges)
 
     def page(
         self,
@@ -105,8 +119,9 @@ class RecordListing:
 
         Returns the result, and the query parameters that lead to the next page.
         """
-        is_later_step = bool(self._query.get("after") or self._query.get("before"))
-        unsearched_ranges = self._limit_ranges("after", "before", ranges)
+        after, before = map(self._position_from_query, ("after", "before"))
+        is_later_step = bool(after or before)
+        unsearched_ranges = self._limit_ranges(after, before, ranges)
         seconds = SEARCH_STEP_SECONDS if is_later_step else FIRST_SEARCH_STEP_SECONDS
         result = self.search(unsearched_ranges, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
         searched = sum(map(len, ranges.values())) - result.left
@@ -139,8 +154,13 @@ class RecordListing:
             raise Problem(404, f"partition {index} has no record at offset {offset}")
         return record
 
-    def _position(self, text: str) -> Position:
-        """Parse an offset, a time or a cursor. A time without a zone is in the query's `zone`."""
+    def _position_from_query(self, field: str) -> Position | None:
+        """Parse an offset, a time or a cursor. A time without a zone is in the query's `zone`.
+
+        Returns None if the field is empty.
+        """
+        if not (text := self._query.get(field, "").strip()):
+            return None
         position, name = self.reader.position(text), self._query.get("zone")
         if not (name and position.moment and position.moment.is_zone_assumed):
             return position
@@ -155,10 +175,9 @@ class RecordListing:
         return self.reader.position(text, zone)
 
     def _check_from_precedes_until(self) -> None:
-        texts = [self._query.get(name, "").strip() for name in ("from", "until")]
-        if not all(texts):
+        first, end = self._start, self._until
+        if first is None or end is None:
             return
-        first, end = map(self._position, texts)
         for start, stop in (
             (first.offset, end.offset),
             # A shift is a relative offset, such as -100.
@@ -171,22 +190,14 @@ class RecordListing:
             if start is not None and stop is not None and stop < start:
                 raise Problem(422, "Until is earlier than From; swap them")
 
-    def _limit_ranges(self, first: str, end: str, ranges: Mapping[int, range]) -> dict[int, range]:
-        """Limit the ranges to the positions in the query's fields `first` and `end`."""
+    def _limit_ranges(
+        self, first: Position | None, end: Position | None, ranges: Mapping[int, range]
+    ) -> dict[int, range]:
+        """Limit the ranges to the offsets from `first` (inclusive) to `end` (exclusive)."""
         starts, stops = (
-            self._offsets_from_query(first, ranges),
-            self._offsets_from_query(end, ranges),
+            self.reader.positions(position, ranges) if position else {} for position in (first, end)
         )
         return {
             i: range(starts.get(i, offsets.start), min(stops.get(i, offsets.stop), offsets.stop))
             for i, offsets in ranges.items()
         }
-
-    def _offsets_from_query(self, name: str, ranges: Mapping[int, range]) -> dict[int, int]:
-        text = self._query.get(name, "").strip()
-        if not text:
-            return {}
-        position = self._position(text)
-        if position.note:
-            self.notes.append(f"{name.capitalize()} is {position.note}.")
-        return self.reader.positions(position, ranges)

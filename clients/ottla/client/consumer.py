@@ -6,6 +6,7 @@ has to call `poll` at least once per session time-out.
 
 from __future__ import annotations
 
+import logging
 import ssl
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal
@@ -25,6 +26,8 @@ from ottla.client.model import (
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
 
+logger = logging.getLogger(__name__)
+
 Start = Literal["earliest", "latest"]
 
 MAX_RECORDS = 500
@@ -40,12 +43,16 @@ class Consumer(ClientContext):
 
     - `group`: the id of the consumer group. `subscribe` needs it, and starts at the group's
       committed offsets.
-    - `offset_reset`: where to start if there is no committed offset, or if the offset no longer
-      exists. With None, an offset that no longer exists is an error.
+    - `offset_reset`: where to start if there is no committed offset. A partition that was added
+      after the group's commits is read from its start. If a position is outside of the log, the
+      consumer warns and continues at the oldest record. With None, that is an error.
     - `auto_commit`: commit the positions every five seconds, before a rebalance and at the end. A
       record counts as read once `poll` is called again or the consumer is closed.
     - `isolation`: with "read_committed", a transaction's records are read only after its commit.
       While a transaction is open, no record after its first offset is returned.
+      "read_uncommitted" also returns the records of open and aborted transactions.
+    - `on_warning`: receives a message if a position is outside of the log, or if an open
+      transaction holds records back. The default logs it.
     """
 
     def __init__(
@@ -55,12 +62,13 @@ class Consumer(ClientContext):
         group: str | None = None,
         offset_reset: Start | None = "latest",
         auto_commit: bool = True,
-        isolation: Isolation = "read_uncommitted",
+        isolation: Isolation = "read_committed",
         session_timeout_seconds: float = SESSION_TIMEOUT_MS / 1000,
         timeout_seconds: float = 30.0,
         ssl_context: ssl.SSLContext | None = None,
         security: Security | None = None,
         on_retry: Callable[[str], None] = ignore,
+        on_warning: Callable[[str], None] = logger.warning,
         options: ClientOptions | None = None,
     ) -> None:
         self._options = options or ClientOptions.make(
@@ -73,7 +81,13 @@ class Consumer(ClientContext):
         self._session_timeout_ms = round(session_timeout_seconds * 1000)
         self._heartbeat_ms = min(HEARTBEAT_MS, self._session_timeout_ms // 3)
         self._isolation = ISOLATION_LEVELS[isolation]
-        self._fetcher = Fetcher(self._cluster, reset=self._reset, isolation=self._isolation)
+        self._fetcher = Fetcher(
+            self._cluster,
+            # "latest" would skip all records that the log still has.
+            reset=None if offset_reset is None else OffsetSpec.EARLIEST,
+            isolation=self._isolation,
+            on_warning=on_warning,
+        )
         self._membership: Membership | None = None
         self._next_commit_ms = 0
         # The offsets that are known to be committed. `commit` sends only positions that differ.
@@ -123,6 +137,13 @@ class Consumer(ClientContext):
         """Return the offset of the next record of each partition whose position is known."""
         return self._fetcher.positions()
 
+    def high_watermarks(self) -> dict[TopicPartition, int]:
+        """Return each partition's high watermark at its latest fetch.
+
+        A partition is absent until its leader has accepted the consumer's position.
+        """
+        return self._fetcher.high_watermarks()
+
     def poll(
         self, timeout_seconds: float = 1.0, max_records: int = MAX_RECORDS
     ) -> list[ConsumerRecord]:
@@ -158,6 +179,7 @@ class Consumer(ClientContext):
                 yield polled[0]
                 last_record_ms = self._cluster.now_ms()
             elif idle_ms is not None and self._cluster.now_ms() - last_record_ms >= idle_ms:
+                self._fetcher.report_held_back()
                 return
 
     def seek(self, topic: str, partition: int, offset: int) -> None:
@@ -222,9 +244,32 @@ class Consumer(ClientContext):
         assigned = membership.join()
         committed = membership.committed(assigned) if assigned else {}
         self._committed = dict(committed)
-        reset = OffsetSpec.LATEST if self._reset is None else self._reset
-        self._fetcher.assign({key: committed.get(key, reset) for key in assigned})
+        starts = self._first_starts(membership, [key for key in assigned if key not in committed])
+        self._fetcher.assign(starts | committed)
         self._next_commit_ms = self._cluster.now_ms() + AUTO_COMMIT_MS
+
+    def _first_starts(
+        self, membership: Membership, partitions: list[TopicPartition]
+    ) -> dict[TopicPartition, int]:
+        """Return where to start in partitions for which the group has no offset.
+
+        If the group has offsets only for lower partitions of the topic, the partition was added
+        after the group began to read. "latest" would skip its first records.
+        """
+        if not partitions or self._reset is OffsetSpec.EARLIEST:
+            return dict.fromkeys(partitions, OffsetSpec.EARLIEST)
+        siblings = [
+            (topic, partition.index)
+            for topic in {topic for topic, _ in partitions}
+            for partition in self._cluster.topic(topic).partitions
+        ]
+        highest_index = dict(sorted(membership.committed(siblings)))
+        return {
+            (topic, index): OffsetSpec.EARLIEST
+            if index > highest_index.get(topic, index)
+            else OffsetSpec.LATEST
+            for topic, index in partitions
+        }
 
     def _try_commit(self) -> None:
         """Commit, and pass a ClientError to `on_retry` instead of raising it.
@@ -251,5 +296,6 @@ class Consumer(ClientContext):
             if not commit:
                 self._auto_commit = False
             self._leave()
+            self._fetcher.report_held_back()
         finally:
             self._cluster.close()

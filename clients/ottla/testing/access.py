@@ -19,7 +19,7 @@ from ottla.client.consuming.offsets import TopicPartition, list_offsets
 from ottla.client.errors import DeadlineError
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.network import SocketNetwork, SocketTransport, Transport
-from ottla.client.options import ClientOptions
+from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.schemas.wire import unframe
 from ottla.testing.records import Record, decode_json, decode_text
@@ -107,7 +107,7 @@ class HelperClient(Admin):
         consumer = Consumer(
             self._bootstrap,
             offset_reset="earliest",
-            isolation="read_committed",
+            on_warning=ignore,
             options=self._options,
         )
         with consumer:

@@ -264,7 +264,7 @@ def test_consume_transform_produce_exactly_once(cluster: Cluster) -> None:
         found = [*reader.records(idle_seconds=SECONDS_MAX, max_records=count)]
         assert sorted(record.value or b"" for record in found) == expected
         assert reader.poll(1) == []
-    with Consumer(cluster.bootstrap) as reader:
+    with Consumer(cluster.bootstrap, isolation="read_uncommitted") as reader:
         reader.assign_topic("shouts", "earliest")
         assert len(list(reader.records(idle_seconds=SECONDS_MAX, max_records=count + 1))) > count
     others = ck.Consumer(

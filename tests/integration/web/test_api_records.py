@@ -244,6 +244,7 @@ def test_a_cursor_behind_an_open_transaction_does_not_move_back(cluster, http, t
         ok(http.post(f"/v1/topics/{topic}/records?partition=0", content=b"behind it"))
         for start, cursor in (("0:2", "0:2"), ("0:99", "0:2"), ("latest", "0:0")):
             found = ok(http.get(f"/v1/topics/{topic}/records?partition=0&from={start}"))
+            assert "an open transaction holds back 2 offsets" in found.pop("notes")[-1]
             assert found == {"records": [], "next": cursor}
 
 

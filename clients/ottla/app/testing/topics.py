@@ -20,7 +20,7 @@ from ottla.client.consumer import Consumer
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.model import NewTopic, OffsetSpec
-from ottla.client.options import ClientOptions
+from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
 
@@ -164,7 +164,7 @@ class Topics:
         return Consumer(
             self._bootstrap,
             offset_reset="earliest",
-            isolation="read_committed",
+            on_warning=ignore,
             options=self._options,
         )
 

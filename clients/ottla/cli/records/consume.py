@@ -32,7 +32,7 @@ from ottla.cli.records.topic_selection import TopicSelection, compile_pattern
 from ottla.cli.terminal import help as plain_help
 from ottla.cli.terminal.output import note
 from ottla.client.settings.target import Target, find_target
-from ottla.core.text.positions import Position, parse_position
+from ottla.core.text.positions import Position, parse_position, selected_timestamps
 from ottla.core.text.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
@@ -147,11 +147,13 @@ def consume(
         ),
     ] = None,
     isolation: Annotated[
-        IsolationChoice,
+        IsolationChoice | None,
         typer.Option(
-            help="read_committed skips aborted transactions, and stops at the first open one."
+            help="read_committed, the default, skips aborted transactions, and stops at the first "
+            "open one. read_uncommitted prints the records of both.",
+            show_default=False,
         ),
-    ] = IsolationChoice.READ_UNCOMMITTED,
+    ] = None,
     key: Annotated[
         bool,
         typer.Option(
@@ -169,7 +171,8 @@ def consume(
             "--from",
             metavar="PLACE",
             help="Start at a time (-2h, yesterday, '2026-01-31 12:00' in UTC), at an offset, "
-            "before each partition's end (-5), or at an offset for each partition (0:17,1:4).",
+            "before each partition's end (-5), or at an offset for each partition (0:17,1:4). A "
+            "time selects records by their timestamps.",
             rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
@@ -177,7 +180,7 @@ def consume(
         str | None,
         typer.Option(
             metavar="PLACE",
-            help="Like --to-end, but stop before this time or offset.",
+            help="Like --to-end, but print only records before this time or offset.",
             rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
@@ -301,7 +304,7 @@ def consume(
 
       ottla consume orders --partition 0 --offset 42 --max-messages 1
 
-      ottla consume transfers --from-beginning --isolation read_committed
+      ottla consume transfers --from-beginning --isolation read_uncommitted
     """
     from ottla.client.connections.cluster import Cluster
 
@@ -355,18 +358,25 @@ def consume(
         # Compare several brokers' metadata, and use the newest. Stale metadata could point to a
         # replaced leader, which would report end offsets that are too low.
         cluster.confirm(None if compiled_patterns else topics, required=False)
+        selection = TopicSelection(cluster, topics, compiled_patterns)
+        partition_counts = [
+            len(cluster.topic(name, wait_ms=0).partitions) for name in selection.names
+        ]
+        start_position = _parse_position_option("--from", start, partition_counts)
+        end_position = _parse_position_option("--until", until, partition_counts)
+        timestamps = selected_timestamps(start_position, end_position)
         decoder_for = _decoders(cluster, target, schema, registry) if decode or has_filter else None
 
         @cache
         def filter_of(decoder: Decoder) -> Filter:
-            return _build_filter(decoder, with_key, contains, where, filters)
+            return _build_filter(decoder, with_key, contains, where, filters, timestamps)
 
+        @cache
         def filter_for(topic: str) -> Filter | None:
-            if decoder_for is None or not has_filter:
-                return None
-            return filter_of(decoder_for(topic))
+            if decoder_for is not None and has_filter:
+                return filter_of(decoder_for(topic))
+            return None if timestamps is None else _time_filter(topic, timestamps)
 
-        selection = TopicSelection(cluster, topics, compiled_patterns)
         if decoder_for is not None:  # report a wrong schema or filter before anything is read
             decoder_for(selection.names[0])
             filter_for(selection.names[0])
@@ -380,7 +390,7 @@ def consume(
             target,
             cluster,
             selection,
-            _ISOLATION_BY_CHOICE[isolation],
+            _ISOLATION_BY_CHOICE[isolation or IsolationChoice.READ_COMMITTED],
             max_messages,
             timeout,
             filter_for,
@@ -393,7 +403,6 @@ def consume(
         if group is not None:
             consume_in_group(session, group, from_beginning=from_beginning, to_end=to_end)
             return
-        partition_counts = [len(partitions_of(session, name, None)) for name in selection.names]
         for name, count in zip(selection.names, partition_counts, strict=True):
             if partition is not None and partition >= count:
                 raise typer.BadParameter(
@@ -402,10 +411,6 @@ def consume(
         has_end = to_end or until is not None or (last is not None and not follow)
         # Print the stored records first, and then new ones unless the options set an end.
         if has_end or start is not None or last is not None or (has_filter and from_beginning):
-            start_position, end_position = (
-                _parse_position_option("--from", start, partition_counts),
-                _parse_position_option("--until", until, partition_counts),
-            )
             starts: dict[TopicPartition, int] = {}
             for name in selection.names:
                 indexes = partitions_of(session, name, partition)
@@ -444,8 +449,20 @@ def _decoders(
     )
 
 
+def _time_filter(topic: str, timestamps: range) -> Filter:
+    """Return a filter that only compares timestamps, and therefore needs no schemas."""
+    from ottla.tools.search import Decoder, Filter
+
+    return Filter(Decoder(topic, None), timestamps=timestamps)
+
+
 def _build_filter(
-    decoder: Decoder, key: str | None, text: str | None, where: list[str], filters: list[str]
+    decoder: Decoder,
+    key: str | None,
+    text: str | None,
+    where: list[str],
+    filters: list[str],
+    timestamps: range | None,
 ) -> Filter:
     from ottla.tools.search import Filter
 
@@ -455,7 +472,9 @@ def _build_filter(
     ):
         note("--where reads this as one condition. For 'and', 'or' and 'not', use --filter.")
     with units.usage_errors():
-        return Filter(decoder, key or "", text or "", expressions=filters, where=where)
+        return Filter(
+            decoder, key or "", text or "", expressions=filters, where=where, timestamps=timestamps
+        )
 
 
 def _parse_position_option(option: str, text: str | None, counts: list[int]) -> Position | None:
@@ -472,7 +491,7 @@ def _parse_position_option(option: str, text: str | None, counts: list[int]) -> 
 
 
 def _check_share_options(
-    share: str, group: str | None, *, from_beginning: bool, isolation: IsolationChoice
+    share: str, group: str | None, *, from_beginning: bool, isolation: IsolationChoice | None
 ) -> None:
     if group is not None:
         raise typer.BadParameter("--group and --share exclude each other")
@@ -482,8 +501,8 @@ def _check_share_options(
             f"run 'ottla config set share.auto.offset.reset=earliest --group {share}' before the "
             "group's first use, or 'ottla group reset-offsets' later"
         )
-    if isolation is IsolationChoice.READ_COMMITTED:
+    if isolation is not None:
         raise typer.BadParameter(
             "all members of a share group have the same isolation level; instead of --isolation, "
-            f"run 'ottla config set share.isolation.level=read_committed --group {share}'"
+            f"run 'ottla config set share.isolation.level={isolation} --group {share}'"
         )

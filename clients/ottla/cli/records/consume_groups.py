@@ -34,9 +34,11 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
             for record in records:
                 session.show(record)
             flush()
-            positions = consumer.positions()
+            # A committed offset may be outside of the log. It counts once the leader accepts it.
+            positions, accepted = consumer.positions(), consumer.high_watermarks()
             if to_end and all(
-                positions.get(key, -1) >= end_offsets.get(key, 0) for key in consumer.assignment()
+                key in accepted and positions[key] >= end_offsets.get(key, 0)
+                for key in consumer.assignment()
             ):
                 return
             if not to_end and session.topics.refresh():

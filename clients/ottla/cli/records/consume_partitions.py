@@ -65,6 +65,9 @@ def consume_stored(
                 f"begins at {offset_range.start} and ends before {offset_range.stop}"
             )
         start = Position("offset", offset=offset)
+    if start is not None and start.cursor is not None:
+        for problem in log.missing_offsets(start.cursor, ranges).values():
+            note(f"warning: {problem}")
     record_filter = session.wanted(topic)
     stored = StoredRecords(log, ranges, record_filter, lambda: bool(session.interrupted))
     stored.narrow(start, until)
@@ -103,7 +106,7 @@ def follow_from(session: Session, partition: int | None, *, from_beginning: bool
         note("Waiting for new records; --last 10 or --to-end prints stored ones. Ctrl-C ends.")
     start = OffsetSpec.EARLIEST if from_beginning else OffsetSpec.LATEST
     starts = start_offsets(session, partition, start)
-    follow_offsets(session, partition, starts, "earliest" if from_beginning else "latest")
+    follow_offsets(session, partition, starts, "earliest")
 
 
 def start_offsets(session: Session, partition: int | None, start: int) -> dict[TopicPartition, int]:

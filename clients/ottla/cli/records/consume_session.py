@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ottla.cli.records.record_output import RecordPrinter
 from ottla.cli.records.topic_selection import TopicSelection
+from ottla.cli.terminal.output import note
 from ottla.client.settings.target import Target
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ def new_consumer(session: Session, group: str | None, reset: Start | None) -> Co
         group=group,
         offset_reset=reset,
         isolation=session.isolation,
+        on_warning=lambda message: note(f"warning: {message}"),
         options=session.cluster.options,
     )
 

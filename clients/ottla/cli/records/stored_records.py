@@ -10,7 +10,7 @@ from typing import Final
 
 from ottla.cli.terminal.output import note
 from ottla.client.consuming.fetcher import ConsumerRecord
-from ottla.core.text.positions import Position, cursor_text
+from ottla.core.text.positions import Position, cursor_text, time_text
 from ottla.tools.search import Filter, Scan, TopicLog
 
 _RECORDS_PER_SCAN_STEP: Final = 2_000
@@ -36,10 +36,19 @@ class StoredRecords:
         self._log = log
         self._filter = wanted
         self._is_interrupted = is_interrupted
+        self._timestamps = wanted.timestamps if wanted else None
+        self._shown_at = time.monotonic()
+        """When the command last printed records or its progress."""
         self.ranges = dict(ranges)
 
     def narrow(self, start: Position | None, until: Position | None) -> None:
-        """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive)."""
+        """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive).
+
+        A time in `until` sets no limit, because a record with an earlier timestamp may be at any
+        later offset. The filter compares the timestamps.
+        """
+        if until is not None and until.moment is not None:
+            until = None
         starts, stops = self._resolve_position(start), self._resolve_position(until)
         for index, offsets in self.ranges.items():
             stop = min(stops.get(index, offsets.stop), offsets.stop)
@@ -53,7 +62,9 @@ class StoredRecords:
         only the offsets are kept, and `read` fetches the records again.
         """
         newest_ranges: dict[int, range] = {}
-        scan = Scan(self._log, self.ranges, self._filter, newest_first=True)
+        scan = Scan(
+            self._log, self.ranges, self._filter, newest_first=True, on_window=self._show_progress
+        )
         while count and not scan.is_done:
             # The step has no time limit. A step that ran out of time could return an older match
             # before it has found a newer one.
@@ -68,10 +79,13 @@ class StoredRecords:
         """Yield up to `count` records in batches, oldest first."""
         if not self.ranges:
             return
-        scan = Scan(self._log, self.ranges, self._filter)
+        scan = Scan(self._log, self.ranges, self._filter, on_window=self._show_progress)
         yield from self._scan_batches(scan, count)
         if self._is_interrupted() and not scan.is_done:
             note(f"Stopped before the end; to continue, use --from {cursor_text(scan.cursor)}")
+            if self._timestamps is not None and self._timestamps.start > 0:
+                start = time_text(self._timestamps.start)
+                note(f"That also prints late records with timestamps before {start}.")
 
     def _resolve_position(self, position: Position | None) -> Mapping[int, int]:
         return {} if position is None else self._log.positions(position, self.ranges)
@@ -79,7 +93,6 @@ class StoredRecords:
     def _scan_batches(
         self, scan: Scan, remaining_count: int | None
     ) -> Iterator[list[ConsumerRecord]]:
-        shown_at = time.monotonic()
         while not scan.is_done and remaining_count != 0 and not self._is_interrupted():
             records = scan.step(
                 min(remaining_count or _RECORDS_PER_SCAN_STEP, _RECORDS_PER_SCAN_STEP),
@@ -89,7 +102,11 @@ class StoredRecords:
             if remaining_count is not None:
                 remaining_count -= len(records)
             if records:
-                shown_at = time.monotonic()
-            elif time.monotonic() - shown_at >= _PROGRESS_SECONDS and sys.stderr.isatty():
-                shown_at = time.monotonic()
-                note(f"Searched {scan.searched:,} of {scan.searched + scan.left:,} offsets.")
+                self._shown_at = time.monotonic()
+
+    def _show_progress(self, scan: Scan) -> None:
+        """Report the progress after a silence: on a terminal, and always for a range of time."""
+        is_due = time.monotonic() - self._shown_at >= _PROGRESS_SECONDS
+        if is_due and (sys.stderr.isatty() or self._timestamps is not None):
+            self._shown_at = time.monotonic()
+            note(f"Searched {scan.searched:,} of {scan.searched + scan.left:,} offsets.")

@@ -24,7 +24,7 @@ from ottla.client.connections.leaders import TopicPartition, partition_subject
 from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import ConnectionLostError, DeadlineError, protocol_error, sentence
 from ottla.client.model import IsolationLevel, OffsetSpec
-from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN
+from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN, ignore
 from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey
@@ -43,6 +43,8 @@ IDLE_CHECK_MS = 15_000  # interval at which the leaders of idle partitions are c
 # The first check is early, because the first metadata comes from one broker, which may be cut off
 # from its cluster.
 FIRST_CHECK_MS = 2_000
+HELD_BACK_WARNING_MS = 3_000
+"""How long one open transaction holds a partition back before the fetcher warns."""
 _SOCKET_CHECK_INTERVAL_MS = (
     10  # checking the sockets for every record would cost more than the record
 )
@@ -87,6 +89,20 @@ def fetched_partitions(response: FetchResponse) -> Iterator[tuple[TopicPartition
     for topic in response.responses:
         for data in topic.partitions:
             yield (topic.topic, data.partition_index), data
+
+
+def missing_offset_text(key: TopicPartition, offset: int, offsets: range) -> str:
+    """Describe an offset outside of a partition's `offsets`, as the first part of a warning."""
+    subject = partition_subject(*key)
+    if offset < offsets.start:
+        return (
+            f"offsets {offset} to {offsets.start - 1} of {subject} were deleted before they "
+            "were read"
+        )
+    return (
+        f"{subject} has no offset {offset} and ends before {offsets.stop}, as when a topic is "
+        "created again"
+    )
 
 
 class AbortedTransactions:
@@ -141,10 +157,28 @@ class ConsumerRecord:
     headers: tuple[tuple[str, bytes | None], ...]
 
 
+@dataclass(slots=True)
+class _OpenTransaction:
+    """The oldest open transaction of a partition, which begins at the last stable offset."""
+
+    first_offset: int
+    seen_ms: int
+    is_reported: bool = False
+
+
 class _AssignedPartition:
     """One assigned partition."""
 
-    __slots__ = ("damaged_at", "failing_since_ms", "key", "position", "records", "start")
+    __slots__ = (
+        "damaged_at",
+        "failing_since_ms",
+        "high_watermark",
+        "key",
+        "open_transaction",
+        "position",
+        "records",
+        "start",
+    )
 
     def __init__(self, key: TopicPartition, start: int) -> None:
         self.key = key
@@ -154,6 +188,9 @@ class _AssignedPartition:
         # The buffered records, which are decoded on demand, or None if a fetch is needed.
         self.records: Iterator[ConsumerRecord] | None = None
         self.failing_since_ms: int | None = None
+        self.high_watermark: int | None = None
+        """The high watermark in the latest response. None until the leader accepts the position."""
+        self.open_transaction: _OpenTransaction | None = None
         self.damaged_at: int | None = None
         """The position at which a batch had a wrong checksum.
 
@@ -185,7 +222,8 @@ class Fetcher:
     With READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none
     of an aborted transaction. `unpack` replaces the decoding of batches. With `frugal`, the fetcher
     saves memory and does not read ahead: it returns all buffered records of one partition before
-    those of the next, and fetches only when no records are buffered.
+    those of the next, and fetches only when no records are buffered. `on_warning` receives a
+    message for each reset, and for each open transaction that holds a partition back for long.
     """
 
     def __init__(
@@ -198,7 +236,9 @@ class Fetcher:
         partition_bytes: int = PARTITION_BYTES,
         unpack: Unpack = lambda data, at, header, _: iter_records(data, at, header),
         frugal: bool = False,
+        on_warning: Callable[[str], None] = ignore,
     ) -> None:
+        self._on_warning = on_warning
         self._unpack = unpack
         self._frugal = frugal
         self._cluster = cluster
@@ -247,6 +287,36 @@ class Fetcher:
             for key, partition in self._partitions.items()
             if partition.position is not None
         }
+
+    def high_watermarks(self) -> dict[TopicPartition, int]:
+        """Return the high watermark of each partition whose leader has accepted the position."""
+        return {
+            key: partition.high_watermark
+            for key, partition in self._partitions.items()
+            if partition.high_watermark is not None
+        }
+
+    def report_held_back(self, after_ms: int = 0) -> None:
+        """Warn of the partitions that wait at a transaction which has been open for `after_ms`.
+
+        Each transaction is reported once for each partition.
+        """
+        now_ms = self._cluster.now_ms()
+        places = []
+        for partition in self._partitions.values():
+            transaction = partition.open_transaction
+            if transaction is None or transaction.is_reported or partition.position is None:
+                continue
+            waits = transaction.first_offset <= partition.position < (partition.high_watermark or 0)
+            if waits and now_ms - transaction.seen_ms >= after_ms:
+                transaction.is_reported = True
+                places.append(f"{partition.subject} at offset {partition.position}")
+        if places:
+            others = f", and {len(places) - 1} more" if len(places) > 1 else ""
+            self._on_warning(
+                f"an open transaction holds back {places[0]}{others}; 'ottla txn list' shows it, "
+                "and the isolation read_uncommitted reads past it"
+            )
 
     def check_readable(self) -> None:
         """Raise DeadlineError if the last fetch of a partition has failed."""
@@ -457,6 +527,7 @@ class Fetcher:
                 continue
             partition.failing_since_ms = None
             self._backoff.reset()
+            self._note_log_ends(partition, data)
             # The test for `RecordsSource` only narrows the type: decoded records are bytes.
             if isinstance(data.records, RecordsSource) or not data.records:
                 continue
@@ -470,6 +541,17 @@ class Fetcher:
             self._partitions_with_records.add(key)
         if out_of_range:
             self._on_out_of_range(out_of_range, flight)
+        if self._isolation is IsolationLevel.READ_COMMITTED:
+            self.report_held_back(HELD_BACK_WARNING_MS)
+
+    def _note_log_ends(self, partition: _AssignedPartition, data: PartitionData) -> None:
+        partition.high_watermark = data.high_watermark
+        known, stable_offset = partition.open_transaction, data.last_stable_offset
+        is_open = 0 <= stable_offset < data.high_watermark
+        if not is_open or self._isolation is not IsolationLevel.READ_COMMITTED:
+            partition.open_transaction = None
+        elif known is None or known.first_offset != stable_offset:
+            partition.open_transaction = _OpenTransaction(stable_offset, self._cluster.now_ms())
 
     def _retry_or_raise(self, partition: _AssignedPartition, error: OttlaError) -> None:
         """Fetch a partition again later. An error that is not retriable is raised."""
@@ -520,17 +602,20 @@ class Fetcher:
 
     def _reset_position(self, partition: _AssignedPartition) -> None:
         """Restart a partition at `reset`. Raises OFFSET_OUT_OF_RANGE if `reset` is None."""
+        # The response does not say at which offsets the partition begins and ends.
+        start = self._list_offset(partition.key, OffsetSpec.EARLIEST)
+        end = self._list_offset(partition.key, OffsetSpec.LATEST)
         if self._reset is None:
-            # The response does not say at which offsets the partition begins and ends.
-            start = self._list_offset(partition.key, OffsetSpec.EARLIEST)
-            end = self._list_offset(partition.key, OffsetSpec.LATEST)
             raise protocol_error(
                 ErrorCode.OFFSET_OUT_OF_RANGE,
                 partition.subject,
                 f"it has no offset {partition.position}; it begins at {start} and ends before "
                 f"{end}",
             )
-        partition.start, partition.position = self._reset, None
+        problem = missing_offset_text(partition.key, partition.position or 0, range(start, end))
+        place = "its oldest record" if self._reset is OffsetSpec.EARLIEST else "its end"
+        self._on_warning(f"{problem}; reading continues at {place}")
+        partition.start, partition.position, partition.high_watermark = self._reset, None, None
 
     def _schedule_retry(self, partitions: list[_AssignedPartition], error: OttlaError) -> None:
         """Try these partitions again a little later, or give up after the deadline."""

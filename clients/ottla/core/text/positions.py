@@ -162,6 +162,17 @@ def parse_position(
         ) from None
 
 
+def selected_timestamps(start: Position | None, until: Position | None) -> range | None:
+    """Return the timestamps from `start` (inclusive) to `until` (exclusive), in ms since 1970.
+
+    A position that is no time sets no limit. Returns None if neither is a time.
+    """
+    first, end = (position.moment if position else None for position in (start, until))
+    if first is None and end is None:
+        return None
+    return range(first.timestamp_ms if first else -(2**63), end.timestamp_ms if end else 2**63)
+
+
 def check_offset(offset: int, log_end_offset: int) -> None:
     """Raise ConfigError if an offset beyond the log end looks like a Unix timestamp, in any unit
     from seconds to nanoseconds.

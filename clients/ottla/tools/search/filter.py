@@ -36,7 +36,8 @@ class Filter:
     are compared with the stored text and with the decoded text. In JSON, spacing and escapes are
     ignored. A key or value that is a binary number matches only as a whole. `path` must exist in
     the value, and lead to `equals` if that is given. `expressions` are in the filter language, and
-    `where` has the values of `ottla consume --where` (language.py).
+    `where` has the values of `ottla consume --where` (language.py). `timestamps` has the record
+    timestamps that match.
 
     Raises ConfigError if a condition is not valid, or too long.
     """
@@ -51,6 +52,7 @@ class Filter:
         *,
         expressions: Sequence[str] = (),
         where: Sequence[str] = (),
+        timestamps: range | None = None,
     ) -> None:
         if (
             max(map(len, (key, text, path, equals, *expressions, *where)))
@@ -58,6 +60,7 @@ class Filter:
         ):
             raise ConfigError(f"a search has at most {CONDITION_CHARACTERS_MAX:,} characters")
         self.decoder = decoder
+        self.timestamps = timestamps
         self.too_large = 0
         """How many records could not be checked, because their values were too large to parse as
         JSON.
@@ -77,12 +80,17 @@ class Filter:
         self._root_condition = Joined("and", conditions)
 
     def __bool__(self) -> bool:
+        return self.reads_contents or self.timestamps is not None
+
+    @property
+    def reads_contents(self) -> bool:
+        """Whether there is a condition on keys, values or headers."""
         return bool(self._root_condition.conditions)
 
     @cached_property
     def sieve(self) -> Sieve | None:
         """The test that rules out bytes without decoding, or None if all must be decoded."""
-        if not self or self.decoder.may_lack_schema_id:
+        if not self.reads_contents or self.decoder.may_lack_schema_id:
             return None
         self._schema_changes = self.decoder.schema_changes
         sieve = Sieve(self.decoder.versions())
@@ -103,6 +111,10 @@ class Filter:
         return {partition_for_key(key, count), zlib.crc32(key) % count} if key else set()
 
     def matches(self, record: ConsumerRecord) -> bool:
+        if self.timestamps is not None and record.timestamp not in self.timestamps:
+            return False
+        if not self.reads_contents:
+            return True
         candidate = Candidate(record, self.decoder)
         result = self._root_condition.test(candidate)
         self.too_large += result is None and candidate.is_too_large

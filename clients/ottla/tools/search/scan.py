@@ -21,7 +21,7 @@ import heapq
 import math
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Final
@@ -51,7 +51,8 @@ RUN_BATCHES: Final = 128
 """How many consecutive batches are considered together, so that one test may reject them all."""
 UNFILTERED_SECONDS: Final = 10.0
 """How long a step without a filter may take, instead of the caller's limit. The long limit lets the
-step read every partition, and so return the records in timestamp order.
+step read every partition, and so return the records in timestamp order. A filter that only compares
+timestamps has this limit too, until it rejects a record.
 """
 _CODEC_POSITION: Final = ATTRIBUTES_POSITION + 1
 
@@ -86,7 +87,7 @@ class Scan:
     """One search through a topic.
 
     `ranges` has the offsets to search in each partition, which must lie within the result of
-    `log.ranges`.
+    `log.ranges`. `on_window` is called after each window, to show the progress of a long step.
     """
 
     def __init__(
@@ -95,13 +96,17 @@ class Scan:
         ranges: Mapping[int, range],
         wanted: Filter | None = None,
         newest_first: bool = False,
+        on_window: Callable[[Scan], None] | None = None,
     ) -> None:
+        self._on_window = on_window
+        self._is_selective = wanted is not None and wanted.reads_contents
+        """Whether the caller's time limit applies (`UNFILTERED_SECONDS`)."""
         self._log = log
         self._filter = wanted or None
         self._backwards = newest_first
         key_partitions = wanted.key_partitions(len(log.partitions)) if wanted else set()
         timestamp = math.inf if newest_first else -math.inf
-        window_bytes = WINDOW_BYTES_MIN * (4 if wanted else 1)
+        window_bytes = WINDOW_BYTES_MIN * (4 if self._is_selective else 1)
         self._partitions = [
             _PartitionScan(index, offsets, index in key_partitions, timestamp, window_bytes)
             for index, offsets in ranges.items()
@@ -146,7 +151,7 @@ class Scan:
         Every step makes progress. It overruns its time by at most one window or one record. Raises
         DecodeError at an unreadable batch, after the matches before it have been returned.
         """
-        deadline = time.monotonic() + (seconds if self._filter else UNFILTERED_SECONDS)
+        started = time.monotonic()
         queue = [
             self._heap_entry(n)
             for n, partition in enumerate(self._partitions)
@@ -165,6 +170,7 @@ class Scan:
             elif is_past_deadline:
                 continue
             else:
+                deadline = started + (seconds if self._is_selective else UNFILTERED_SECONDS)
                 try:
                     self._search(partition, limit, deadline)
                 except DecodeError:  # the scan reaches this batch again after the earlier matches
@@ -173,6 +179,8 @@ class Scan:
                     if not partition.pending:
                         break
                 is_past_deadline = time.monotonic() >= deadline
+                if self._on_window is not None:
+                    self._on_window(self)
             if partition.pending or partition.unread:
                 heapq.heappush(queue, self._heap_entry(number))
         return records
@@ -215,6 +223,8 @@ class Scan:
                 if self._filter is None or self._filter.matches(record):
                     partition.pending.append(record)
                     bytes_left -= size_of(record)
+                else:
+                    self._is_selective = True
                 if len(partition.pending) >= limit or bytes_left <= 0:
                     partition.window_bytes = max(WINDOW_BYTES_MIN, partition.window_bytes // 2)
                     return
@@ -292,7 +302,7 @@ class Scan:
 
         Batches that cannot have a match may come without their records.
         """
-        bytes_max = GROUP_BYTES if self._filter else 0
+        bytes_max = GROUP_BYTES if self._is_selective else 0
         for start in range(0, len(batches), RUN_BATCHES):
             run = batches[start : start + RUN_BATCHES]
             if self._prefilter_rejects_batches(run):

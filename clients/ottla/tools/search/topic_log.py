@@ -23,6 +23,7 @@ from ottla.client.consuming.fetcher import (
     ConsumerRecord,
     fetch_request,
     first_key,
+    missing_offset_text,
 )
 from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import check_code
@@ -147,6 +148,20 @@ class TopicLog:
             )
             for index, offset in targets.items()
         }
+
+    def missing_offsets(
+        self, cursor: Mapping[int, int], ranges: Mapping[int, range]
+    ) -> dict[int, str]:
+        """Describe each offset of `cursor` that is outside of its log, by partition.
+
+        `ranges` is the latest result of the method `ranges`.
+        """
+        problems = {}
+        for index, readable in ranges.items():
+            offsets = range(readable.start, readable.stop + self._held_back_count(index))
+            if not offsets.start <= cursor.get(index, offsets.start) <= offsets.stop:
+                problems[index] = missing_offset_text((self.topic, index), cursor[index], offsets)
+        return problems
 
     def record(self, index: int, offset: int) -> ConsumerRecord | None:
         """Return the record at an offset, or None if no readable record is there."""

@@ -40,7 +40,7 @@ def test_only_what_comes_from_now_on(ottla: CommandLine) -> None:
     assert ottla("consume", "t", "--timeout", "2").output == b""
 
 
-def test_only_what_is_committed(ottla: CommandLine) -> None:
+def test_an_open_transaction_is_reported_and_not_printed(ottla: CommandLine) -> None:
     batch = build_batch(
         [(None, b"open", (), 5)],
         producer_id=7,
@@ -50,11 +50,40 @@ def test_only_what_is_committed(ottla: CommandLine) -> None:
     )
     ottla.kafka.append("t", 0, batch)
     read = ("consume", "t", "--from-beginning", "--timeout", "1")
-    assert b"open" in ottla(*read).output
-    committed = ottla(*read, "--isolation", "read_committed")
+    uncommitted = ottla(*read, "--isolation", "read_uncommitted")
+    assert b"open" in uncommitted.output
+    assert uncommitted.errors == ""
+    committed = ottla(*read)
+    assert "an open transaction holds back partition 0 of topic 't' at offset 5" in committed.errors
+    in_group = ottla("consume", "t", "--group", "g", "--to-end")
+    assert len(in_group.output.splitlines()) == 10
+    assert in_group.errors.count("an open transaction") == 1
     assert len(committed.output.splitlines()) == 10
     assert b"open" not in committed.output
     assert ottla(*read, "--isolation", "snapshot").code == 2
+
+
+@pytest.mark.parametrize("end", [("--to-end",), ("--timeout", "2")])
+@pytest.mark.parametrize(
+    ("committed", "warning"),
+    [(1, "offsets 1 to 2 of partition 0 of topic 't' were deleted"), (70, "has no offset 70")],
+)
+def test_a_group_outside_of_the_log_continues_at_the_oldest_record(
+    ottla: CommandLine, end: tuple[str, ...], committed: int, warning: str
+) -> None:
+    ottla.kafka.topics["t"][0].start_offset = 3
+    ottla.kafka.committed.update({("t", 0): committed, ("t", 1): 5})
+    done = ottla("consume", "t", "--group", "g", *end)
+    assert done.output == b"0.3 \xff\n0.4 \xff\n"
+    assert warning in done.errors
+    assert ottla.kafka.committed["t", 0] == 5
+
+
+def test_a_cursor_whose_records_were_deleted_is_reported(ottla: CommandLine) -> None:
+    ottla.kafka.topics["t"][0].start_offset = 4
+    done = ottla("consume", "t", "--from", "0:1,1:5", "--to-end")
+    assert done.output == b"0.4 \xff\n"
+    assert "offsets 1 to 3 of partition 0 of topic 't' were deleted" in done.errors
 
 
 def test_limits(ottla: CommandLine) -> None:

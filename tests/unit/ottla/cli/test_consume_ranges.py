@@ -81,8 +81,8 @@ def test_an_open_transaction_that_hides_records_is_reported(ottla):
         [record], producer_id=7, producer_epoch=0, base_sequence=0, transactional=True
     )
     ottla.kafka.append("t", 0, batch)
-    assert numbers(ottla("consume", "t", "--last", "1")) == [10]
-    done = ottla("consume", "t", "--last", "1", "--isolation", "read_committed")
+    assert numbers(ottla("consume", "t", "--last", "1", "--isolation", "read_uncommitted")) == [10]
+    done = ottla("consume", "t", "--last", "1")
     assert numbers(done) == [9]
     assert "An open transaction hides" in done.errors
     committed = ottla("consume", "t", "--until", "99", "--isolation", "read_committed")

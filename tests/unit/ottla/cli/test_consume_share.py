@@ -43,6 +43,7 @@ def test_an_expired_lock_is_reported(ottla):
     [
         ("--from-beginning", "share.auto.offset.reset=earliest"),
         ("--isolation read_committed", "share.isolation.level=read_committed"),
+        ("--isolation read_uncommitted", "share.isolation.level=read_uncommitted"),
         ("--group other", "exclude each other"),
         ("--partition 0", "chooses its partitions"),
     ],

@@ -7,6 +7,7 @@ from ottla.client.model import OffsetSpec
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
+from ottla.record.control import end_transaction_batch
 from tests.support.client.fake_kafka import FakeKafka
 
 
@@ -184,3 +185,51 @@ def test_subscribing_after_assigning_and_back(kafka: FakeKafka) -> None:
         consumer.assign_topic("t", 9)
         assert kafka.members == {}
         assert drain(consumer) == 2
+
+
+@pytest.mark.parametrize("settings", [{}, {"offset_reset": "latest"}, {"offset_reset": "earliest"}])
+@pytest.mark.parametrize(("committed", "warning"), [(1, "offsets 1 to 3"), (99, "no offset 99")])
+def test_a_position_outside_of_the_log_continues_at_the_oldest_record(
+    kafka: FakeKafka,
+    caplog: pytest.LogCaptureFixture,
+    settings: dict[str, str],
+    committed: int,
+    warning: str,
+) -> None:
+    kafka.topics["t"][0].start_offset = 4
+    kafka.committed.update({("t", 0): committed, ("t", 1): 10})
+    with consumer_of(kafka, group="g", **settings) as consumer:
+        consumer.subscribe(["t"])
+        assert [record.offset for record in consumer.records(idle_seconds=2)] == [*range(4, 10)]
+    (message,) = caplog.messages
+    assert warning in message
+
+
+def test_an_open_transaction_is_reported_once_and_an_aborted_one_is_skipped(
+    kafka: FakeKafka,
+) -> None:
+    producer = {"producer_id": 7, "producer_epoch": 0}
+    records = [(None, b"aborted", (), 0)]
+    kafka.append("t", 0, build_batch(records, base_sequence=0, transactional=True, **producer))
+    fill(kafka, 0, 1)
+    warnings: list[str] = []
+    with consumer_of(kafka, on_warning=warnings.append) as consumer:
+        consumer.assign({("t", 0): 10})
+        assert (consumer.poll(1), warnings) == ([], [])
+        assert consumer.poll(10) == []
+        assert "holds back partition 0 of topic 't' at offset 10" in warnings[0]
+        kafka.append("t", 0, end_transaction_batch(7, 0, 0, is_commit=False, timestamp_ms=0))
+        assert [record.offset for record in consumer.records(idle_seconds=2)] == [11]
+    assert len(warnings) == 1
+
+
+@pytest.mark.parametrize(
+    ("committed", "count"), [({}, 0), ({("t", 0): 10}, 10), ({("t", 1): 10}, 0)]
+)
+def test_a_partition_that_was_added_after_the_commits_is_read_from_its_start(
+    kafka: FakeKafka, committed: dict[tuple[str, int], int], count: int
+) -> None:
+    kafka.committed.update(committed)
+    with consumer_of(kafka, group="g") as consumer:
+        consumer.subscribe(["t"])
+        assert drain(consumer) == count
