@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import re
 import secrets
+import time
+from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import quote_plus
@@ -26,15 +28,18 @@ from broker.web.console.page import (
     link,
     parse_number,
 )
+from broker.web.records.reading import UserTopicReader
 from broker.web.records.schemas import encode, encoder_for, find_version_following_alias
 from broker.web.records.writing import NewRecord
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.core.errors import ConfigError
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import Header
 from ottla.schemas.state import Version
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, unframe
 from ottla.tools.search.json_text import is_json
+from ottla.tools.search.key_index import KeyIndex, is_compacted
 
 HEADERS_MAX: Final = 100
 EDITABLE_VALUE_BYTES_MAX: Final = 36 * 1024
@@ -43,6 +48,8 @@ together with the key and the headers.
 """
 SHOWN_HEADER_CHARACTERS_MAX: Final = 100
 """The longest header value of the original record that is shown, in characters."""
+KEY_SEARCH_SECONDS: Final = 10.0
+"""The time limit of the search for a key in a compacted topic."""
 
 _INVALID_IN_TEXTAREA: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f\ud800-\udfff]")
 _INVALID_IN_TEXT_INPUT: Final = re.compile("[\0-\x1f\x7f]")
@@ -123,6 +130,7 @@ def produce(request: PageRequest) -> Redirect:
 
     headers = [*_parse_headers(form.get("headers", ""), original)]
     partition = parse_number(form.get("partition", ""), "the partition")
+    is_partition_typed = partition is not None
     key_text, kind = form.get("key", ""), form.get("kind", "text")
     if original and is_unchanged("key", "key_kind"):
         key = original.record.key
@@ -149,17 +157,59 @@ def produce(request: PageRequest) -> Redirect:
         value = _parse_form_bytes(form.get("value", ""), kind, "value")
         if original and value is not None and kind == "json":
             value = original.prefix + value
+    request.user.require(Operation.WRITE, ResourceType.TOPIC, name)
     record = NewRecord(value, key, tuple(headers), partition)
+    records, done = _route_by_key(request, name, record, is_partition_typed=is_partition_typed)
     idempotency_key = form.get("once") or None
-    ((partition, offset),) = request.shared.writer.write(
-        request.user, name, [record], idempotency_key
-    )
+    partition, offset = request.shared.writer.write(request.user, name, records, idempotency_key)[0]
     if not request.user.may(Operation.READ, ResourceType.TOPIC, name):
-        return Redirect(request.link(done="produced"))
+        return Redirect(request.link(done=done))
     # The link reads uncommitted records. Otherwise an earlier open transaction in the partition
     # would hide the new record.
     record_path = f"/topics/{name}/records/{partition}/{offset}"
-    return Redirect(link(record_path, uncommitted="on", done="produced"))
+    return Redirect(link(record_path, uncommitted="on", done=done))
+
+
+def _route_by_key(
+    request: PageRequest, topic: str, record: NewRecord, *, is_partition_typed: bool
+) -> tuple[list[NewRecord], str]:
+    """Return the records to write, and the name of the message that confirms them.
+
+    In a compacted topic, a record goes to the partition that has its key, and a tombstone to each
+    such partition. Raises Problem if the user has to choose the partition.
+    """
+    user, is_tombstone = request.user, record.value is None
+    # An edited copy stays in the partition of its original.
+    if record.key is None or (record.partition is not None and not is_tombstone):
+        return [record], "produced"
+    compacted = is_compacted(user.cluster, topic)
+    if compacted is False:
+        return [record], "produced-uncompacted" if is_tombstone else "produced"
+    if is_partition_typed or len(user.topic(topic).partitions) == 1:
+        return [record], "produced"
+    may_read = user.may(Operation.READ, ResourceType.TOPIC, topic)
+    if not is_tombstone and not (compacted and may_read):
+        return [record], "produced-unchecked"
+    advice = "enter the partition in the field Partition"
+    if not may_read:
+        raise Problem(403, f"you may not read the topic to find the key's partition; {advice}")
+    deadline = time.monotonic() + KEY_SEARCH_SECONDS
+
+    def check_time(searched: int, total: int) -> None:
+        if searched < total and time.monotonic() >= deadline:
+            raise ConfigError(
+                f"the search for the key is not finished after {searched:,} of {total:,} offsets, "
+                "and the tab Records can search all of them"
+            )
+
+    try:
+        with closing(KeyIndex()) as index:
+            index.read(UserTopicReader(user, topic), record.key, check_time)
+            partitions = index.route(record.key, is_tombstone=is_tombstone)
+    except ConfigError as error:
+        raise Problem(422, f"{error}; nothing was sent; {advice}") from None
+    records = [replace(record, partition=partition) for partition in partitions]
+    return records, "produced-several" if len(records) > 1 else "produced"
 
 
 def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:

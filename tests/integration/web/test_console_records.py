@@ -10,6 +10,7 @@ import pytest
 
 from broker.web.console.exporting import encode_csv_rows
 from ottla.client import Admin, ClientOptions, Producer, TransactionalProducer
+from ottla.core.hashing import partition_for_key
 from ottla.dead_letters import retry
 from ottla.record.json_format import parse_record
 from ottla.testing import Cluster
@@ -258,3 +259,44 @@ def test_a_filter_applies_to_the_list_its_export_and_a_retry(cluster, http):
     assert "no <mark>address" in http.get(f"/console/dead-letters/{topic}.dlt", params=query).text
     plan = http.get(f"/console/dead-letters/{topic}.dlt/retry", params=query)
     assert f"{topic}01" in text_of(plan)  # partition 0, one record
+
+
+def test_a_range_of_time_selects_records_whose_timestamps_are_out_of_order(cluster, http):
+    topic, base_ms = cluster.fresh_topic(partitions=1), 1_700_000_000_000
+    with Producer(cluster.bootstrap) as producer:
+        for delta in (10, 90, 11, 1, *[95] * 60, 12):
+            producer.send(topic, b"%d" % delta, timestamp_ms=base_ms + delta)
+    url, start, until = f"/console/topics/{topic}", base_ms + 10, base_ms + 20
+    page = http.get(f"{url}/records?from={start}&until={until}")
+    assert places(page) == [(0, 0), (0, 2), (0, 64)]
+    assert "65 of 65 offsets searched; there are no more" in text_of(page)
+    assert all_places(http, f"{url}/records?until={until}") == [(0, 64), (0, 3), (0, 2), (0, 0)]
+    assert "the search is not finished" in text_of(http.get(f"{url}/records?from={start}"))
+    assert len(all_places(http, f"{url}/records?from={start}")) == 64
+    values = [value for value, _, _ in exported(http, url, **{"from": start, "until": until})]
+    assert values == [b"10", b"11", b"12"]
+
+
+def test_the_form_writes_to_the_partitions_that_have_the_key(cluster, http):
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic("table", 6, configs={"cleanup.policy": "compact"})
+    with Producer(cluster.bootstrap) as producer:
+        for key, partition in ((b"alice", 1), (b"bob", 0), (b"bob", 5)):
+            producer.send("table", b"old", key, partition=partition)
+
+    def send(topic, **form):
+        url = f"/console/topics/{topic}/produce"
+        form |= {"action": "produce", "token": token_of(http.get(url))}
+        return http.post(url, data=form, follow_redirects=True)
+
+    assert partition_for_key(b"alice", 6) != 1
+    assert "/records/1/1" in str(send("table", key="alice", value="new").url)
+    refused = send("table", key="bob", value="new")
+    assert refused.status_code == 422
+    assert "has values in partitions 0, 5" in text_of(refused)
+    assert "in each partition that has its key" in text_of(send("table", key="bob", kind="null"))
+    stored = places(http.get("/console/topics/table/records?key=bob"))
+    assert sorted(stored) == [(0, 0), (0, 1), (5, 0), (5, 1)]
+    assert "/records/2/0" in str(send("table", key="bob", value="new", partition="2").url)
+    plain = cluster.fresh_topic(partitions=2)
+    assert "it erases nothing" in text_of(send(plain, key="bob", kind="null"))

@@ -22,6 +22,7 @@ from ottla.cli.options.registry import RegistryOption, encoder_of, registry_of
 from ottla.cli.records.cluster_watch import ClusterWatch
 from ottla.cli.records.destination import Destination
 from ottla.cli.records.json_array import InvalidArrayError, elements_of
+from ottla.cli.records.key_routing import KeyRouting
 from ottla.cli.records.line_input import BINARY, Form, examine, is_file, lines_of, whole_of
 from ottla.cli.records.plain_json import PlainJsonWarning
 from ottla.cli.records.record_input import RecordReader
@@ -219,12 +220,14 @@ def produce(
     ] = None,
     registry: RegistryOption = None,
     partitioner: Annotated[
-        PartitionerChoice,
+        PartitionerChoice | None,
         typer.Option(
             help="How a key chooses its partition: murmur2_random as in Java and rpk, or "
-            "consistent_random as in kcat, confluent-kafka and other clients of librdkafka."
+            "consistent_random as in kcat, confluent-kafka and other clients of librdkafka. "
+            "Default: murmur2_random, but a compacted topic is first searched for the keys.",
+            show_default=False,
         ),
-    ] = PartitionerChoice.JAVA,
+    ] = None,
     array: Annotated[
         bool,
         typer.Option("--array", help="The input is one JSON array. Send each element as a record."),
@@ -305,6 +308,14 @@ def produce(
         _open_input(file) as (source, size),
         contextlib.nullcontext(source) if deletes_one_key else untruncated_input(source) as stream,
         common.admin(target) as admin,
+        contextlib.closing(
+            KeyRouting(
+                admin.cluster,
+                topic,
+                searches=partition is None and partitioner is None,
+                has_one_key=key is not None or whole,
+            )
+        ) as routing,
     ):
         checks: list[Callable[[NewRecord], None]] = []
         if not subject:
@@ -340,12 +351,16 @@ def produce(
         with (
             _progress_bar(f"to {topic}", size, is_typed=stream.isatty()) as progress,
             _create_producer(
-                target, acks, compression, transactional_id, _PARTITIONERS[partitioner]
+                target,
+                acks,
+                compression,
+                transactional_id,
+                _PARTITIONERS[partitioner or PartitionerChoice.JAVA],
             ) as producer,
         ):
             skipped = form.trailing_empty_lines
             if single_record is not None:
-                _send(producer, topic, single_record, checks)
+                _send(producer, routing, single_record, checks)
             else:
                 lines = (
                     elements_of(stream, form, producer.flush, progress)
@@ -354,7 +369,9 @@ def produce(
                 )
                 # `decided` passes the lines on, and determines whether they are records in JSON.
                 lines = reader.decided(lines)
-                skipped += _send_lines(producer, destination, lines, reader, stream, checks)
+                skipped += _send_lines(
+                    producer, destination, routing, lines, reader, stream, checks
+                )
             _flush_and_commit(producer)
     if skipped:
         note(f"Skipped {skipped} empty line{'s' if skipped > 1 else ''}.")
@@ -385,6 +402,7 @@ def _examine_array(stream: BufferedReader, name: str, form: Form, reader: Record
 def _send_lines(
     producer: Producer,
     destination: Destination,
+    routing: KeyRouting,
     lines: Iterable[tuple[int, bytes]],
     reader: RecordReader,
     stream: BufferedReader,
@@ -420,7 +438,7 @@ def _send_lines(
                 continue
             if reader.reads_records:
                 destination.prepare(record, producer, is_checked=is_checked)
-            _send(producer, destination.topic, record, checks)
+            _send(producer, routing, record, checks)
             if producer.failed:
                 break  # The remaining records would fail too, each after waiting for its deadline.
     except (TruncatedLineError, InvalidArrayError) as error:
@@ -432,24 +450,28 @@ def _send_lines(
             f"{_flush_and_summarize(producer, reader.unit)}; the rest cannot be decoded: {error}"
         ) from None
     except KeyboardInterrupt:
-        if must_reach_end:
+        if must_reach_end or routing.is_searching:
             raise failure("Ctrl-C interrupted the input") from None
     return skipped
 
 
 def _send(
-    producer: Producer, topic: str, record: NewRecord, checks: Iterable[Callable[[NewRecord], None]]
+    producer: Producer,
+    routing: KeyRouting,
+    record: NewRecord,
+    checks: Iterable[Callable[[NewRecord], None]],
 ) -> None:
     for check in checks:
         check(record)
-    producer.send(
-        topic,
-        record.value,
-        record.key,
-        partition=record.partition,
-        headers=record.headers,
-        timestamp_ms=record.timestamp_ms,
-    )
+    for partition in routing.partitions_for(record):
+        producer.send(
+            routing.topic,
+            record.value,
+            record.key,
+            partition=partition,
+            headers=record.headers,
+            timestamp_ms=record.timestamp_ms,
+        )
 
 
 def _require_same_cluster(watch: ClusterWatch) -> None:
