@@ -1,8 +1,10 @@
 """The header by which a retried record names the groups that it is meant for. Pure logic.
 
 A *letter* is a record in a dead letter topic. `ottla dlt retry` appends the letter's record to its
-partition again, where every group receives it. The record's last header, `ottla_redelivery`, is a
+partition again, where every group receives it. The record's first header, `ottla_redelivery`, is a
 `Redelivery` as JSON. A listener of another group can then skip the record.
+
+The header comes first, because a queue expects its own header at the end of a postponed record.
 """
 
 from __future__ import annotations
@@ -41,11 +43,11 @@ def checksum(key: bytes | None, value: bytes | None) -> int:
 
 
 def read_redelivery(headers: Sequence[Header]) -> Redelivery | None:
-    """Decode a record's last header. Returns None if it is another header, or is damaged."""
-    if not headers or headers[-1][0] != HEADER:
+    """Decode a record's first header. Returns None if it is another header, or is damaged."""
+    if not headers or headers[0][0] != HEADER:
         return None
     try:
-        fields = json.loads(headers[-1][1] or b"")
+        fields = json.loads(headers[0][1] or b"")
     except (ValueError, RecursionError):
         return None
     match fields:

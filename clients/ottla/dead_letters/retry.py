@@ -508,7 +508,7 @@ class _Planner:
                 is_compacted=record.key is not None and self._may_be_compacted(record),
                 checksum=redelivery.checksum(record.key, record.value),
             )
-            headers.append(addressed.header())
+            headers.insert(0, addressed.header())
         return replace(record, headers=tuple(headers))
 
     def _needs_check(self, record: Original) -> bool:

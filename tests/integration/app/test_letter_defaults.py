@@ -311,6 +311,14 @@ def test_a_retry_names_every_group_with_a_letter_and_finishes_their_letters(ledg
     assert ledger.named_groups() == [["billing", "mail"]]
 
 
+def test_a_retried_copy_of_a_queue_still_ends_with_its_own_header(ledger):
+    with Producer(ledger.bootstrap) as producer:
+        producer.send(ledger.name, b"job", headers=[("ottla_retry", b"{}")])
+    ledger.fail(0)
+    ledger.retry()
+    assert [name for name, _ in ledger.records()[1].headers] == ["ottla_redelivery", "ottla_retry"]
+
+
 def test_an_interrupted_retry_names_each_group_once(ledger, monkeypatch):
     ledger.write(b"a", b"b")
     for group, offset in itertools.product(["mail", "billing"], [0, 1]):

@@ -18,7 +18,7 @@ def records_for(group: str, records: list[Message], coverage: Coverage) -> list[
             headers = headers_of(record)
         except UndecodableError:
             continue
-        if not headers or headers[-1][0] != HEADER:
+        if not headers or headers[0][0] != HEADER:
             continue
         redelivery = read_redelivery(headers)
         if (
