@@ -36,6 +36,7 @@ from broker.coordinators.groups.offsets import (
     expire_offsets_and_group,
     fetch,
     forget_topics,
+    preserve_retention,
     renew_restored_offsets,
 )
 from broker.coordinators.groups.pending import PendingTransactionalOffsets
@@ -230,6 +231,8 @@ class GroupStateMachine:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
             group = ClassicGroup(request.group_id)
         self._kinds[group.kind].join(group, request, ticket, turn)
+        if self.groups.get(request.group_id, group) is not group:
+            preserve_retention(group, self.offsets, self.pending, turn)
         self._track_waiters_and_reschedule(request.group_id, turn, ticket)
 
     def sync(

@@ -25,7 +25,7 @@ from broker.coordinators.groups.stored import (
 )
 from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import NIL_UUID, Uuid
+from ottla.core.identifiers import NIL_UUID, RETRY_GROUP_PREFIX, Uuid
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
 from storage.process.slicing import paced, pause
 
@@ -244,6 +244,27 @@ def renew_restored_offsets(
                 turn.append(OffsetRecord(group_id, topic, index, new))
 
 
+def preserve_retention(
+    group: Group,
+    store: OffsetStore,
+    pending: PendingTransactionalOffsets,
+    turn: DecisionEffects[Record],
+) -> None:
+    """Store in the offsets of `group` since when it is empty, because its records are deleted.
+
+    The classic group that replaces it is stored only when a join completes, which may never happen.
+    An offset that an open transaction commits is left out, since a later record would replace it.
+    """
+    if (since_ms := group.empty_since_ms) is None:
+        return
+    undecided = pending.of_group(group.group_id)
+    for topic, partitions in store.of_group(group.group_id).items():
+        for index, old in paced(partitions.items()):
+            if old.commit_timestamp_ms < since_ms and (topic, index) not in undecided:
+                new = replace(old, commit_timestamp_ms=since_ms)
+                turn.append(OffsetRecord(group.group_id, topic, index, new))
+
+
 def check_offset_commit(
     group: Group | None, request: CommitRequest, now_ms: int, *, is_transactional: bool
 ) -> None:
@@ -294,7 +315,9 @@ def expire_offsets_and_group(
         no group, only offsets          offsets.retention.minutes after the commit
         stable, protocol "consumer"     the same, for topics to which no member subscribes
         consumer group (KIP-848)        the same, for topics to which no member subscribes
+        streams group (KIP-1071)        the same, for topics that its topology does not read
         share group (KIP-932)           never expires
+        groups named `ottla-dlt.*`      nothing expires, or finished dead letters would wait again
         topics that can be undeleted    nothing expires (kept_offsets.py)
         `spared` topics                 nothing expires (mirrored_offsets.py)
         other states                    nothing expires
@@ -308,7 +331,7 @@ def expire_offsets_and_group(
     offsets must be kept.
     """
     group_id = group.group_id
-    in_use = group.topics_in_use()
+    in_use = None if group_id.startswith(RETRY_GROUP_PREFIX) else group.topics_in_use()
     checked_count = kept_count = 0
     for topic, partitions in store.of_group(group_id).items():
         for partition, committed in paced(partitions.items()):

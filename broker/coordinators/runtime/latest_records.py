@@ -31,14 +31,14 @@ from ottla.record.batch import (
 from ottla.record.control import ControlRecordType, control_record_type
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 
-ReplayEntry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
-"""A record to replay: (base offset of its batch, key, value, producer id). The producer id is None
-unless the record's transaction is open.
+ReplayEntry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None, int]
+"""A record to replay: (base offset of its batch, key, value, producer id, timestamp). The producer
+id is None unless the record's transaction is open.
 """
-_ValuesByKey: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
+_ValuesByKey: TypeAlias = dict[bytes | None, tuple[int, bytes | None, int]]
 
-_BATCH_HEADER_STRUCT: Final = struct.Struct(">qi4xb4xhi16xq6xi")
-"""Base offset, length, magic, attributes, last offset delta, producer id, record count."""
+_BATCH_HEADER_STRUCT: Final = struct.Struct(">qi4xb4xhiq8xq6xi")
+"""Base offset, length, magic, attributes, last offset delta, timestamp, producer id, count."""
 _SLOW_PATH_ATTRIBUTES: Final = COMPRESSION_MASK | CONTROL_BIT
 _BYTES_BETWEEN_YIELDS: Final = 8 * 1024
 OLD_VALUES_PER_KEY_MAX: Final = 4
@@ -58,7 +58,7 @@ class LatestRecordsByKey:
             partial(deque, maxlen=OLD_VALUES_PER_KEY_MAX)
         )
         self.record_count = 0
-        # Maps each key to (base offset of its batch, value).
+        # Maps each key to (base offset of its batch, value, timestamp).
         self._latest: _ValuesByKey = {}
         # The same mapping for each open transaction, by producer id.
         self._open: dict[int, _ValuesByKey] = {}
@@ -89,8 +89,8 @@ class LatestRecordsByKey:
         pause_at = position + _BYTES_BETWEEN_YIELDS
         with contextlib.suppress(IndexError, struct.error):  # the end of `data`
             while True:
-                base, length, magic, attributes, last_delta, producer_id, count = unpack(
-                    data, position
+                base, length, magic, attributes, last_delta, timestamp_ms, producer_id, count = (
+                    unpack(data, position)
                 )
                 if (
                     attributes & _SLOW_PATH_ATTRIBUTES
@@ -130,7 +130,7 @@ class LatestRecordsByKey:
                     former = values.pop(key, None)
                     if former and key.startswith(with_history):
                         self._history[key].append(former[1])
-                    values[key] = base, None if size & 1 else data[cursor:end]
+                    values[key] = base, None if size & 1 else data[cursor:end], timestamp_ms
                     cursor = end + 1
                     left -= 1
                     if cursor > pause_at:
@@ -158,7 +158,7 @@ class LatestRecordsByKey:
                 # otherwise have a gap.
                 self._history.pop(record.key, None)
                 values.pop(record.key, None)
-                values[record.key] = header.base_offset, record.value
+                values[record.key] = header.base_offset, record.value, record.timestamp
                 self.record_count += 1
 
     def _end_transaction(self, data: bytes, position: int, header: BatchHeader) -> None:
@@ -175,21 +175,21 @@ class LatestRecordsByKey:
                         self._latest[key] = later
 
     def entries(self) -> Iterator[ReplayEntry]:
-        """Yield what a machine must replay, in order."""
-        for key, (offset, value) in self._latest.items():
+        """Yield what a machine must replay, in order. Earlier values have the latest timestamp."""
+        for key, (offset, value, timestamp_ms) in self._latest.items():
             for earlier in self._history.get(key, ()) if value is not None else ():
-                yield offset, key, earlier, None
-            yield offset, key, value, None
+                yield offset, key, earlier, None, timestamp_ms
+            yield offset, key, value, None, timestamp_ms
         undecided = [
-            (offset, key, value, producer_id)
+            (offset, key, value, producer_id, timestamp_ms)
             for producer_id, values in self._open.items()
-            for key, (offset, value) in paced(values.items())
+            for key, (offset, value, timestamp_ms) in paced(values.items())
         ]
         for entry in sorted(undecided, key=lambda entry: entry[0]):
             yield entry
-            offset, value = self._latest.get(entry[1], (-1, None))
+            offset, value, timestamp_ms = self._latest.get(entry[1], (-1, None, 0))
             if offset > entry[0]:  # A later record replaces the record of the transaction.
-                yield offset, entry[1], value, None
+                yield offset, entry[1], value, None, timestamp_ms
 
 
 def _rest_of_varint(data: bytes, cursor: int, first_byte: int) -> tuple[int, int]:

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 from broker.coordinators.runtime.latest_records import LatestRecordsByKey, ReplayEntry
-from broker.coordinators.runtime.machine import CoordinatorStateMachine
+from broker.coordinators.runtime.machine import CoordinatorStateMachine, DatedRecord
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
@@ -110,7 +110,7 @@ class _RecordReplayer:
                 producer_id = header.producer_id if header.is_transactional else None
                 records = iter_records(data, position, header)
                 self.entries(
-                    (header.base_offset, record.key, record.value, producer_id)
+                    (header.base_offset, record.key, record.value, producer_id, record.timestamp)
                     for record in records
                     if record.offset >= offset
                 )
@@ -118,7 +118,7 @@ class _RecordReplayer:
         return offset
 
     def entries(self, entries: Iterable[ReplayEntry]) -> None:
-        for offset, key, value, producer_id in paced(entries):
+        for offset, key, value, producer_id, timestamp_ms in paced(entries):
             try:
                 record = None if key is None else self._machine.decode(key, value)
             except DecodeError as error:
@@ -129,6 +129,8 @@ class _RecordReplayer:
             self.record_count += 1
             if record is None:
                 self.skipped_count += 1
+            elif isinstance(record, DatedRecord):
+                self._machine.replay(record.written_at(timestamp_ms), producer_id)
             else:
                 self._machine.replay(record, producer_id)
 

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from struct import Struct
-from typing import Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Final, Generic, Protocol, Self, TypeAlias, TypeVar
 
 from ottla.core.errors import DecodeError
 
@@ -34,6 +34,19 @@ RecordT = TypeVar("RecordT")
 RequestTicket: TypeAlias = int
 """Identifies a request that waits for its response; unique within a runtime."""
 VERSION_STRUCT: Final = Struct(">h")
+
+
+class DatedRecord:
+    """A record that needs the time at which it was written, although its value has no such field.
+
+    The runtime replays the result of `written_at`, with the timestamp that the log stores.
+    """
+
+    __slots__ = ()
+
+    def written_at(self, timestamp_ms: int) -> Self:
+        """Return a copy of the record that has this wall time."""
+        raise NotImplementedError
 
 
 @dataclass(frozen=True, slots=True)

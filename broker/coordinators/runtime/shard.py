@@ -25,6 +25,7 @@ from typing import Any, Final, Generic, TypeVar
 from broker.coordinators.runtime.deadlines import earlier_deadline
 from broker.coordinators.runtime.machine import (
     CoordinatorStateMachine,
+    DatedRecord,
     DecisionEffects,
     DecisionTime,
     RequestTicket,
@@ -315,7 +316,10 @@ class CoordinatorShard(Generic[MachineT]):
             return error
         producer_id = None if producer is None else producer[0]
         for number, record in enumerate(turn.records):
-            machine.replay(record, producer_id)
+            if isinstance(record, DatedRecord):
+                machine.replay(record.written_at(turn.moment.timestamp_ms), producer_id)
+            else:
+                machine.replay(record, producer_id)
             if number in part_ends:
                 yield
         self.tail = end

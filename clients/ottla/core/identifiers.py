@@ -16,6 +16,8 @@ Uuid: TypeAlias = bytes
 NIL_UUID: Uuid = bytes(16)
 
 TOPIC_NAME_LENGTH_MAX = 249  # so that "name-partition" with its suffixes fits a 255-byte file name
+RETRY_GROUP_PREFIX = "ottla-dlt."
+"""The offsets of groups with this prefix mark finished dead letters, and never expire."""
 _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 

@@ -143,6 +143,24 @@ def test_one_call_expires_a_session_and_then_its_offsets(cluster: Cluster, admin
     assert admin.list_groups() == []
 
 
+@pytest.mark.parametrize("kind", ["classic", "consumer", "streams"])
+def test_offsets_outlive_a_stop_by_their_retention_also_after_a_restart(kind: str) -> None:
+    with Cluster() as cluster, Admin(cluster.bootstrap) as admin:
+        topic = cluster.fresh_topic()
+        offsets = {(topic, 0): 0}
+        admin.set_offsets(kind, offsets)
+        member = Member(cluster.bootstrap, kind, topic)
+        cluster.advance(days=8)
+        member.close()
+        cluster.advance(days=3)
+        cluster.restart(cluster.node_ids[0])
+        assert admin.committed_offsets(kind) == offsets
+        cluster.advance(days=3)
+        assert admin.committed_offsets(kind) == offsets
+        cluster.advance(days=2)
+        assert admin.committed_offsets(kind) == {}
+
+
 def test_a_share_lock_expires(cluster: Cluster) -> None:
     queue = Queue(cluster.bootstrap, "jobs")
     queue.produce(1)

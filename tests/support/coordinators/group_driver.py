@@ -23,7 +23,12 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.latest_records import LatestRecordsByKey
-from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, RequestTicket
+from broker.coordinators.runtime.machine import (
+    DatedRecord,
+    DecisionEffects,
+    DecisionTime,
+    RequestTicket,
+)
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -42,6 +47,10 @@ class Pending:
 PENDING = Pending()
 
 
+def _dated(record: Record, timestamp_ms: int) -> Record:
+    return record.written_at(timestamp_ms) if isinstance(record, DatedRecord) else record
+
+
 class GroupDriver:
     """One machine, its log and its time. Responses are kept by ticket."""
 
@@ -49,6 +58,7 @@ class GroupDriver:
         self.settings = settings
         self.clock = ManualClock(now_ms=1_000)
         self.log: list[tuple[bytes, bytes | None]] = []
+        self._timestamps_ms: dict[bytes, int] = {}
         self.responses: dict[RequestTicket, object] = {}
         self.notes: list[str] = []
         self._tickets = itertools.count(1)
@@ -81,11 +91,11 @@ class GroupDriver:
         latest = LatestRecordsByKey(records.KEY_PREFIXES_KEEPING_OLD_VALUES)
         if self.log:
             latest.add(bytes(build_batch([(key, value, (), 0) for key, value in self.log])), 0)
-        for _, key, value, _ in latest.entries():
+        for _, key, value, _, _ in latest.entries():
             assert key is not None
             record = machine.decode(key, value)
             assert record is not None
-            machine.replay(record)
+            machine.replay(_dated(record, self._timestamps_ms.get(key, 0)))
         return machine
 
     # ---- requests
@@ -108,9 +118,10 @@ class GroupDriver:
         for record in turn.records:
             key, value = records.encode(record)
             self.log.append((key, value))
+            self._timestamps_ms[key] = turn.moment.timestamp_ms
             assert records.decode(key, value) == record
         for record in turn.records:
-            self.machine.replay(record)
+            self.machine.replay(_dated(record, turn.moment.timestamp_ms))
         for ticket, response in turn.responses:
             assert ticket not in self.responses, "two responses"
             self.responses[ticket] = response

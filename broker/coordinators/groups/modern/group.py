@@ -63,6 +63,7 @@ class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     """
 
     __slots__ = (
+        "_epoch_timestamp_ms",
         "_interval_ms",
         "_next_assignment_ms",
         "assignment_epoch",
@@ -86,6 +87,7 @@ class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         self.group_id = group_id
         # The group epoch and the hash of the subscribed topics, as the log stores them.
         self.stored = self.NO_EPOCH
+        self._epoch_timestamp_ms: int | None = None
         # The group epoch for which `targets` were computed.
         self.assignment_epoch = 0
         self.members = {}
@@ -130,6 +132,7 @@ class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         match record:
             case GroupEpochRecord():
                 self.stored = record.value or self.NO_EPOCH
+                self._epoch_timestamp_ms = record.timestamp_ms
             case TargetEpochRecord():
                 self.assignment_epoch = record.value or 0
             case MemberRecord():
@@ -224,6 +227,10 @@ class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     @property
     def assigned_timestamp_ms(self) -> int | None:
         return self.reassigned_timestamp_ms
+
+    @property
+    def empty_since_ms(self) -> int | None:
+        return None if self.members else self._epoch_timestamp_ms
 
     def forget(self, member_id: str) -> None:
         """Drop a member's in-memory state: its deadlines and its entry in `unconfirmed`."""

@@ -11,12 +11,12 @@ assignor chose for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
-from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Self, TypeAlias, TypeVar
 
 from broker.coordinators.groups.stored import GroupStateRecord
-from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, DatedRecord, read_version
 from ottla.core.identifiers import Uuid
 
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
@@ -75,10 +75,17 @@ class ModernRecord(GroupStateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class GroupEpochRecord(ModernRecord):
+class GroupEpochRecord(ModernRecord, DatedRecord):
+    """The group's epoch. Each removal of a member writes this record."""
+
     group_id: str
     value: StoredGroupEpoch | None
     kind: str
+    timestamp_ms: int | None = field(default=None, kw_only=True)
+    """The record's timestamp in the log. It is None until the record is written."""
+
+    def written_at(self, timestamp_ms: int) -> Self:
+        return replace(self, timestamp_ms=timestamp_ms)
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +168,7 @@ class GroupRecordCodec:
 
 
 def _field_values(instance: Any) -> list[Any]:
-    """Return the values of a dataclass, in order."""
+    """Return the positional values of a dataclass, in order."""
     return [getattr(instance, name) for name in instance.__match_args__]
 
 

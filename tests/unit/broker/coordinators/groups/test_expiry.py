@@ -2,9 +2,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from broker.coordinators.groups.classic.states import GroupState
-from broker.coordinators.groups.requests import LeavingMember
+from broker.coordinators.groups.requests import CommitRequest, LeavingMember
+from tests.support.coordinators.consumer_driver import ConsumerDriver
 from tests.support.coordinators.group_driver import SETTINGS, GroupDriver, offset
+from tests.support.coordinators.streams_driver import StreamsDriver
 from tests.unit.broker.coordinators.groups.classic.member_metadata import subscription
 
 HOUR = 3_600_000
@@ -108,3 +112,60 @@ def test_a_commit_to_an_empty_group_has_the_whole_retention() -> None:
     assert driver.committed() == 2
     driver.advance(2_000)
     assert driver.committed() is None
+
+
+DAY = 24 * HOUR
+
+
+def stopped_after_idle_days(kind: str, *, leaves: bool) -> GroupDriver:
+    """Return a group with default settings whose only commit is eight days older than its stop."""
+    driver = ConsumerDriver() if kind == "consumer" else StreamsDriver()
+    driver.commit(offset(7, "t"), offset(7, "keyed"))
+    driver.clock.advance(8 * DAY)
+    if isinstance(driver, ConsumerDriver):
+        driver.consumer_beat("a", 0)
+        if leaves:
+            driver.consumer_beat("a", -1)
+    else:
+        driver.thread("a").beat()
+    driver.advance(60_000)
+    assert not driver.machine.groups["group"].members
+    return driver
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "topic", "leaves"),
+    [("consumer", "t", True), ("consumer", "t", False), ("streams", "keyed", False)],
+)
+def test_retention_counts_from_the_stop_of_every_kind_of_group(
+    kind: str, topic: str, leaves: bool, fails_over: bool
+) -> None:
+    driver = stopped_after_idle_days(kind, leaves=leaves)
+    driver.advance(7 * DAY - HOUR)
+    if fails_over:
+        driver.reload()
+        driver.advance(HOUR // 2)
+    assert driver.committed(topic) == 7
+    driver.advance(2 * HOUR)
+    assert (driver.committed(topic), driver.machine.groups) == (None, {})
+
+
+def test_an_unfinished_classic_join_does_not_shorten_the_retention() -> None:
+    driver = stopped_after_idle_days("consumer", leaves=True)
+    driver.join(fresh_member_id="b", requires_known_member_id=True)
+    driver.reload()
+    driver.advance(7 * DAY - HOUR)
+    assert driver.committed() == 7
+    driver.advance(2 * HOUR)
+    assert driver.committed() is None
+
+
+def test_the_offsets_that_mark_finished_dead_letters_never_expire() -> None:
+    driver = GroupDriver()
+    for group_id in ("ottla-dlt.orders.dlt", "ottla-dlt"):
+        request = CommitRequest(group_id, "", None, -1, (offset(1),))
+        driver.decide(lambda machine, *step, request=request: machine.commit(request, *step))
+    assert driver.machine.offsets.count == 2
+    driver.advance(8 * DAY)
+    assert [*driver.reload().offsets.group_ids] == ["ottla-dlt.orders.dlt"]
