@@ -317,6 +317,7 @@ class Broker:
             self._dead_letter_links,
             settings.dead_letters,
             clock,
+            has_authorizer=settings.access.has_authorizer,
         )
         self.link_services: tuple[InterBrokerCallService, ...] = (
             InterBrokerCallService(

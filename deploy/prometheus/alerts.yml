@@ -3,6 +3,8 @@
 #
 # An ordinary rolling restart sets off none of them. What grew is counted as `x - min_over_time(x[…])`
 # since increase() extrapolates (4 events can be reported as 5) and counts a restart's first events.
+# That difference misses what a counter has at its first scrape. So where one burst matters, the whole
+# value counts if the node has started in the window, or if the series has appeared in it.
 # No rule depends on the name of the scrape job. The labels job, namespace and cluster identify a
 # cluster, so every aggregation keeps them. Otherwise a healthy cluster would hide a broken one.
 # `procedure` is the section of the manual to follow, as a path in Ottla's repository.
@@ -92,7 +94,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-node-is-down"
 
       - alert: OttlaIsrFlapping
-        # Shrinks for each replica: a restart of every broker is one.
+        # Shrinks for each replica: a restart of every broker is one. Flapping outlasts a first scrape.
         # At their cap, the series of partitions undercount the replicas. Brokers before 0.8.0 have no other count.
         expr: >-
           sum by (job, namespace, cluster, topic) (
@@ -504,7 +506,17 @@ groups:
           procedure: "docs/operate/recovery.md#the-archive-is-behind"
 
       - alert: OttlaArchiveErrors
-        expr: ottla_archive_errors_total - min_over_time(ottla_archive_errors_total[10m]) > 20
+        expr: >-
+          (
+            ottla_archive_errors_total
+              and on (job, namespace, cluster, instance) abs(time() - process_start_time_seconds) < 600
+            or ottla_archive_errors_total
+              unless ottla_archive_errors_total offset 10m
+              and count_over_time(ottla_archive_errors_total[10m])
+                < on (job, namespace, cluster, instance) group_left count_over_time(ottla_node_ready[10m])
+            or ottla_archive_errors_total
+              - min_over_time(ottla_archive_errors_total[10m])
+          ) > 20
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -611,22 +623,36 @@ groups:
         expr: >-
           sum by (job, namespace, cluster, group, topic) (
             ottla_share_delivery_limit_records_total
-            - min_over_time(ottla_share_delivery_limit_records_total[10m])
+              and on (job, namespace, cluster, instance) abs(time() - process_start_time_seconds) < 600
+            or ottla_share_delivery_limit_records_total
+              unless ottla_share_delivery_limit_records_total offset 10m
+              and count_over_time(ottla_share_delivery_limit_records_total[10m])
+                < on (job, namespace, cluster, instance) group_left count_over_time(ottla_node_ready[10m])
+            or ottla_share_delivery_limit_records_total
+              - min_over_time(ottla_share_delivery_limit_records_total[10m])
           ) > 0
         labels: {severity: warning}
         annotations:
           summary: "Share group {{ $labels.group }} gave up {{ $value }} records of {{ $labels.topic }} at the delivery limit"
-          remedy: "Workers fail on these records, or need longer than share.record.lock.duration.ms. If the group has a dead letter topic, it names the records."
+          remedy: "Workers fail on these records, or need longer than share.record.lock.duration.ms. The group's dead letter topic names the records: 'ottla dlt list'."
           procedure: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
 
       - alert: OttlaDeadLettersSkipped
         expr: >-
-          ottla_share_dead_letter_skipped_records_total
-          - min_over_time(ottla_share_dead_letter_skipped_records_total[10m]) > 0
+          (
+            ottla_share_dead_letter_skipped_records_total
+              and on (job, namespace, cluster, instance) abs(time() - process_start_time_seconds) < 600
+            or ottla_share_dead_letter_skipped_records_total
+              unless ottla_share_dead_letter_skipped_records_total offset 10m
+              and count_over_time(ottla_share_dead_letter_skipped_records_total[10m])
+                < on (job, namespace, cluster, instance) group_left count_over_time(ottla_node_ready[10m])
+            or ottla_share_dead_letter_skipped_records_total
+              - min_over_time(ottla_share_dead_letter_skipped_records_total[10m])
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} gave up {{ $value }} records without writing their dead letters"
-          remedy: "The dead letter topic is missing or refuses them. The broker's log names the group and the reason."
+          remedy: "The group reads its own dead letter topic, or has turned its letters off while they waited. The broker's log names the group."
           procedure: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
 
       - alert: OttlaBrokerSaturated
@@ -676,8 +702,16 @@ groups:
 
       - alert: OttlaUnexpectedErrors
         expr: >-
-          ottla_request_unexpected_errors_total
-          - min_over_time(ottla_request_unexpected_errors_total[10m]) > 0
+          (
+            ottla_request_unexpected_errors_total
+              and on (job, namespace, cluster, instance) abs(time() - process_start_time_seconds) < 600
+            or ottla_request_unexpected_errors_total
+              unless ottla_request_unexpected_errors_total offset 10m
+              and count_over_time(ottla_request_unexpected_errors_total[10m])
+                < on (job, namespace, cluster, instance) group_left count_over_time(ottla_node_ready[10m])
+            or ottla_request_unexpected_errors_total
+              - min_over_time(ottla_request_unexpected_errors_total[10m])
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} met faults of its own while it served requests"
@@ -696,6 +730,14 @@ groups:
         # A program that keeps trying with a wrong password fails twice a second on each broker.
         expr: >-
           sum by (job, namespace, cluster, instance) (rate(ottla_authentications_total{result="failure"}[5m])) > 20
+          or sum by (job, namespace, cluster, instance) (
+            ottla_authentications_total{result="failure"}
+              and on (job, namespace, cluster, instance) abs(time() - process_start_time_seconds) < 300
+            or ottla_authentications_total{result="failure"}
+              unless ottla_authentications_total offset 5m
+              and count_over_time(ottla_authentications_total[5m])
+                < on (job, namespace, cluster, instance) group_left count_over_time(ottla_node_ready[5m])
+          ) / 300 > 20
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} clients per second fail to authenticate on {{ $labels.instance }}"

@@ -469,6 +469,61 @@ tests:
           - {labels: '{alertname="OttlaDeadLettersSkipped"}', value: 1}
       - {expr: "count(ALERTS)", eval_time: 14m, exp_samples: []}
 
+  - name: counters appear with their events already counted
+    interval: 1m
+    input_series:
+      - {series: 'ottla_node_ready{instance="a"}', values: "1x30"}
+      - {series: 'process_start_time_seconds{instance="a"}', values: "-9000x30"}
+      - {series: 'ottla_share_delivery_limit_records_total{instance="a",group="g",topic="t"}', values: "_x15 20x15"}
+      - {series: 'ottla_share_dead_letter_skipped_records_total{instance="a"}', values: "_x15 20x15"}
+      - {series: 'ottla_request_unexpected_errors_total{instance="a"}', values: "_x15 1x15"}
+      - {series: 'ottla_archive_errors_total{instance="a"}', values: "_x15 30x15"}
+      - {series: 'ottla_authentications_total{instance="a",result="failure"}', values: "_x15 9000x15"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[10m]))'
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{alertname="OttlaShareDeliveryLimitReached"}', value: 1}
+          - {labels: '{alertname="OttlaDeadLettersSkipped"}', value: 1}
+          - {labels: '{alertname="OttlaUnexpectedErrors"}', value: 1}
+          - {labels: '{alertname="OttlaArchiveErrors"}', value: 1}
+          - {labels: '{alertname="OttlaAuthenticationsFail"}', value: 1}
+      - {expr: "count(ALERTS)", eval_time: 27m, exp_samples: []}
+
+  - name: a restarted node has the same counts again at its first scrape
+    interval: 1m
+    input_series:
+      - {series: 'ottla_node_ready{instance="a"}', values: "1x30"}
+      - {series: 'process_start_time_seconds{instance="a"}', values: "-9000x14 890x15"}
+      - {series: 'ottla_share_delivery_limit_records_total{instance="a",group="g",topic="t"}', values: "20x30"}
+      - {series: 'ottla_share_dead_letter_skipped_records_total{instance="a"}', values: "20x30"}
+      - {series: 'ottla_request_unexpected_errors_total{instance="a"}', values: "1x30"}
+      - {series: 'ottla_archive_errors_total{instance="a"}', values: "30x30"}
+      - {series: 'ottla_authentications_total{instance="a",result="failure"}', values: "9000x30"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[10m]))'
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{alertname="OttlaShareDeliveryLimitReached"}', value: 1}
+          - {labels: '{alertname="OttlaDeadLettersSkipped"}', value: 1}
+          - {labels: '{alertname="OttlaUnexpectedErrors"}', value: 1}
+          - {labels: '{alertname="OttlaArchiveErrors"}', value: 1}
+          - {labels: '{alertname="OttlaAuthenticationsFail"}', value: 1}
+      - {expr: "count(ALERTS)", eval_time: 27m, exp_samples: []}
+
+  - name: old counts are silent when Prometheus starts, and after a failed scrape
+    interval: 1m
+    input_series:
+      - {series: 'ottla_node_ready{instance="a"}', values: "1x11 stale 1x17"}
+      - {series: 'process_start_time_seconds{instance="a"}', values: "-9000x11 stale -9000x17"}
+      - {series: 'ottla_share_delivery_limit_records_total{instance="a",group="g",topic="t"}', values: "20x11 stale 20x17"}
+      - {series: 'ottla_share_dead_letter_skipped_records_total{instance="a"}', values: "20x11 stale 20x17"}
+      - {series: 'ottla_request_unexpected_errors_total{instance="a"}', values: "1x11 stale 1x17"}
+      - {series: 'ottla_archive_errors_total{instance="a"}', values: "30x11 stale 30x17"}
+      - {series: 'ottla_authentications_total{instance="a",result="failure"}', values: "9000x11 stale 9000x17"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS[29m])', eval_time: 29m, exp_samples: []}
+
   - name: the store fails from minute 10 to minute 40
     interval: 1m
     input_series:

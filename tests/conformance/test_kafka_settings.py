@@ -41,6 +41,9 @@ def test_settings_have_kafkas_names_types_and_defaults(
     if documented.get(STREAMS_ASSIGNOR_NAME) == ("string", "null"):
         # Null selects the first assignor of the broker, and Ottla reports its name.
         documented[STREAMS_ASSIGNOR_NAME] = ("string", "sticky")
+    if configs is GROUP_CONFIGS:  # safer defaults
+        documented["share.isolation.level"] = ("string", "read_committed")
+        documented["errors.deadletterqueue.copy.record.enable"] = ("boolean", "true")
     if configs is TOPIC_CONFIGS:
         documented["ottla.deletion.protection"] = ("boolean", "false")  # Ottla's own
         documented["ottla.backup.enable"] = ("boolean", "true")

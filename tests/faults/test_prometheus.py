@@ -301,19 +301,17 @@ def a_group_lags(scene: Scene) -> None:
 
 
 def a_record_fails_too_often(scene: Scene) -> None:
-    """The dead letter topic of its group does not exist."""
+    """The group reads its own dead letter topic, so the record gets no letter."""
     cluster, prometheus = scene.cluster, scene.prometheus
-    missing = ConfigChange("errors.deadletterqueue.topic.name", ConfigOperation.SET, "dlq.missing")
+    own = ConfigChange("errors.deadletterqueue.topic.name", ConfigOperation.SET, "orders")
     with Admin(cluster.bootstrap, security=cluster.security) as admin:
-        admin.alter_configs(ConfigResource(ResourceKind.GROUP, "failing"), [missing])
+        admin.alter_configs(ConfigResource(ResourceKind.GROUP, "failing"), [own])
         admin.set_share_offsets("failing", {("orders", 0): 0})
     with (
         prometheus.fires("OttlaShareDeliveryLimitReached", "OttlaDeadLettersSkipped"),
         share_consumer(cluster, "failing", "orders") as worker,
     ):
-        acquired = 'ottla_share_acquired_records_total{group="failing"} > 0'
         for record in worker.records(idle_seconds=SECONDS_MAX, max_records=5):
-            wait_until(lambda: bool(prometheus.query(acquired)), "the counters are scraped")
             worker.release(record)
 
 

@@ -31,7 +31,9 @@ def main():
     excuses = read_left_out((FOLDER / "left_out.toml").read_text())
     to_run = [method for method in methods if is_to_run(method.name, excuses)]
     last = [method for method in to_run if matches(method.name, listed["on_idle_machine"])]
-    stage = Stage(Setup(), excuses, options.output / (options.part or ""))
+    commands = {name: {"read_uncommitted_by_default": {}} for name in listed["reading_uncommitted"]}
+    setup = Setup(broker_commands=commands)
+    stage = Stage(setup, excuses, options.output / (options.part or ""))
     stage.run([[method] for method in to_run if method not in last], options.workers)
     stage.run([[method] for method in last], min(options.workers, 2))
     if not options.only:

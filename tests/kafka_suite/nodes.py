@@ -117,7 +117,8 @@ class Node:
 class Nodes:
     """The nodes of one run or job. The JVM calls the public methods, from several threads."""
 
-    def __init__(self, folder, principals_socket):
+    def __init__(self, folder, principals_socket, broker_commands):
+        self._broker_commands = broker_commands
         self._folder = folder
         self._principals_socket = principals_socket
         self._lock = threading.Lock()
@@ -176,7 +177,7 @@ class Nodes:
             settings["controlled.shutdown.timeout.ms"] = "0"
         has_builder = any(name.endswith("principal.builder.class") for name in properties)
         kept = {"build_principals": {"path": str(self._principals_socket)}} if has_builder else {}
-        node.start(settings, kept)
+        node.start(settings, kept | self._broker_commands)
         node.wait_unfenced()
         return {name: port for name, port in ports.items() if name != "CONTROLLER"}
 

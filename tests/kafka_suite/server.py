@@ -21,6 +21,7 @@ from broker.generated.gateway_pb2 import Forward
 from broker.http.gateway.forwarding import ForwardedRequestHandler
 from broker.node.testing.channel import COMMANDS
 from broker.node.testing.settling import require_running_broker
+from broker.shares.delivery import loaded
 from ottla.core.errors import ProtocolError
 
 
@@ -98,6 +99,17 @@ class CountingAuthentication(Authentication):
         return reason
 
 
+def read_uncommitted_by_default(node):
+    """Let share groups have Kafka's default isolation level."""
+    group_rules = loaded.group_rules
+
+    def with_kafkas_default(broker, overrides, **options):
+        overrides = {"share.isolation.level": "read_uncommitted", **overrides}
+        return group_rules(broker, overrides, **options)
+
+    loaded.group_rules = with_kafkas_default
+
+
 def build_principals(node, path):
     """Let the test's principal.builder.class name each client, through Principals.java."""
     settings = node.parts.settings
@@ -136,6 +148,7 @@ if __name__ == "__main__":
         connection_rate,
         connection_count,
         authentications,
+        read_uncommitted_by_default,
         build_principals,
     ):
         COMMANDS[command.__name__] = f"suite:{command.__name__}"

@@ -16,7 +16,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.kafka_suite.nodes import Nodes
@@ -56,6 +56,8 @@ class Setup:
     job_seconds_max: float = math.inf
     is_kafka: bool = False
     """Whether Kafka's own servers run, inside the JVM."""
+    broker_commands: dict = field(default_factory=dict)
+    """By `Class#method`, the commands of server.py that each broker of that test runs first."""
 
     def java_command(self, *options):
         # If the adapter's classes come first, they replace Kafka's of the same names.
@@ -123,6 +125,7 @@ class Worker:
         except IndexError:
             return None
         self._run_counts.clear()
+        self._replace_nodes()
         self._started = time.monotonic()
         self._job_deadline = self._started + self._setup.job_seconds_max
         return [method.unique_id for method in self._job]
@@ -160,7 +163,8 @@ class Worker:
         if self._nodes is not None:
             self._nodes.kill_all()
         shutil.rmtree(self._folder / "nodes", ignore_errors=True)
-        self._nodes = Nodes(self._folder / "nodes", self._folder / "principals.sock")
+        commands = self._setup.broker_commands.get(self._job[0].name, {}) if self._job else {}
+        self._nodes = Nodes(self._folder / "nodes", self._folder / "principals.sock", commands)
 
     def _begin_run(self):
         (self._folder / "tmp").mkdir(parents=True, exist_ok=True)

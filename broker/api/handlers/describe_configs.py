@@ -21,6 +21,7 @@ send in this form (calls/old_form.py).
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from broker.api.configs.entries import (
@@ -51,7 +52,11 @@ from controller.metadata.rules import replicates_by_default
 from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.configs.config_spec import ConfigType
-from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.group_configs import (
+    DEAD_LETTER_COPY_RECORD_ENABLE,
+    DEAD_LETTER_TOPIC_NAME,
+    GROUP_CONFIGS,
+)
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import default_min_isr
@@ -386,6 +391,9 @@ def _describe(
     for key in setting_names:
         if key in values:
             entries.append(view.resource_entry(configs[key], values, source))
+        elif kind == GROUP and key in (DEAD_LETTER_TOPIC_NAME, DEAD_LETTER_COPY_RECORD_ENABLE):
+            default = services.shares.dead_letters.group_defaults(name)[key]
+            entries.append(view.resource_entry(replace(configs[key], default=default), {}, source))
         elif key == MIN_INSYNC_REPLICAS and state.min_insync_replicas(name) is None:
             first_partition = state.topics[state.topic_ids[name]].partitions[0]
             entries.append(view.derived_min_isr_entry(len(first_partition.original_replicas)))

@@ -170,7 +170,8 @@ def dead_letter_families(writer: DeadLetterWriter) -> Iterator[Family]:
     )
     yield CounterMetricFamily(
         "ottla_share_dead_letter_skipped_records",
-        "Records that were given up without the dead letter that their group asks for.",
+        "Records that were given up without a letter, because their group turned letters off while "
+        "they waited, or because they are in the group's own dead letter topic.",
         writer.skipped,
     )
     yield CounterMetricFamily(

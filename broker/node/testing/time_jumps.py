@@ -78,7 +78,10 @@ async def _expire_share_locks(broker: Broker) -> None:
             share_partition.error is not None
             or (
                 share_partition.stored.confirmed_round >= number
-                and not share_partition.is_writing_dead_letters
+                and (
+                    not share_partition.is_writing_dead_letters
+                    or broker.dead_letters.is_stuck(share_partition.key)
+                )
             )
             for share_partition, number in rounds.items()
         )

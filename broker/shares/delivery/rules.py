@@ -26,7 +26,7 @@ class ShareGroupRules:
     in_flight_records_max: int = 2_000
     allows_lock_renewal: bool = True
     has_dead_letters: bool = False
-    committed_only: bool = False
+    committed_only: bool = True
     auto_offset_reset: str = "latest"
 
     def is_suspect(self, delivery_count: int) -> bool:
@@ -78,6 +78,6 @@ def group_rules(
         ),
         allows_lock_renewal=overrides.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
         has_dead_letters=has_dead_letters,
-        committed_only=overrides.get(names.SHARE_ISOLATION_LEVEL) == "read_committed",
+        committed_only=overrides.get(names.SHARE_ISOLATION_LEVEL) != "read_uncommitted",
         auto_offset_reset=overrides.get(names.SHARE_AUTO_OFFSET_RESET, "latest"),
     )

@@ -162,7 +162,11 @@ class DeadLetters(Protocol):
     """
 
     def is_enabled(self, group_id: str) -> bool:
-        """Whether the group names a dead letter topic."""
+        """Whether the group has a dead letter topic, which is the default."""
+        ...
+
+    def group_defaults(self, group_id: str) -> dict[str, str]:
+        """Return the values that apply to a group that has not set its dead letter settings."""
         ...
 
     async def write(
@@ -175,9 +179,9 @@ class DeadLetters(Protocol):
     ) -> None:
         """Write a dead letter for each record (inclusive offsets). Return once it is committed.
 
-        Retries while the topic is unavailable, and raises no ProtocolError. Cancel the call when
-        the share partition is closed. Concurrent calls share batches. If the settings forbid the
-        topic, the call counts the records as skipped and returns.
+        Retries while the topic is unavailable or refuses letters, and raises no ProtocolError.
+        Cancel the call when the share partition is closed. Concurrent calls share batches. If the
+        group has opted out, or the records are in its dead letter topic, the call skips them.
         """
         ...
 

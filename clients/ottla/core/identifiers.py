@@ -61,6 +61,19 @@ def topic_name_fault(name: str) -> str | None:
     return None
 
 
+def escaped_topic_name(wanted: str) -> str:
+    """Return `wanted` if it is a legal topic name, and else `hashed_topic_name(wanted)`."""
+    return hashed_topic_name(wanted) if topic_name_fault(wanted) else wanted
+
+
+def hashed_topic_name(wanted: str) -> str:
+    """Return a legal topic name that resembles `wanted`, and ends with its hash."""
+    import hashlib  # Few programs need it, and every program imports this module.
+
+    digest = hashlib.sha256(wanted.encode()).hexdigest()[:12]
+    return f"{re.sub(r'[^A-Za-z0-9._-]', '-', wanted)[:230]}-{digest}"
+
+
 def topic_name_collision_key(name: str) -> str:
     """Return a key that no two topics may share, because '.' equals '_' in metric names."""
     return name.replace(".", "_")

@@ -72,7 +72,7 @@ _PANELS: Final = (
             rate("ottla_share_dead_letter_skipped_records_total", "skipped"),
             rate("ottla_share_dead_letter_retries_total", "retried writes"),
         ],
-        "Normal: 0. If some are skipped or retried, check that the dead-letter topic exists and "
+        "Normal: 0. If writes are retried, check that the dead-letter topic exists and "
         "accepts writes. The broker's log names the group.",
         "cps",
     ),

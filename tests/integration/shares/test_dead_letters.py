@@ -110,8 +110,6 @@ def test_rejected_and_exhausted_records_reach_a_topic_that_the_broker_creates(
     cluster: Cluster,
 ) -> None:
     with Admin(cluster.bootstrap) as admin:
-        creates = {"errors.deadletterqueue.auto.create.topics.enable": "true"}
-        configure(admin, ResourceKind.BROKER, "", creates)
         prepare(cluster, admin, "jobs", (1, 2, 3), ["ACCEPT", "REJECT", "RELEASE"])
         with worker(cluster, "jobs") as consumer:
             work(consumer, 4)

@@ -50,9 +50,8 @@ def test_only_a_released_record_returns_until_its_limit(cluster: Cluster) -> Non
     assert queue.column("start_offset") == [3_000]
 
 
-def test_read_committed_delivers_no_aborted_record(cluster: Cluster) -> None:
+def test_a_group_receives_no_aborted_record_by_default(cluster: Cluster) -> None:
     queue = Queue(cluster.bootstrap, "committed")
-    queue.ottla("config set --group committed share.isolation.level=read_committed")
     with TransactionalProducer(cluster.bootstrap, transactional_id="committed") as producer:
         producer.init_transactions()
         for end in (producer.commit, producer.abort) * 2:

@@ -91,7 +91,7 @@ class ShareNode(BrokerNode):
             cache,
             client,
             Calls(world, "dead letters"),
-            DeadLetterSettings(creates_topics=True),
+            DeadLetterSettings(),
             clock,
         )
         limits = ShareSettings(

@@ -84,6 +84,8 @@ class ShareWorld(World):
         if self.group.has_dead_letters:
             values[group_configs.DEAD_LETTER_TOPIC_NAME] = DEAD_LETTER_TOPIC
             values[group_configs.DEAD_LETTER_COPY_RECORD_ENABLE] = "true"
+        else:
+            values[group_configs.DEAD_LETTER_TOPIC_NAME] = ""
         changes = [
             ConfigChange(key=key, operation=ConfigOperation.SET, value=value)
             for key, value in values.items()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from types import SimpleNamespace
@@ -25,6 +26,10 @@ from storage.process.direct_future import DirectFuture
 from storage.segments.transaction_index import AbortedTransaction
 
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
+
+NO_DEAD_LETTERS: Any = SimpleNamespace(
+    is_enabled=lambda group_id: False, group_defaults=lambda group_id: defaultdict(str)
+)
 
 
 @dataclass
@@ -349,7 +354,7 @@ class FakeBroker:
             share_coordinator=cast(Any, None),
             share_states=cast(Any, None),
             share_groups=cast(Any, None),
-            shares=cast(Any, None),
+            shares=cast(Any, SimpleNamespace(dead_letters=NO_DEAD_LETTERS)),
             admissions=cast(Any, None),
             fetch_sessions=FetchSessionCache(random.Random(1), sessions_max=10),
         )

@@ -48,7 +48,7 @@ from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.levels import Level
 from ottla.core.security.scram import ScramMechanism
-from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import NO_DEAD_LETTERS, FakeBroker
 from tests.support.broker.node_settings import node_settings
 
 TOPIC, GROUP, TRANSACTION = "orders", "billing", "pay"
@@ -132,12 +132,11 @@ def make_willing(fake_broker: FakeBroker, forwarded: list[str] | None = None) ->
     )
     fake_broker.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
     fake_broker.metadata.subscribe = lambda listener: None
-    no_dead_letters: Any = SimpleNamespace(is_enabled=lambda group_id: False)
     services.shares = LazyShareLeader(
         services.replicas,
         services.metadata,
         services.share_states,
-        no_dead_letters,
+        NO_DEAD_LETTERS,
         services.settings.shares,
         fake_broker.clock,
     )

@@ -47,7 +47,7 @@ _FASTER: Final = (
     ("lag_seconds_count[5m]) > 0.01", "lag_seconds_count[5m]) > 0"),
     # Restore points are 30 s apart.
     ("(ottla_archive_lag_max_seconds) + 900", "(ottla_archive_lag_max_seconds) * 0 + 50"),
-    ("ottla_archive_errors_total[10m]) > 20", "ottla_archive_errors_total[10m]) > 5"),
+    ("errors_total[10m])\n          ) > 20", "errors_total[10m])\n          ) > 5"),
     # One client that keeps trying is enough.
     ('{result="failure"}[5m])) > 20', '{result="failure"}[5s])) > 0.5'),
 )

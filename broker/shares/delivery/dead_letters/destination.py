@@ -19,40 +19,69 @@ from broker.shares.delivery.settings import DeadLetterSettings
 from controller.metadata.state import GROUP, TOPIC, ClusterState, TopicMetadata
 from ottla.core.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_TOPIC_PREFIX
 from ottla.core.configs.config_spec import shown
-from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
+from ottla.core.configs.group_configs import (
+    DEAD_LETTER_COPY_RECORD_ENABLE,
+    DEAD_LETTER_TOPIC_NAME,
+    DEAD_LETTER_TOPIC_SETTINGS,
+)
 from ottla.core.configs.topic_configs import DEAD_LETTER_GROUP_ENABLE as ENABLE
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.identifiers import escaped_topic_name, hashed_topic_name
 from ottla.record.batch import shift_timestamps
 
 COMMIT_WAIT_SECONDS_MAX: Final = 45.0
 """How long an append waits for its commit. A retry would create duplicates. The wait is therefore
 longer than the default time after which a stalled follower leaves the ISR.
 """
+_HEADERS_BYTES_MAX: Final = 64 * 1024
+"""An upper bound for the headers of one letter, which include the group id."""
 
 
 class DeadLetterNotAllowed(OttlaError):
-    """The settings do not allow a dead letter, so a retry would fail in the same way."""
+    """The settings do not allow a dead letter, so it waits until an operator changes them."""
 
 
-def topic_name(state: ClusterState, group_id: str) -> str:
-    """Return the name of the group's dead letter topic; empty if it has none."""
-    return state.configs.get((GROUP, group_id), {}).get(DEAD_LETTER_TOPIC_NAME, "").strip()
+def topic_name(state: ClusterState, settings: DeadLetterSettings, group_id: str) -> str:
+    """Return the name of the group's dead letter topic; empty if the group has opted out."""
+    name = state.configs.get((GROUP, group_id), {}).get(DEAD_LETTER_TOPIC_NAME)
+    if name is not None:
+        return name.strip()
+    usual, fallback = _default_names(settings, group_id)
+    return fallback if fallback in state.topic_ids and usual not in state.topic_ids else usual
 
 
-def dead_letters_include_records(state: ClusterState, group_id: str) -> bool:
-    return _is_setting_enabled(state, GROUP, group_id, DEAD_LETTER_COPY_RECORD_ENABLE)
+def _default_names(settings: DeadLetterSettings, group_id: str) -> tuple[str, str]:
+    """Return the usual name of a group's dead letter topic, and the name to use if that collides.
+
+    Two topic names collide if they differ only in '.' and '_'.
+    """
+    prefix = DEAD_LETTER_TOPIC_PREFIX.default
+    if not prefix.startswith(settings.topic_prefix):
+        prefix = settings.topic_prefix
+    return escaped_topic_name(prefix + group_id), hashed_topic_name(prefix + group_id)
+
+
+def dead_letters_include_records(
+    state: ClusterState, group_id: str, *, has_authorizer: bool
+) -> bool:
+    """Return whether the group's letters have keys and values.
+
+    With an authorizer, they have none by default: their readers may lack rights on the source.
+    """
+    value = state.configs.get((GROUP, group_id), {}).get(DEAD_LETTER_COPY_RECORD_ENABLE)
+    return not has_authorizer if value is None else value == "true"
 
 
 def accepts_dead_letters(state: ClusterState, topic: str) -> bool:
-    return not topic.startswith("__") and _is_setting_enabled(state, TOPIC, topic, ENABLE)
+    return (
+        not topic.startswith("__") and state.configs.get((TOPIC, topic), {}).get(ENABLE) == "true"
+    )
 
 
 def find_topic(
     state: ClusterState, settings: DeadLetterSettings, name: str
 ) -> TopicMetadata | None:
-    """Return the topic, or None if it has to be created. Raises Undeliverable."""
-    if not name:
-        raise DeadLetterNotAllowed(f"{DEAD_LETTER_TOPIC_NAME} was removed from the group")
+    """Return the topic, or None if it has to be created. Raises DeadLetterNotAllowed."""
     if name.startswith("__"):
         raise DeadLetterNotAllowed(
             f"'{shown(name)}' begins with '__', which is for internal topics"
@@ -77,23 +106,36 @@ def find_topic(
     return topic
 
 
-async def create_topic(controller: TopicCreator, name: str) -> None:
-    """Create the topic with the cluster's defaults.
+async def create_topic(
+    controller: TopicCreator,
+    state: ClusterState,
+    settings: DeadLetterSettings,
+    group_id: str,
+    source_batch_bytes_max: int,
+) -> None:
+    """Create the group's dead letter topic, under its fallback name if the usual one collides.
 
-    Raises Undeliverable if its name is invalid, and ProtocolError if a retry may succeed.
+    `source_batch_bytes_max` is the size limit of the topic whose record needs a letter. Raises
+    DeadLetterNotAllowed if the name is invalid, and ProtocolError if a retry may succeed.
     """
-    wanted = NewTopic(name, configs={ENABLE: "true", "message.timestamp.type": "CreateTime"})
-    (result,) = await controller.create_topics(
-        [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS
+    configs = dict(DEAD_LETTER_TOPIC_SETTINGS)
+    needed_bytes = min(source_batch_bytes_max + _HEADERS_BYTES_MAX, 2**31 - 1)
+    configs["max.message.bytes"] = str(max(int(configs["max.message.bytes"]), needed_bytes))
+    is_named = DEAD_LETTER_TOPIC_NAME in state.configs.get((GROUP, group_id), {})
+    names = (
+        [topic_name(state, settings, group_id)] if is_named else _default_names(settings, group_id)
     )
-    if result.code is ErrorCode.INVALID_TOPIC_EXCEPTION:
-        raise DeadLetterNotAllowed(result.message)
-    if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-        raise ProtocolError(result.code, f"'{name}' could not be created: {result.message}")
-
-
-def _is_setting_enabled(state: ClusterState, kind: str, resource: str, name: str) -> bool:
-    return state.configs.get((kind, resource), {}).get(name, "") == "true"
+    for name in names:
+        (result,) = await controller.create_topics(
+            [NewTopic(name, configs=configs)],
+            validate_only=False,
+            timeout_ms=CREATE_TIMEOUT_MS,
+        )
+        if result.code in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
+            return
+        if result.code is not ErrorCode.INVALID_TOPIC_EXCEPTION:
+            raise ProtocolError(result.code, f"'{name}' could not be created: {result.message}")
+    raise DeadLetterNotAllowed(result.message)
 
 
 if TYPE_CHECKING:
@@ -119,7 +161,7 @@ async def append_dead_letters(
         if error.code is not ErrorCode.INVALID_TIMESTAMP:
             raise
         # The sending broker's clock differs from this broker's. If the batch were rejected, the
-        # sender would drop the dead letters, so the timestamps are corrected here.
+        # dead letters would wait, so the timestamps are corrected here.
         shift_timestamps(records, timestamp_ms)
         appended = partition.append(records, acks=ACKS_ALL)
     try:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.shares_pb2 import DeadLetterBatch
@@ -23,7 +24,10 @@ from broker.shares.delivery.dead_letters.destination import (
 from broker.shares.delivery.dead_letters.letters import DeadLetterEntry, build_dead_letter_batch
 from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
+from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.rate_limited_log import RateLimitedLogger
 from storage.lookups import run_lookup
 
@@ -44,6 +48,8 @@ IN_FLIGHT_BATCHES_MAX: Final = 16
 """The most batches that one broker has in flight."""
 READ_BYTES_MAX: Final = 512 * 1024
 WARNED_GROUPS_MAX: Final = 100
+UNAVAILABLE_MS_MAX: Final = 60_000
+"""Letters that wait this long for an unavailable topic are a problem. A failover is shorter."""
 
 _BATCH_REFUSAL_CODES: Final = frozenset(
     {
@@ -76,8 +82,10 @@ class DeadLetterWriter:
 
         the topic is unavailable        retry until the caller cancels
         a record is damaged             retry too; if the log drops it, its letter has no copy
-        the topic refuses the batch     halve it; send one letter without its copy; then skip it
-        the settings forbid the topic   skip the letters, as Kafka does, so that the group continues
+        the topic refuses the batch     halve it; send one letter without its copy; then retry
+        the settings forbid the topic   retry; the group keeps the records, and `problems` says so
+        the group has opted out         skip the letters
+        the record is in that topic     skip its letter, which the group would receive without end
 
     `transport` delivers requests to `serve` on other brokers. `settings` may be replaced at run
     time.
@@ -92,6 +100,8 @@ class DeadLetterWriter:
         transport: InterBrokerTransport,
         settings: DeadLetterSettings,
         clock: Clock,
+        *,
+        has_authorizer: bool = False,
     ) -> None:
         self.settings = settings
         self.written = 0
@@ -99,7 +109,7 @@ class DeadLetterWriter:
         self.skipped = 0
         """Records that the group has given up (archived) without a dead letter."""
         self.retries = 0
-        """Attempts that failed because the topic was unavailable."""
+        """Attempts that failed because the topic was unavailable or refused the letters."""
         self._node_id = node_id
         self._replicas = replicas
         self._metadata = metadata
@@ -108,13 +118,47 @@ class DeadLetterWriter:
         self._clock = clock
         self._queues: dict[SharePartitionKey, deque[_PendingRange]] = {}
         self._tasks: dict[SharePartitionKey, asyncio.Task[None]] = {}
+        self._has_authorizer = has_authorizer
+        self._problem_from_ms: dict[SharePartitionKey, int] = {}
+        """For each queue whose last attempt has failed, the time from which that is reported."""
         self._slots = asyncio.Semaphore(IN_FLIGHT_BATCHES_MAX)
         self._copying = asyncio.Lock()  # one decompressed batch at a time
         self._group_log = RateLimitedLogger(logger, self._clock.now_ms, keys_max=WARNED_GROUPS_MAX)
 
     def is_enabled(self, group_id: str) -> bool:
-        """Whether the group names a dead letter topic."""
-        return bool(destination.topic_name(self._metadata.state, group_id))
+        """Whether the group has a dead letter topic, which is the default."""
+        return bool(self._topic_name(group_id))
+
+    def group_defaults(self, group_id: str) -> dict[str, str]:
+        """Return the values that apply to a group that has not set its dead letter settings."""
+        return {
+            DEAD_LETTER_TOPIC_NAME: self._topic_name(group_id),
+            DEAD_LETTER_COPY_RECORD_ENABLE: str(not self._has_authorizer).lower(),
+        }
+
+    def is_stuck(self, key: SharePartitionKey) -> bool:
+        """Whether a share partition's letters are refused, or have waited for a long time."""
+        return key in self._problem_from_ms and self._problem_from_ms[key] <= self._clock.now_ms()
+
+    def problems(self) -> Iterator[Problem]:
+        """Report the letters that cannot be written.
+
+        The report names no group, since its readers may lack the right to see the name.
+        """
+        if count := sum(map(self.is_stuck, self._problem_from_ms)):
+            text = (
+                "correct the dead letter topic; the broker's log names the group and the reason "
+                "after 'dead letters have to wait'"
+            )
+            yield Problem.with_steps(
+                ProblemKind.BACKGROUND_WORK_FAILS,
+                f"share groups cannot write their dead letters (share partitions: {count}), so "
+                "they keep the failed records and can stall",
+                manual_step(Action.CHANGE_SETTINGS, text, node_ids=[self._node_id]),
+            )
+
+    def _topic_name(self, group_id: str) -> str:
+        return destination.topic_name(self._metadata.state, self.settings, group_id)
 
     async def write(
         self,
@@ -157,9 +201,16 @@ class DeadLetterWriter:
                         count = await self._deliver(key, letters)
                 except Exception as error:  # The records must keep waiting, even after a bug.
                     self.retries += 1
-                    if backoff.is_at_max:
+                    is_refused = isinstance(error, DeadLetterNotAllowed)
+                    from_ms = self._clock.now_ms() + (0 if is_refused else UNAVAILABLE_MS_MAX)
+                    self._problem_from_ms[key] = min(
+                        from_ms, self._problem_from_ms.get(key, from_ms)
+                    )
+                    if is_refused or backoff.is_at_max:
                         self._warn(key, f"dead letters have to wait: {str(error) or repr(error)}")
                 else:
+                    if count:
+                        self._problem_from_ms.pop(key, None)
                     _remove_letters(queue, count)
                     count_max = (
                         min(2 * count_max, DEAD_LETTERS_PER_BATCH_MAX)
@@ -172,22 +223,25 @@ class DeadLetterWriter:
                 await asyncio.sleep(backoff.next_delay_seconds())
         finally:
             del self._queues[key], self._tasks[key]
+            self._problem_from_ms.pop(key, None)
 
     async def _deliver(self, key: SharePartitionKey, letters: list[DeadLetterEntry]) -> int:
         """Return how many letters are written or skipped; 0 if a batch of several was refused."""
-        copies = destination.dead_letters_include_records(self._metadata.state, key.group_id)
+        copies = destination.dead_letters_include_records(
+            self._metadata.state, key.group_id, has_authorizer=self._has_authorizer
+        )
         while True:
             try:
                 return await self._send(key, letters, copies=copies)
-            except DeadLetterNotAllowed as error:
-                return self._skip(key, letters, error)
             except ProtocolError as error:
                 if error.code not in _BATCH_REFUSAL_CODES:
                     raise
                 if len(letters) > 1:
                     return 0
                 if not copies:
-                    return self._skip(key, letters, error)
+                    raise DeadLetterNotAllowed(
+                        f"'{self._topic_name(key.group_id)}' refuses a letter: {error}"
+                    ) from error
                 self._warn(key, f"the copy of a record was refused as a dead letter: {error}")
                 copies = False
 
@@ -198,10 +252,22 @@ class DeadLetterWriter:
 
         `copies` is whether the letters include the key and value of their records.
         """
-        name = destination.topic_name(self._metadata.state, key.group_id)
+        name = self._topic_name(key.group_id)
+        if not name:
+            return self._skip(key, letters, f"{DEAD_LETTER_TOPIC_NAME} is empty")
+        source = self._replicas.partition_by_id(key.topic_id, key.index)
+        if name == source.topic:
+            return self._skip(key, letters, f"they are in '{name}' already")
         topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None:
-            await destination.create_topic(self._controller, name)
+            await destination.create_topic(
+                self._controller,
+                self._metadata.state,
+                self.settings,
+                key.group_id,
+                source.usable_log.config.max_message_bytes,
+            )
+            name = self._topic_name(key.group_id)
             topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None or not topic.partitions:
             raise ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, f"'{name}' is being created")
@@ -247,11 +313,9 @@ class DeadLetterWriter:
                 build_dead_letter_batch, key, source.topic, letters, data, timestamp_ms
             )
 
-    def _skip(
-        self, key: SharePartitionKey, letters: list[DeadLetterEntry], error: Exception
-    ) -> int:
+    def _skip(self, key: SharePartitionKey, letters: list[DeadLetterEntry], reason: str) -> int:
         self.skipped += len(letters)
-        self._warn(key, f"records are archived without dead letters: {error}")
+        self._warn(key, f"records are archived without dead letters: {reason}")
         return len(letters)
 
     def _warn(self, key: SharePartitionKey, text: str) -> None:

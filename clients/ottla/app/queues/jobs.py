@@ -8,8 +8,6 @@ passed. A copy has the key, value and headers of the record. Its last header, `o
 
 from __future__ import annotations
 
-import hashlib
-import re
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, Literal
 
@@ -17,9 +15,9 @@ import msgspec
 from confluent_kafka import Message
 
 from ottla.app.codecs import UndecodableError
-from ottla.app.listener import is_topic_name
 from ottla.app.records import HeaderList, headers_of
 from ottla.app.start_offsets import StartOffsets
+from ottla.core.identifiers import escaped_topic_name
 
 _RETRY_HEADER: Final = "ottla_retry"
 _Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -165,15 +163,4 @@ def read_job(message: Any, topic: str) -> Job:
 
 
 def retry_topic(topic: str, group: str) -> str:
-    return topic_name(f"{topic}.{group}.retry")
-
-
-def topic_name(wanted: str) -> str:
-    """Return `wanted` if Kafka allows it as a topic name.
-
-    Otherwise return a similar name that ends with the hash of `wanted`.
-    """
-    if is_topic_name(wanted):
-        return wanted
-    digest = hashlib.sha256(wanted.encode()).hexdigest()[:12]
-    return f"{re.sub(r'[^A-Za-z0-9._-]', '-', wanted)[:230]}-{digest}"
+    return escaped_topic_name(f"{topic}.{group}.retry")

@@ -25,8 +25,10 @@ from confluent_kafka.cimpl import NewTopic
 
 from ottla.app.connection import Connection
 from ottla.app.listener import Listener
-from ottla.app.queues.jobs import Limits, retry_topic, topic_name
+from ottla.app.queues.jobs import Limits, retry_topic
+from ottla.core.configs.group_configs import DEAD_LETTER_TOPIC_SETTINGS
 from ottla.core.errors import ConfigError
+from ottla.core.identifiers import escaped_topic_name
 
 logger = logging.getLogger("ottla.app")
 
@@ -80,7 +82,7 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
         _OFFSET_RESET_SETTING: "latest" if is_latest else "earliest",
         "share.isolation.level": consumer_settings["isolation.level"],
     }
-    dead_letter_topic = topic_name(f"dlq.{name}")
+    dead_letter_topic = escaped_topic_name(f"dlq.{name}")
     limits = _configure_group(admin, name, required, dead_letter_topic)
     retry_limits = _configure_group(
         admin, retry_name, {_OFFSET_RESET_SETTING: "earliest"}, dead_letter_topic
@@ -119,11 +121,12 @@ def _configure_group(
                 values[name] = raised
     if _DEAD_LETTER_TOPIC_SETTING in unset:
         with contextlib.suppress(KafkaException):
-            _create_topic(admin, dead_letter_topic, {"errors.deadletterqueue.group.enable": "true"})
-            copying = {"errors.deadletterqueue.copy.record.enable": "true"}
-            _alter_group_settings(
-                admin, group, {_DEAD_LETTER_TOPIC_SETTING: dead_letter_topic, **copying}
-            )
+            _create_topic(admin, dead_letter_topic, dict(DEAD_LETTER_TOPIC_SETTINGS))
+            settings = {_DEAD_LETTER_TOPIC_SETTING: dead_letter_topic}
+            # A cluster with a default topic also decides whether letters may have copies.
+            if not values[_DEAD_LETTER_TOPIC_SETTING]:
+                settings["errors.deadletterqueue.copy.record.enable"] = "true"
+            _alter_group_settings(admin, group, settings)
             values[_DEAD_LETTER_TOPIC_SETTING] = dead_letter_topic
     if not values.get(_DEAD_LETTER_TOPIC_SETTING):
         logger.warning(

@@ -130,6 +130,7 @@ TRANSACTION_PARTITION_VERIFICATION: Final = boolean_config(
 DEAD_LETTER_AUTO_CREATE: Final = boolean_config(
     "errors.deadletterqueue.auto.create.topics.enable",
     "Create the dead letter topic of a share group if it does not exist.",
+    default="true",
 )
 DEAD_LETTER_TOPIC_PREFIX: Final = ConfigSpec(
     "errors.deadletterqueue.topic.name.prefix",

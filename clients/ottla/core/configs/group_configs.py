@@ -1,5 +1,7 @@
 """The settings of a group: Kafka's names, types, defaults and meaning (4.4's GroupConfig).
 
+The defaults of the isolation level and of dead letters are safer than Kafka's.
+
 The cluster's metadata stores them, even before the group has members. A cluster may have narrower
 bounds: its brokers read settings such as `group.share.min.session.timeout.ms` when they start.
 
@@ -44,6 +46,20 @@ STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Final = "streams.rack.aware.assignment.tags"
 STREAMS_ASSIGNOR_NAME: Final = "streams.assignor.name"
 DEAD_LETTER_TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 DEAD_LETTER_COPY_RECORD_ENABLE: Final = "errors.deadletterqueue.copy.record.enable"
+
+DEAD_LETTER_TOPIC_SETTINGS: Final[Mapping[str, str]] = {
+    "errors.deadletterqueue.group.enable": "true",
+    "cleanup.policy": "delete",
+    "retention.ms": "-1",
+    "retention.bytes": "-1",
+    "message.timestamp.type": "CreateTime",
+    "max.message.bytes": str(8 * 2**20),
+}
+"""The settings with which the dead letter topic of a share group is created.
+
+No default of the cluster may delete a letter. A letter is not compressed, so it can exceed the size
+limit of its record's topic.
+"""
 
 _GROUP_TYPES: Final = ("consumer", "share", "streams")
 _RESET_BY_DURATION_PATTERN: Final = (
@@ -153,7 +169,7 @@ _SHARE_CONFIGS: Final = (
     ),
     choice_config(
         SHARE_ISOLATION_LEVEL,
-        "read_uncommitted",
+        "read_committed",
         "With read_committed, a share group receives no records of open or aborted transactions.",
         ("read_committed", "read_uncommitted"),
     ),
@@ -167,14 +183,16 @@ _SHARE_CONFIGS: Final = (
         ConfigType.STRING,
         "",
         "The dead letter topic of a share group, for rejected records and those past the delivery "
-        "limit. Empty means none.",
+        "limit. If it is not set, the topic is dlq.GROUP. An empty name turns dead letters off.",
         None,
         "empty, or a topic name that does not start with two underscores",
         _dead_letter_topic_fault,
     ),
     boolean_config(
         DEAD_LETTER_COPY_RECORD_ENABLE,
-        "Whether a dead letter has the key and value of its record, and not only headers about it.",
+        "Whether a dead letter has the key and value of its record, and not only headers about it. "
+        "With an authorizer, the default is false.",
+        default="true",
     ),
 )
 

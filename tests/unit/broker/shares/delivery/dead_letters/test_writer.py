@@ -11,6 +11,7 @@ from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
 from controller.metadata.state import GROUP, ConfigsChanged
 from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ProtocolError
+from ottla.core.identifiers import topic_name_fault
 from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
@@ -40,8 +41,8 @@ def reject(brokers: ShareBrokers, first: int, last: int) -> asyncio.Task[None]:
     )
 
 
-def letters(broker: ShareBroker, index: int = 0) -> list[Record]:
-    partition = broker.replicas.partition(DEAD, index)
+def letters(broker: ShareBroker, index: int = 0, topic: str = DEAD) -> list[Record]:
+    partition = broker.replicas.partition(topic, index)
     found = partition.read(0, 2**24, committed_only=False, at_least_one=True)
     data = b"" if found is None else found.read()
     return [one for at, header in iter_headers(data) for one in iter_records(data, at, header)]
@@ -51,9 +52,7 @@ def letters(broker: ShareBroker, index: int = 0) -> list[Record]:
 @in_loop
 async def test_a_letter_has_kafkas_headers_and_the_partition_of_its_record(copies: bool) -> None:
     async with share_brokers() as brokers:
-        assert not brokers.one.letters.is_enabled(KEY.group_id)
         configure(brokers, copies=copies)
-        assert brokers.one.letters.is_enabled(KEY.group_id)
         brokers.add_topic(DEAD, (2,), (1,), **ENABLED)
         produce(brokers, b"a", b"b", b"c", b"d", codec=Compression.GZIP)
         await reject(brokers, 2, 2)
@@ -118,14 +117,59 @@ async def test_a_write_returns_only_when_its_letter_is_committed() -> None:
         assert [one.value for one in letters(brokers.two)] == [b"kept"]
 
 
+@pytest.mark.parametrize(
+    ("prefix", "expected"), [("dlq.", "dlq.workers"), ("", "dlq.workers"), ("x-", "x-workers")]
+)
 @in_loop
-async def test_the_topic_is_created_if_the_broker_allows_it() -> None:
+async def test_by_default_a_letter_with_a_copy_goes_to_a_topic_that_keeps_it(
+    prefix: str, expected: str
+) -> None:
     async with share_brokers() as brokers:
-        configure(brokers)
-        brokers.one.letters.settings = DeadLetterSettings(creates_topics=True)
-        produce(brokers, b"a")
+        brokers.one.letters.settings = DeadLetterSettings(topic_prefix=prefix)
+        assert brokers.one.letters.is_enabled(KEY.group_id)
+        value = bytes(2 * 2**20)
+        produce(brokers, value, codec=Compression.GZIP)
         await reject(brokers, 0, 0)
-        assert [one.value for one in letters(brokers.two)] == [b"a"]
+        assert [one.value for one in letters(brokers.two, topic=expected)] == [value]
+        (created,) = brokers.created
+        assert (created.configs["retention.ms"], created.configs["retention.bytes"]) == ("-1", "-1")
+
+
+@in_loop
+async def test_every_group_id_has_its_own_valid_default_topic() -> None:
+    group_ids = ["a b", "a/b", "a-b", "größe", "grüße", "x" * 300, "x" * 301]
+    async with share_brokers() as brokers:
+        names = {
+            brokers.one.letters.group_defaults(one)[DEAD_LETTER_TOPIC_NAME] for one in group_ids
+        }
+    assert len(names) == len(group_ids)
+    assert all(name.startswith("dlq.") and not topic_name_fault(name) for name in names)
+
+
+@in_loop
+async def test_a_record_of_the_groups_own_dead_letter_topic_gets_no_further_letter() -> None:
+    async with share_brokers() as brokers:
+        brokers.add_topic("dlq.workers", (1,), **ENABLED)
+        own = SharePartitionKey("workers", id_of("dlq.workers"), 0)
+        await brokers.one.letters.write(own, 0, 0, 5, DeadLetterCause.DELIVERY_LIMIT)
+        assert (brokers.one.letters.written, brokers.one.letters.skipped) == (0, 1)
+
+
+@in_loop
+async def test_an_unavailable_topic_is_reported_late_and_an_empty_name_opts_out() -> None:
+    async with share_brokers() as brokers:
+        writer = brokers.one.letters
+        brokers.letter_network.is_down = True
+        produce(brokers, b"a")
+        waiting = reject(brokers, 0, 0)
+        await async_wait_until(lambda: writer.retries)
+        assert not [*writer.problems()]
+        brokers.clock.advance(60_000)
+        assert len([*writer.problems()]) == 1
+        configure(brokers, "")
+        await waiting
+        assert not writer.is_enabled(KEY.group_id)
+        assert (writer.skipped, [*writer.problems()]) == (1, [])
 
 
 @pytest.mark.parametrize(
@@ -139,17 +183,23 @@ async def test_the_topic_is_created_if_the_broker_allows_it() -> None:
     ],
 )
 @in_loop
-async def test_letters_that_the_settings_forbid_are_counted_and_logged_once(
+async def test_letters_that_the_settings_forbid_wait_and_are_reported(
     name: str, configs: dict[str, str] | None, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with share_brokers() as brokers:
         configure(brokers, name, copies=False)
         if configs is not None:
             brokers.add_topic(name, (2,), **configs)
-        await reject(brokers, 0, 1)
-        await reject(brokers, 2, 2)
-        assert (brokers.one.letters.written, brokers.one.letters.skipped) == (0, 3)
+        writer = brokers.one.letters
+        writer.settings = DeadLetterSettings(creates_topics=False)
+        waiting = reject(brokers, 0, 1)
+        await async_wait_until(lambda: writer.retries > 1)
+        assert (waiting.done(), writer.skipped, len([*writer.problems()])) == (False, 0, 1)
         assert caplog.text.count(reason) == 1
+        brokers.add_topic("dlq.mended", (2,), **ENABLED)
+        configure(brokers, "dlq.mended", copies=False)
+        await waiting
+        assert (writer.written, [*writer.problems()]) == (2, [])
 
 
 @in_loop
