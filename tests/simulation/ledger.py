@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from ottla.core.identifiers import Uuid
 from storage.damage.log_damage import NotRepaired
 from storage.log.log import Log
+from storage.segments.placeholders import given_up
 from tests.simulation.records import (
     Batch,
     Key,
@@ -248,6 +249,9 @@ class Ledger:
             )
 
     def _check_written(self, ledger: PartitionLedger, who: str, batch: Batch) -> None:
+        if batch.is_gap:  # a leader appends it as a follower would
+            ledger.written.setdefault((batch.leader_epoch, batch.base), batch)
+            self._keep(batch, memoryview(given_up(batch.base, batch.next, batch.leader_epoch)))
         known = ledger.written.get((batch.leader_epoch, batch.base))
         if known != batch:
             self.fail(f"{ledger.name}: {who} holds {batch}; the leader of that epoch wrote {known}")
@@ -447,6 +451,8 @@ class Ledger:
                     f"{ledger.name}: a consumer read {batch}; committed (up to "
                     f"{ledger.committed_end}) is there {found}"
                 )
+            if position < batch.base and ledger.has_only_gaps(position, batch.base):
+                position = batch.base
             if not batch.base <= position < batch.next:
                 self.contradicted(f"{ledger.name}: a consumer at {position} got {batch}")
             position = batch.next

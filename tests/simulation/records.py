@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from struct import Struct
 from typing import TYPE_CHECKING, NamedTuple
 
 from ottla.core.identifiers import Uuid
 from storage.log.log import Log
+from storage.segments.placeholders import given_up
 
 if TYPE_CHECKING:
     from tests.simulation.loop import Process
@@ -31,6 +32,13 @@ class Batch(NamedTuple):
     producer_id: int
     producer_epoch: int
     sequence: int
+
+    @property
+    def is_gap(self) -> bool:
+        """Whether this is an empty batch in the place of lost offsets."""
+        if self.sequence >= -1:
+            return False
+        return self in batches_in(given_up(self.base, self.next, self.leader_epoch))
 
 
 def batches_in(data: bytes | bytearray | memoryview) -> Iterator[Batch]:
@@ -107,6 +115,11 @@ class PartitionLedger:
         if position < len(self.bases) and self.bases[position] == base:
             return self.committed[position]
         return None
+
+    def has_only_gaps(self, start: int, end: int) -> bool:
+        """Whether the committed offsets from `start` to below `end` are all lost ones."""
+        batches = self.committed[bisect_right(self.bases, start) - 1 : bisect_left(self.bases, end)]
+        return bool(batches) and all(batch.is_gap for batch in batches)
 
 
 def read_all(log: Log) -> Iterator[Batch]:
