@@ -25,8 +25,7 @@ from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.service import TransactionService
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
-from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
-from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
+from broker.shares.delivery.settings import ShareSettings
 from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.settings import ShareStateSettings
@@ -197,7 +196,7 @@ class LastingNode(BrokerNode):
         )
         transport = SimpleNamespace(call=self.call_share_coordinator)
         states = ShareStateClient(self.broker_id, self.share_coordinator, transport, clock)
-        letters = DeadLetterWriter(self.broker_id, *parts, None, DeadLetterSettings(), clock)
+        letters = SimpleNamespace(is_enabled=lambda group_id: False)
         shares = self._services.shares = LazyShareLeader(
             self.replicas, self.cache, states, letters, ShareSettings(), clock
         )

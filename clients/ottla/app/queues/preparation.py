@@ -37,6 +37,7 @@ _BROKER_REQUEST_SECONDS: Final = 2.0
 _GROUP_CONFIG_SOURCE: Final = 8
 """The source that DescribeConfigs reports for a setting that is set on the group."""
 _OFFSET_RESET_SETTING: Final = "share.auto.offset.reset"
+_ISOLATION_SETTING: Final = "share.isolation.level"
 _LOCK_DURATION_SETTING: Final = "share.record.lock.duration.ms"
 _DELIVERY_LIMIT_SETTING: Final = "share.delivery.count.limit"
 _DEAD_LETTER_TOPIC_SETTING: Final = "errors.deadletterqueue.topic.name"
@@ -80,7 +81,7 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     is_latest = consumer_settings["auto.offset.reset"] in ("latest", "largest", "end")
     required = {
         _OFFSET_RESET_SETTING: "latest" if is_latest else "earliest",
-        "share.isolation.level": consumer_settings["isolation.level"],
+        _ISOLATION_SETTING: consumer_settings["isolation.level"],
     }
     dead_letter_topic = escaped_topic_name(f"dlq.{name}")
     limits = _configure_group(admin, name, required, dead_letter_topic)
@@ -114,6 +115,10 @@ def _configure_group(
             f"cannot configure the group {group!r}: {error.args[0].str()}; allow alter-configs "
             f"on it, or run: ottla config set --group {group!r} {pairs}"
         ) from None
+    # During an upgrade, older brokers have another default, so even the default is stored.
+    if _ISOLATION_SETTING in required.keys() & (unset - missing.keys()):
+        with contextlib.suppress(KafkaException):
+            _alter_group_settings(admin, group, {_ISOLATION_SETTING: values[_ISOLATION_SETTING]})
     for name, (default, raised) in _DEFAULT_AND_MAX_VALUES.items():
         if values.setdefault(name, default) == default and name in unset:
             with contextlib.suppress(KafkaException):
