@@ -85,7 +85,9 @@ def check_acknowledgements(bootstrap: str, *, reports_in_flight: bool) -> None:
         worker.release(failed)
         assert worker.commit() == []
         assert _deliveries(worker.poll(SECONDS_MAX, 3)) == [(2, 2), (3, 1), (4, 1)]
-        assert (queue.column("start_offset"), queue.column("member_count")) == ([2], [1])
+        # The rejected record is finished once its dead letter is written.
+        wait_until(lambda: queue.column("start_offset") == [2])
+        assert queue.column("member_count") == [1]
         assert queue.column("lag") == [4]
         last_line = queue.ottla("group describe decided").lines[-1].split()
         assert last_line[6:-2] == (["3", "1x:2", "2x:1"] if reports_in_flight else ["-", "-"])
