@@ -50,12 +50,14 @@ import weakref
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 
 from ottla.core import checked
-from ottla.core.clock import Clock
+from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.batch import (
+    COMPRESSION_MASK,
     CONTROL_BIT,
     TRANSACTIONAL_BIT,
     BatchHeader,
@@ -440,7 +442,9 @@ class Log(LogOffsets):
             return AppendResult(duplicate.base_offset, duplicate.last_offset, append_time, True)
         if prepared:
             batch = prepared.result()
-        elif not internal and must_read_records(header, config, timestamp_ms):
+        elif not internal and (
+            header.attributes & COMPRESSION_MASK or must_read_records(header, config, timestamp_ms)
+        ):
             batch = apply_topic_rules(batch, header, config, timestamp_ms)
         return self._assign_offsets_and_append(batch, header, None, leader_epoch, timestamp_ms)
 

@@ -18,7 +18,8 @@ correctly, the original batch is stored.
 
 Reading also checks what Kafka always checks: the number of records, the offset deltas 0, 1, 2 …,
 every length, and the header's max timestamp, which is corrected. If no rule requires reading the
-records, the broker trusts the producer in these points, and only consumers notice such errors.
+records, the broker trusts the producer in these points, and only consumers notice such errors. It
+still refuses compressed records that do not decompress (frame_check.py).
 
 If some records of a batch break a rule, the whole batch is refused. The response names these
 records (KIP-467).
@@ -37,6 +38,7 @@ from itertools import islice
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.core.rate_limited_log import RateLimitedLogger
 from ottla.record.batch import (
+    COMPRESSION_MASK,
     HEADER_SIZE,
     BatchHeader,
     patch_max_timestamp,
@@ -53,6 +55,7 @@ from ottla.record.frames import check_whole_frame
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP
 from storage.config import LogConfig, TimestampType
+from storage.log.frame_check import check_decompresses
 from storage.log.validation import (
     INLINE_CRC_BYTES_MAX,
     check_size,
@@ -129,14 +132,18 @@ def apply_topic_rules(
     `header` is updated to match the returned batch. `timestamp_ms` is the broker's time.
 
     Raises INVALID_TIMESTAMP or INVALID_RECORD if records break a rule (RecordsRefused names them),
-    or if the records contradict the header. Raises MESSAGE_TOO_LARGE or RECORD_LIST_TOO_LARGE if
-    the batch exceeds the limit of decompression, or is too large in the topic's compression.
-    Producers split such a batch.
+    or if the records do not decompress or contradict the header. Raises MESSAGE_TOO_LARGE or
+    RECORD_LIST_TOO_LARGE if records that must be read exceed the limit of decompression, or are too
+    large in the topic's compression. Producers split such a batch.
     """
-    if not must_read_records(header, config, timestamp_ms):
-        return batch
-    limit = decompressed_bytes_max(config)
     try:
+        if not must_read_records(header, config, timestamp_ms):
+            if header.attributes & COMPRESSION_MASK:
+                check_decompresses(
+                    batch[HEADER_SIZE:], header.compression, header.record_count, pace
+                )
+            return batch
+        limit = decompressed_bytes_max(config)
         check_whole_frame(batch[HEADER_SIZE:], header.compression, pace.step)
         with decompressed_records(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
             return _apply_rules_to_records(batch, header, data, config, timestamp_ms, pace)

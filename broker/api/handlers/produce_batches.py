@@ -5,7 +5,7 @@ and at once if possible. A batch may have to wait before its append:
 
 - for its partition, if that is new (new_partitions.py),
 - for a disk whose queued writes are far behind (at most once in a request), or
-- until its records are decoded and validated, if the topic's settings require that
+- until its records are decompressed, and validated if the topic's settings require that
   (storage/log/message_rules.py, broker/schemas/validation.py).
 
 The first attempt raises `WorkTooLong` at such a batch. The request then continues with that batch
@@ -46,7 +46,13 @@ from ottla.protocol.messages.produce_response import (
     ProduceResponse,
     TopicProduceResponse,
 )
-from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT, read_header
+from ottla.record.batch import (
+    ATTRIBUTES_POSITION,
+    COMPRESSION_MASK,
+    HEADER_SIZE,
+    TRANSACTIONAL_BIT,
+    read_header,
+)
 from storage.log.message_rules import PreparedBatch, prepare
 from storage.log.validation import needs_slow_preparation
 from storage.process.direct_future import DirectFuture
@@ -54,6 +60,7 @@ from storage.process.slicing import (
     NEVER_PAUSING_PACE,
     PAUSING_PACE,
     STEPS_BEFORE_FIRST_PAUSE,
+    BriefPace,
     Pace,
     WorkTooLong,
     detach,
@@ -148,6 +155,8 @@ class PendingProduce:
     _pending_count = 1
     """The number of waiting batches, plus one until `when_done` is called."""
     _may_wait_for_disk = True
+    _brief_pace: BriefPace | None = None
+    """Bounds the decompression of all batches together in the first attempt."""
     _new_partitions: NewPartitionWait | None = None
 
     def __init__(
@@ -301,12 +310,19 @@ class PendingProduce:
     def _decode_and_validate_records(
         self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
     ) -> PreparedBatch | None:
-        """Decode and validate the records, if the topic's settings require that."""
+        """Decompress the records, and validate them if the topic's settings require that."""
         prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
         if needs_slow_preparation(records, log.config, timestamp_ms) and partition.is_leader:
             if pace is None:
                 raise WorkTooLong
             prepared = prepare(records, log.config, timestamp_ms, pace)
+        elif (
+            len(records) >= HEADER_SIZE
+            and records[_ATTRIBUTES_LOW_BYTE_POSITION] & COMPRESSION_MASK
+            and partition.is_leader
+        ):
+            self._brief_pace = self._brief_pace or BriefPace()
+            prepared = prepare(records, log.config, timestamp_ms, pace or self._brief_pace)
         if not log.config.schema_rules or not partition.is_leader:
             return prepared
         if self._services.schemas is None:  # the node is still starting

@@ -21,6 +21,8 @@ Framing, as the Java client writes and reads it:
 from __future__ import annotations
 
 import mmap
+import os
+from collections.abc import Callable, Iterator
 from enum import IntEnum
 from functools import cache
 from struct import Struct
@@ -165,6 +167,51 @@ def decompress_to_view(
         raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
 
 
+def decompressed_size(
+    data: Buffer,
+    codec: Compression,
+    scratch: memoryview | None,
+    step: Callable[[int], None] = lambda _: None,
+) -> int:
+    """Decompress `data`, discard the output, and return its size. `codec` must not be NONE.
+
+    Raises DecodeError if the input is damaged, and TooLarge if the output does not fit into
+    `scratch`. Without `scratch`, the output has no limit, and is not kept in memory as a whole.
+    `step` is called with 1 for each snappy block.
+    """
+    try:
+        if codec is Compression.SNAPPY:
+            return _snappy_decompressed_size(memoryview(data), scratch, step)
+        if scratch is None:
+            return _decompress_into(data, codec, cramjam.File(os.devnull))
+        if codec is Compression.LZ4 and (
+            content := lz4.decompress_single_block(data, len(scratch))
+        ):
+            return len(content)
+        return _decompress_into(data, codec, scratch)
+    except cramjam.DecompressionError as error:
+        has_buffer = scratch is not None and codec is not Compression.SNAPPY
+        if has_buffer and str(error) == _buffer_full_error_text(codec):
+            raise TooLarge("the records do not fit into the buffer") from None
+        raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
+
+
+def _snappy_decompressed_size(
+    data: memoryview, scratch: memoryview | None, step: Callable[[int], None]
+) -> int:
+    """Decompress block by block. A block has at most _SNAPPY_RATIO_MAX times its own size."""
+    is_xerial = bytes(data[: len(_XERIAL_MAGIC)]) == _XERIAL_MAGIC
+    limit, total = len(data) * _SNAPPY_RATIO_MAX if scratch is None else len(scratch), 0
+    for block in _xerial_blocks(data) if is_xerial else (data,):
+        size = _snappy_declared_size(block, 1 << 32)
+        if (total := total + size) > limit:
+            raise _too_large_error(limit)
+        output = new_buffer(size) if scratch is None else scratch[:size]
+        cramjam.snappy.decompress_raw_into(block, output)
+        step(1)
+    return total
+
+
 def new_buffer(size: int) -> memoryview:
     """Return a buffer of zeros. A large buffer gets its pages only when they are written.
 
@@ -202,7 +249,7 @@ def _decompress_with_growing_buffer(
         return output[:written]
 
 
-def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> int:
+def _decompress_into(data: Buffer, codec: Compression, output: memoryview | cramjam.File) -> int:
     if codec is Compression.GZIP:
         return cramjam.gzip.decompress_into(data, output)
     if codec is Compression.LZ4:
@@ -289,6 +336,22 @@ def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
         return _decompress_snappy(only_block, limit)
     blocks: list[tuple[memoryview, int]] = []
     total = 0
+    for block in _xerial_blocks(data):
+        size = _snappy_declared_size(block, limit)
+        blocks.append((block, size))
+        total += size
+        if total > limit:
+            raise _too_large_error(limit)
+    output = new_buffer(total)
+    written = 0
+    for block, size in blocks:
+        cramjam.snappy.decompress_raw_into(block, output[written : written + size])
+        written += size
+    return output
+
+
+def _xerial_blocks(data: memoryview) -> Iterator[memoryview]:
+    """Yield the raw blocks of a xerial stream. Raises DecodeError if one is cut off."""
     # Ignore version and compatible version: some writers store them in little endian.
     position = len(_XERIAL_HEADER)
     while position < len(data):
@@ -303,16 +366,5 @@ def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
             raise DecodeError(
                 f"a xerial snappy block claims {length} bytes; {len(data) - position} are left"
             )
-        block = data[position : position + length]
-        size = _snappy_declared_size(block, limit)
-        blocks.append((block, size))
-        total += size
-        if total > limit:
-            raise _too_large_error(limit)
+        yield data[position : position + length]
         position += length
-    output = new_buffer(total)
-    written = 0
-    for block, size in blocks:
-        cramjam.snappy.decompress_raw_into(block, output[written : written + size])
-        written += size
-    return output

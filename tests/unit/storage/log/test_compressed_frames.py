@@ -1,6 +1,8 @@
 """Which compressed frames a leader accepts from a producer."""
 
 import itertools
+import resource
+import sys
 
 import cramjam
 import pytest
@@ -11,7 +13,8 @@ from ottla.record.compression import Compression, compress
 from storage.config import LogConfig
 from storage.log.message_rules import prepare
 from storage.log.validation import check_replicated
-from storage.process.slicing import NEVER_PAUSING_PACE
+from storage.process.slicing import NEVER_PAUSING_PACE, BriefPace, WorkTooLong
+from tests.support.storage.disk import Disk
 from tests.support.storage.frames import (
     LINKED,
     LZ4,
@@ -23,6 +26,7 @@ from tests.support.storage.frames import (
     lz4_of_tiny_blocks,
 )
 
+CODECS = [codec for codec in Compression if codec is not Compression.NONE]
 ORDINARY = LogConfig()
 COMPACTED = LogConfig(cleanup_policy=frozenset({"compact"}))
 CHECKED = LogConfig.from_topic_configs({"message.timestamp.before.max.ms": "9000000000000"})
@@ -98,14 +102,47 @@ def test_a_topic_that_reads_its_records_refuses_damage_inside_a_frame(damage):
     assert (refusal(*DEEP_DAMAGE[damage], CHECKED) or "").startswith("INVALID_RECORD")
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="An ordinary topic stores a faulty producer's broken frame, and consumers stop at it.",
-)
 @pytest.mark.parametrize("damage", DEEP_DAMAGE)
 def test_an_ordinary_topic_refuses_damage_inside_a_frame(damage):
-    assert refusal(*DEEP_DAMAGE[damage], ORDINARY)
+    assert (refusal(*DEEP_DAMAGE[damage], ORDINARY) or "").startswith("INVALID_RECORD")
+
+
+@pytest.mark.parametrize("damage", DEEP_DAMAGE)
+def test_only_a_leader_refuses_a_broken_frame(damage):
+    log, batch = Disk().open(), batch_of(*DEEP_DAMAGE[damage])
+    with pytest.raises(ProtocolError):
+        log.append_as_leader(batch, leader_epoch=0, timestamp_ms=NOW)
+    log.append_as_follower(batch)
+    assert log.log_end_offset == 6
+
+
+@pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
+def test_a_frame_with_too_few_bytes_for_its_records_is_refused(codec):
+    assert "6 records cannot" in (refusal(compress(b"short", codec), codec, ORDINARY) or "")
+
+
+@pytest.mark.parametrize("size", [2 << 20, 18 << 20])
+@pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
+def test_a_batch_of_any_decompressed_size_is_checked_to_its_end_in_a_thread(codec, size):
+    frame = compress(bytes(size), codec)
+    assert refusal(frame, codec, ORDINARY) is None
+    assert (refusal(frame[:-2], codec, ORDINARY) or "").startswith("INVALID_RECORD")
+    with pytest.raises(WorkTooLong):
+        prepare(batch_of(frame, codec), ORDINARY, NOW, BriefPace())
+
+
+def test_raw_snappy_is_checked_too():
+    frame = bytes(cramjam.snappy.compress_raw(RECORDS))
+    assert refusal(frame, Compression.SNAPPY, ORDINARY) is None
+    assert "damaged snappy" in (refusal(frame[:-2], Compression.SNAPPY, ORDINARY) or "")
+
+
+def test_a_decompression_bomb_takes_little_memory():
+    bomb = compress(bytes(16 << 20), Compression.ZSTD) * 128  # 2 GiB
+    before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    assert refusal(bomb, Compression.ZSTD, ORDINARY) is None
+    unit_bytes = 1 if sys.platform == "darwin" else 1024
+    assert (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) * unit_bytes < 200 << 20
 
 
 @pytest.mark.parametrize("frame", [LINKED, TWO_FRAMES], ids=["linked", "two frames"])

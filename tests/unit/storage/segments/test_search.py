@@ -88,10 +88,10 @@ def test_a_batch_that_does_not_decompress_gives_its_start() -> None:
     log = Disk().open()
     data = bytearray(build_batch([(b"k", b"v" * 50, (), 1_000)]))
     data[ATTRIBUTES_POSITION + 1] |= 1  # says gzip
-    # A whole gzip header, as an append demands it, before a block of a type that does not exist.
+    # A whole gzip header before a block of a type that does not exist.
     data[HEADER_SIZE : HEADER_SIZE + 11] = gzip.compress(b"")[:10] + b"\xff"
     data[CRC_POSITION : CRC_POSITION + 4] = crc32c(data[ATTRIBUTES_POSITION:]).to_bytes(4, "big")
-    append(log, memoryview(data))
+    append(log, memoryview(data), internal=True)  # a producer's batch would be refused
     assert log.offset_for_timestamp(900, 1) == (1_000, 0, 0)
 
 

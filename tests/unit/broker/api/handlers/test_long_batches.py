@@ -31,6 +31,7 @@ from ottla.record.compression import Compression
 from storage.process import threads
 from storage.process.slicing import PAUSING_PACE, wait
 from tests.support.broker.partitions import lead
+from tests.support.storage.frames import WRONG_CONTENT_CHECKSUM, batch_of
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
 
@@ -81,6 +82,31 @@ def test_a_small_batch_does_not_overtake_a_large_one(configs: dict[str, str]) ->
         async with serving(services) as port:
             await exchange(port, b"".join(frames))
         assert [stored(partition, offset) for offset in range(4)] == values
+
+    asyncio.run(test())
+
+
+def test_a_small_batch_does_not_overtake_one_that_an_ordinary_topic_checks_in_a_thread() -> None:
+    async def test() -> None:
+        services, (partition,) = broker()
+        values = [bytes(20 << 20), b"small", bytes(2 << 20), b"last"]
+        frames = [
+            frame_of(ApiKey.PRODUCE, 9, request(batch(value), acks=-(value == b"last")))
+            for value in values
+        ]
+        async with serving(services) as port:
+            await exchange(port, b"".join(frames))
+        assert [stored(partition, offset) for offset in range(4)] == values
+
+    asyncio.run(test())
+
+
+def test_an_ordinary_topic_responds_to_a_broken_frame_with_invalid_record() -> None:
+    async def test() -> None:
+        services, (partition,) = broker()
+        reply = send(services, request(bytearray(batch_of(WRONG_CONTENT_CHECKSUM))))
+        assert (await result(reply)).error_code == ErrorCode.INVALID_RECORD
+        assert partition.log_end_offset == 0
 
     asyncio.run(test())
 
