@@ -13,6 +13,7 @@ from ottla.core.configs.broker_configs import (
     LOG_CLEANER_DEDUPE_BUFFER_SIZE,
     PRODUCER_ID_EXPIRATION_MS,
 )
+from ottla.core.configs.topic_configs import RETENTION_BASIS
 from ottla.core.errors import ConfigError
 from ottla.record.compression import Compression
 from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting
@@ -85,6 +86,8 @@ class LogConfig:
     local_retention_ms: int | None = 7 * _DAY_MS
     local_retention_bytes: int | None = None
     schema_rules: tuple[SchemaRule, ...] = ()
+    counts_arrival: bool = True
+    """Whether `retention_ms` also counts from a record's arrival (`ottla.retention.basis`)."""
     roll_bytes: int = NEVER
     """The log rolls when the active segment reaches this size. Unlike `segment_bytes`, this limits
     neither a batch nor the segments that compaction makes. Users cannot set it.
@@ -189,6 +192,7 @@ class LogConfig:
             flush_ms=number("flush.ms", default.flush_ms),
             retention_ms=retention_ms,
             retention_bytes=retention_bytes,
+            counts_arrival=configs.get(RETENTION_BASIS, "").strip() != "timestamp",
             file_delete_delay_ms=number("file.delete.delay.ms", default.file_delete_delay_ms),
             cleanup_policy=frozenset(policies - ({"", "compact"} if is_tiered else {""})),
             compression_type=configs.get("compression.type", default.compression_type),

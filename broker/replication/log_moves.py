@@ -366,7 +366,7 @@ class LogDirectoryMover:
                 damaged_offset = log_slice.base_offset
                 continue  # the next look-up waits for the repair
             check()
-            copy.append_as_follower(memoryview(data), is_checked=True)
+            _append_copied(log, copy, log_slice, data)
             await asyncio.to_thread(copy.write_queued)
             self._throttle.take(len(data), self._clock.now_ms())
             unsynced_bytes += len(data)
@@ -396,7 +396,7 @@ class LogDirectoryMover:
             if log_slice is None or copied_bytes + log_slice.size > FINAL_COPY_BYTES_MAX:
                 return None
             copied_bytes += log_slice.size
-            copy.append_as_follower(memoryview(log_slice.read()), is_checked=True)
+            _append_copied(log, copy, log_slice, log_slice.read())
         copy.write_queued()
         if copy.deleted_below < log.deleted_below:
             return None
@@ -413,3 +413,9 @@ class LogDirectoryMover:
         partition.use_log(copy)
         partition.request_flush_if_due()
         return old_folder
+
+
+def _append_copied(log: Log, copy: Log, log_slice: LogSlice, data: bytes) -> None:
+    """Append `data`, the batches of a slice of `log`, to `copy`. They keep their age."""
+    age_ms = log.age_ms_below(log_slice.base_offset + 1)
+    copy.append_as_follower(memoryview(data), is_checked=True, age_ms=age_ms)

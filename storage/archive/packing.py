@@ -72,6 +72,7 @@ class ExtentScanner:
     def add(self, batches: Buffer, timestamp_ms: int, *, is_checked: bool = False) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
 
+        `timestamp_ms` is a time by which the batches had arrived in their partition.
         Set `is_checked` if the CRCs are already checked. Raises DecodeError if a batch is damaged
         or out of order. The scanner cannot be used after that.
         """
@@ -107,7 +108,7 @@ class ExtentScanner:
             raise DecodeError(f"the batch after offset {offset} is incomplete")
         extent.end_offset = partition.end_offset = offset
         extent.max_timestamp = max_timestamp
-        extent.retention_timestamp_ms = max_timestamp if max_timestamp >= 0 else timestamp_ms
+        extent.retention_timestamp_ms = max(max_timestamp, timestamp_ms)
         set_first_aborted_offset(extent)
         self._update_open_transactions()
         return extent
@@ -148,6 +149,13 @@ class ExtentScanner:
 
 def _out_of_order_error(base_offset: int) -> DecodeError:
     return DecodeError(f"the batch at offset {base_offset} is out of order")
+
+
+def extent_retention_start_ms(extent: Extent, *, counts_arrival: bool) -> int:
+    """Return the time from which the age of an extent counts (SAFETY.md, rule 73)."""
+    if counts_arrival or extent.max_timestamp < 0:
+        return extent.retention_timestamp_ms
+    return extent.max_timestamp
 
 
 def set_first_aborted_offset(extent: Extent) -> None:

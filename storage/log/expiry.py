@@ -33,6 +33,7 @@ def age_reference_timestamp_ms(log: Log, segment: Segment, timestamp: int | None
     """Return the time on this node's clock from which the age of a record in `segment` counts.
 
     A record without a timestamp is as old as the last write to its segment, if that is known.
+    `retention.ms` uses `retention_start_ms` instead.
     """
     if timestamp is None or timestamp < 0:
         return segment.modified_ms
@@ -41,12 +42,18 @@ def age_reference_timestamp_ms(log: Log, segment: Segment, timestamp: int | None
     return node_timestamp_ms(log.clock, timestamp)
 
 
-def _newest_record_ms(log: Log, segment: Segment) -> int | None:
-    """Return the time from which the segment's age counts, or None if it is unknown."""
+def retention_start_ms(log: Log, segment: Segment, retention: RetentionLimits) -> int | None:
+    """Return the time from which the segment's age counts, or None if it is unknown.
+
+    By default, that is the later of its newest timestamp and its last arrival (SAFETY.md, rule 73).
+    """
+    # The damaged batches may be newer than `max_timestamp`, so their arrival counts too.
+    counts_arrival = retention.counts_arrival or segment.has_unindexed_damage
+    if segment.max_timestamp < 0 and segment.size:
+        return log.arrival_ms(segment)
     newest_ms = age_reference_timestamp_ms(log, segment, segment.max_timestamp)
-    # The damaged batches may be newer than `max_timestamp`, so the last write counts too.
-    if segment.has_unindexed_damage and newest_ms is not None:
-        return max(newest_ms, segment.modified_ms or 0)
+    if counts_arrival and newest_ms is not None:
+        return max(newest_ms, log.arrival_ms(segment))
     return newest_ms
 
 
@@ -93,7 +100,7 @@ def retention_deadline_ms(log: Log, hold: ArchiveRetentionConstraint) -> int:
     is_surplus = retention.size is not None and log.size_bytes - oldest.size >= retention.size
     if is_surplus or oldest.next_offset <= log.log_start_offset:
         return 0
-    newest_ms = _newest_record_ms(log, oldest)
+    newest_ms = retention_start_ms(log, oldest, retention)
     if newest_ms is None or retention.age_ms is None:
         return NEVER
     return newest_ms + retention.age_ms
@@ -110,8 +117,11 @@ def delete_old_segments(
     Nothing at or above `high_watermark` is deleted, since those records are not committed yet.
     """
     log.health.check_usable()
+    retention = RetentionLimits.of(log.config, hold)
     ages = [
-        SegmentRetentionFacts(segment.size, segment.next_offset, _newest_record_ms(log, segment))
+        SegmentRetentionFacts(
+            segment.size, segment.next_offset, retention_start_ms(log, segment, retention)
+        )
         for segment in log.segments
     ]
     # An empty first file stands in for segments that somebody removed. It is newer than their
@@ -148,7 +158,7 @@ def delete_old_segments(
         sum(age.size for age in ages[:count]),
         describe_deletion_reasons(
             ages[:count],
-            RetentionLimits.of(log.config, hold),
+            retention,
             timestamp_ms=timestamp_ms,
             log_start_offset=log.log_start_offset,
         ),

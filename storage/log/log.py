@@ -99,7 +99,7 @@ from storage.recovery.apply import recover_log
 from storage.segments.cut_files import SavedTailFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.locating import batch_boundary_at_offset, load_first_timestamp
-from storage.segments.rolling import limits_before_roll, must_roll
+from storage.segments.rolling import limits_before_roll, must_roll, segment_age_ms_max
 from storage.segments.search import TimestampAndOffset
 from storage.segments.segment import Segment
 from storage.segments.segment_list import SegmentList
@@ -214,6 +214,12 @@ class Log(LogOffsets):
             vfs, folder, loaded.segments, self.writes, directory.open_segments
         )
         load_first_timestamp(self.active_segment)  # the event loop must not read the disk for it
+        self._copied_arrival_ms: int | None = None
+        """The arrival of the batches that `append_as_follower` is appending, if it is known."""
+        for segment, later in reversed([*pairwise(loaded.segments)]):
+            # The range may stand for a missing file, whose records arrived after this file's.
+            if segment.damage and segment.damage[-1].end_offset >= segment.next_offset:
+                segment.arrivals.last_ms = max(segment.arrivals.last_ms, later.arrivals.last_ms)
         self.epochs = loaded.epochs
         self._unconfirmed_epochs = loaded.unconfirmed_epochs
         self.producers = loaded.producers
@@ -309,6 +315,22 @@ class Log(LogOffsets):
     def segment_at(self, offset: int) -> Segment:
         """The segment that holds `offset`, or the nearest one."""
         return self.segment_list.at(offset)
+
+    def arrival_ms(self, segment: Segment) -> int:
+        """Return a wall time by which all batches of `segment` had arrived (SAFETY.md, rule 73)."""
+        arrivals, timestamp_ms = segment.arrivals, self.clock.timestamp_ms()
+        if arrivals.last_ms <= timestamp_ms:
+            return arrivals.last_ms
+        # A clock is or was wrong. The monotonic clock still proves a part of the age.
+        return timestamp_ms - (self.clock.now_ms() - arrivals.noted_ms)
+
+    def age_ms_below(self, end_offset: int) -> int:
+        """Return how long ago the batch before `end_offset` arrived, at least.
+
+        The result uses only time that has certainly passed, since a copy's retention relies on it.
+        """
+        arrival_ms = self.arrival_ms(self.segment_at(end_offset - 1))
+        return max(0, expiry_timestamp_ms(self.clock) - arrival_ms)
 
     @property
     def last_epoch(self) -> int | None:
@@ -483,7 +505,12 @@ class Log(LogOffsets):
 
     @no_pauses
     def append_as_follower(
-        self, batches: memoryview, timestamp_ms: int | None = None, *, is_checked: bool = False
+        self,
+        batches: memoryview,
+        timestamp_ms: int | None = None,
+        *,
+        is_checked: bool = False,
+        age_ms: int = 0,
     ) -> None:
         """Append whole batches from the leader unchanged. All are checked before any is written.
 
@@ -495,6 +522,9 @@ class Log(LogOffsets):
         appended in large groups, without a check of each batch (segments/runs.py). If a later group
         raises an error, the earlier groups stay appended.
 
+        `age_ms` is the other log's `age_ms_below` for the batches. With 0, their retention begins
+        again.
+
         Raises OFFSET_OUT_OF_RANGE if a batch begins below the log end or overlaps the previous
         batch. Raises CORRUPT_MESSAGE for a torn batch, a wrong CRC, or a leader epoch that
         decreases.
@@ -505,14 +535,29 @@ class Log(LogOffsets):
             self.health.compare()
         if self.epochs.newest_offset >= self.log_end_offset:
             self.forget_empty_epoch()
-        if is_checked:
-            following.append_verified_batch_runs(
-                self, batches, timestamp_ms or self.clock.timestamp_ms()
-            )
-        elif self.log_start_offset == self.log_end_offset:
-            following.append_to_empty_log(self, batches, timestamp_ms)
-        elif batches:
-            following.append_batches(self, batches, timestamp_ms)
+        timestamp_ms = timestamp_ms or self.clock.timestamp_ms()
+        try:
+            if age_ms > 0 and batches:
+                self._begin_copy(self.clock.timestamp_ms() - age_ms, timestamp_ms)
+            if is_checked:
+                following.append_verified_batch_runs(self, batches, timestamp_ms)
+            elif self.log_start_offset == self.log_end_offset:
+                following.append_to_empty_log(self, batches, timestamp_ms)
+            elif batches:
+                following.append_batches(self, batches, timestamp_ms)
+        finally:
+            self._copied_arrival_ms = None
+
+    def _begin_copy(self, arrival_ms: int, timestamp_ms: int) -> None:
+        """Prepare for batches that another log has had since `arrival_ms`.
+
+        They begin a segment if they would keep much older batches from expiring. Segments that the
+        other log rolled by time end about `segment.ms` apart, so half of that separates them.
+        """
+        self._copied_arrival_ms, active = arrival_ms, self.segment_list.active
+        gap_ms_max = segment_age_ms_max(active, self.config, self.key) // 2
+        if active.size and arrival_ms - active.arrivals.last_ms > gap_ms_max:
+            self.roll(timestamp_ms)
 
     @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
@@ -641,11 +686,17 @@ class Log(LogOffsets):
         The log end is also sampled from time to time, so that the reader can recognize recently
         appended batches.
         """
-        now_ms = self.clock.now_ms()
+        now_ms, active = self.clock.now_ms(), self.segment_list.active
+        arrivals, arrival_ms = active.arrivals, self._copied_arrival_ms or timestamp_ms
+        is_first = active.size == size
         if now_ms - self.reader.latest_end.now_ms > SKIP_CRC_AFTER_APPEND_MS // 2:
             self.reader.sample_log_end_offset(now_ms, self.log_end_offset)
+            if not is_first:
+                arrivals.sample(self.log_end_offset)
         self.advance_log_end_offset(end_offset)
-        self.segment_list.active.modified_ms = timestamp_ms
+        active.modified_ms, arrivals.noted_ms, arrivals.saved_ms = timestamp_ms, now_ms, None
+        if is_first or arrival_ms > arrivals.last_ms:
+            arrivals.last_ms = arrival_ms
         self.appended[self] = file.path
         if not self.replay.work:
             self.replay.since_ms = self.clock.timestamp_ms()

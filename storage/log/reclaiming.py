@@ -30,7 +30,7 @@ from typing import Final
 from ottla.core.clock import Clock, client_timestamp_ms, expiry_timestamp_ms
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.log.expiry import age_reference_timestamp_ms
+from storage.log.expiry import retention_start_ms
 from storage.log.log import Log
 from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint, RetentionLimits
 from storage.segments import search, swap
@@ -78,7 +78,7 @@ def plan_oldest_segment_trim(
     if segment.size <= FREED_BYTES_MIN or log.damage.replay_offset is not None:
         return None
     offset_by_time = min(
-        _start_offset_by_time(log, segment, clock, retention.age_ms),
+        _start_offset_by_time(log, segment, clock, retention),
         high_watermark,
         hold.end_offset,
     )
@@ -113,22 +113,27 @@ def is_worth_trimming(position: int, size: int, free_bytes: int) -> bool:
 
 
 def _start_offset_by_time(
-    log: Log, segment: Segment, clock: Clock, retention_ms: int | None
+    log: Log, segment: Segment, clock: Clock, retention: RetentionLimits
 ) -> int:
-    """Return the offset of the first record in `segment` that `retention_ms` keeps."""
-    if retention_ms is None:
+    """Return the offset of the first record in `segment` that retention by time keeps."""
+    if (retention_ms := retention.age_ms) is None:
         return segment.base_offset
-    newest_ms = age_reference_timestamp_ms(log, segment, segment.max_timestamp)
+    newest_ms = retention_start_ms(log, segment, retention)
     expiry_ms = expiry_timestamp_ms(clock)
     if newest_ms is not None and expiry_ms - newest_ms > retention_ms:
         return segment.next_offset
+    end_offset = segment.next_offset
+    if retention.counts_arrival and expiry_ms - log.arrival_ms(segment) <= retention_ms:
+        end_offset = segment.arrivals.end_offset_before(expiry_ms - retention_ms)
     oldest_kept_ms = min(client_timestamp_ms(clock), expiry_ms) - retention_ms
     if not 0 <= (load_first_timestamp(segment) or 0) < oldest_kept_ms:
         return segment.base_offset
     first_kept = search.find_timestamp(
         [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset, is_exact=False
     )
-    return segment.base_offset if first_kept is None else first_kept.offset
+    if first_kept is not None:
+        return min(first_kept.offset, end_offset)
+    return end_offset if end_offset < segment.next_offset else segment.base_offset
 
 
 def _start_offset_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> int:

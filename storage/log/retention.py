@@ -44,6 +44,11 @@ class RetentionLimits:
     age_ms: int | None = None
     size: int | None = None
     name: str = "retention"
+    counts_arrival: bool = False
+    """Whether a segment is also kept for `age_ms` after its last batch arrived.
+
+    Local retention ignores the arrival, because the archive keeps the records.
+    """
 
     @classmethod
     def of(cls, config: LogConfig, hold: ArchiveRetentionConstraint) -> RetentionLimits:
@@ -57,7 +62,9 @@ class RetentionLimits:
             return cls(config.local_retention_ms, config.local_retention_bytes, "local.retention")
         if hold.is_suspended or not config.deletes:
             return cls()
-        return cls(config.retention_ms, config.retention_bytes)
+        return cls(
+            config.retention_ms, config.retention_bytes, counts_arrival=config.counts_arrival
+        )
 
     @property
     def age_deletion_message(self) -> str:
@@ -73,9 +80,8 @@ class RetentionLimits:
 class SegmentRetentionFacts:
     """The facts about a segment that retention needs.
 
-    `next_offset` is exclusive. `timestamp_ms` is the timestamp of the newest record, or the
-    creation time of the segment if its records have none. A segment whose `timestamp_ms` is None
-    never counts as too old.
+    `next_offset` is exclusive. `timestamp_ms` is the time from which the segment's age counts.
+    A segment whose `timestamp_ms` is None never counts as too old.
     """
 
     size: int

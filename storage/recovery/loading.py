@@ -32,6 +32,7 @@ from storage.recovery.found_epochs import EpochCollector
 from storage.recovery.survey import LogFolderScan
 from storage.recovery.tail_scan import SyncedTailMissing, TailScan, truncate_and_save_tail
 from storage.recovery.verdict import RecoveryDecision
+from storage.segments.arrivals import Arrivals
 from storage.segments.cut_files import RemovedBytesSaver
 from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT
 from storage.segments.epochs import LeaderEpochCache
@@ -218,6 +219,12 @@ class SegmentLoader:
         if modified_ms is not None:
             modified_ms = file_timestamp_ms(self._clock, modified_ms)
             segment.modified_ms = min(modified_ms, self._clock.timestamp_ms())
+        # Keep a time that lies in the future, because this node's clock may be behind.
+        arrived_ms = self._clock.timestamp_ms() if modified_ms is None else modified_ms
+        segment.arrivals = Arrivals(arrived_ms, self._clock.now_ms())
+        if modified_ms is None:  # otherwise each start would begin the retention again
+            segment.arrivals.saved_ms = None
+            segment.save_arrival()
         return segment
 
     def _note_open(self, segment: Segment) -> None:

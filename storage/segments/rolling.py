@@ -72,11 +72,15 @@ def _is_too_old_for_batch(
     """Whether the first batch of the segment is too old to share the segment with this batch.
 
     As in Kafka, the timestamps of the records decide. Old data that is written again is therefore
-    split into segments as before, and retention by time can delete whole segments of it.
+    split into segments as before, which helps whatever removes records by their timestamps. If only
+    the arrival counts, a backfill expires all at once, and its timestamps start no segment.
     """
     limit_ms = segment_age_ms_max(active, config, key)
     first = load_first_timestamp(active)
     if first is not None and first >= 0 and header.max_timestamp >= 0:
+        ignores_timestamps = config.counts_arrival and not (config.compacts or config.is_tiered)
+        if ignores_timestamps and timestamp_ms - header.max_timestamp > limit_ms:
+            return False  # `roll_if_old` ends the segment of a long backfill
         return header.max_timestamp - first > limit_ms
     created_ms = active.created_ms
     return created_ms is not None and timestamp_ms - created_ms > limit_ms

@@ -19,6 +19,7 @@ or missing. A *scrub* is the periodic read of all logs that looks for damage.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from array import array
 from collections.abc import Callable, Iterable, Sequence
@@ -30,6 +31,7 @@ from ottla.record.batch import BatchHeader, read_header
 from storage import names
 from storage.config import LogConfig
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
+from storage.segments.arrivals import Arrivals
 from storage.segments.checked_batches import (
     BatchWalker,
     Damage,
@@ -126,6 +128,7 @@ class Segment:
     """The offsets from `base_offset` (inclusive) to `next_offset` (exclusive), in `size` bytes."""
 
     __slots__ = (
+        "arrivals",
         "base_offset",
         "boundaries",
         "changes",
@@ -184,7 +187,8 @@ class Segment:
         # Called after a repair changes the size or timestamps.
         self.on_repaired: Callable[[], object] | None = None
         self.created_ms: int | None = None  # when the first batch arrived
-        self.modified_ms: int | None = None  # at or after the arrival of the last batch
+        self.modified_ms: int | None = None  # when this replica last wrote the file, if known
+        self.arrivals = Arrivals()
         self.first_timestamp: int | None = None  # the first batch's max timestamp; for segment.ms
         self.max_timestamp = -1
         self.max_timestamp_offset = base_offset  # last offset of the batch with `max_timestamp`
@@ -427,6 +431,7 @@ class Segment:
         replaced = (rest if known == damage else known for known in self.damage)
         self.damage = tuple(filter(None, replaced))
         self.changes += 1
+        self.arrivals.saved_ms = None
         if not damage.position:
             self.first_timestamp = self.limits = None
         if end > self.size:
@@ -524,6 +529,8 @@ class Segment:
             self.dirty = False  # before the sync: an append meanwhile sets it again
             if self.files.is_behind:
                 self.dirty = True
+            elif self.sealed or closing:
+                self.save_arrival()
             file.fsync()
             if self.removed or not self.files.is_created:
                 return False
@@ -533,6 +540,17 @@ class Segment:
             if not (self.removed or self.damage):
                 raise
         return False
+
+    def save_arrival(self) -> None:
+        """Store the last arrival as the file's modification time. No write may be queued. Blocks.
+
+        If that fails, the file keeps the time of its last write, which is not earlier.
+        """
+        arrivals = self.arrivals
+        if (last_ms := arrivals.last_ms) != arrivals.saved_ms and not self.removed:
+            with contextlib.suppress(OSError):
+                self.files.vfs.set_modified_ms(self.file_path(names.LOG_SUFFIX), last_ms)
+                arrivals.saved_ms = last_ms
 
     def add_max_timestamp_to_index(self) -> None:
         """Add the largest timestamp so far to the time index, for `restore_up_to_index_point`."""

@@ -34,6 +34,7 @@ from ottla.record.batch import HEADER_SIZE
 from storage import names
 from storage.ballast import retry_freeing_ballast
 from storage.segments import search
+from storage.segments.arrivals import Arrivals
 from storage.segments.checked_batches import Damage
 from storage.segments.cut_files import RemovedBytesSaver
 from storage.segments.open_segments import OpenSegments
@@ -419,6 +420,8 @@ class SegmentList:
         self._segments[first:end] = [cleaned]
         self._bases[first:end] = [cleaned.base_offset]
         cleaned.created_ms, cleaned.modified_ms = sources[0].created_ms, sources[-1].modified_ms
+        cleaned.arrivals = Arrivals.of_rewritten([source.arrivals for source in sources])
+        self._writes.add(cleaned.save_arrival)
         cleaned.on_open = self._on_open
         self._on_open(cleaned)
 

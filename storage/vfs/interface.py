@@ -177,6 +177,10 @@ class Vfs(Protocol):
         """Return the wall time of the last write to a file, or None if it is unknown."""
         ...
 
+    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
+        """Set the time that `modified_ms` returns until the next write. A power cut may undo it."""
+        ...
+
     def open_files_max(self) -> int:
         """Return how many files this process may have open."""
         ...

@@ -248,6 +248,9 @@ class OsVfs:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000
         return modified_ms if modified_ms > _PLAUSIBLE_MTIME_MS_MIN else None
 
+    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
+        os.utime(path, ns=(timestamp_ms * 1_000_000, timestamp_ms * 1_000_000))
+
     def open_files_max(self) -> int:
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         return sys.maxsize if limit == resource.RLIM_INFINITY else limit

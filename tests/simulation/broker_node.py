@@ -176,6 +176,7 @@ async def run_on(
 class BrokerNode:
     """One broker on its host and disk; `start` begins a new process (incarnation) of it."""
 
+    topic_defaults: tuple[tuple[str, str], ...] = ()
     retention_interval_ms = RETENTION_INTERVAL_MS
     folders: tuple[str, ...] = (FOLDER,)
     rack: str | None = None
@@ -308,6 +309,7 @@ class BrokerNode:
                 replica_lag_ms_max=times.replica_lag_max,
                 keepalive_ms=times.keepalive,
                 handshake_ms_max=times.handshake_max,
+                topic_defaults=dict(self.topic_defaults),
             ),
             process,
             dial=replica_dial(self._network),

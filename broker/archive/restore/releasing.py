@@ -13,8 +13,9 @@ from broker.replication.manager import ReplicaManager
 from controller.metadata.state import TopicMetadata
 from ottla.core.clock import node_timestamp_ms
 from ottla.protocol.calls.backup import Expired
-from storage.log.expiry import age_reference_timestamp_ms
-from storage.log.retention import SegmentRetentionFacts, count_deletable_segments
+from storage.archive.packing import extent_retention_start_ms
+from storage.log.expiry import retention_start_ms
+from storage.log.retention import RetentionLimits, SegmentRetentionFacts, count_deletable_segments
 from storage.process.slicing import paced
 
 
@@ -27,6 +28,7 @@ def preview_retention(
     partitions.
     """
     config, clock, archived = replicas.log_config(topic), replicas.clock, view.topic(topic.topic_id)
+    retention = RetentionLimits(counts_arrival=config.counts_arrival)
     examined_count = total_offsets = expired_offsets = expired_bytes = 0
     for partition in paced(topic.partitions):
         log = replicas.log_manager.get_log(topic.topic_id, partition.index)
@@ -39,7 +41,10 @@ def preview_retention(
                 SegmentRetentionFacts(
                     extent.records_bytes,
                     extent.end_offset,
-                    node_timestamp_ms(clock, extent.retention_timestamp_ms),
+                    node_timestamp_ms(
+                        clock,
+                        extent_retention_start_ms(extent, counts_arrival=config.counts_arrival),
+                    ),
                 )
                 for extent in tier.extents
             ]
@@ -51,7 +56,7 @@ def preview_retention(
                 SegmentRetentionFacts(
                     segment.size,
                     segment.next_offset,
-                    age_reference_timestamp_ms(log, segment, segment.max_timestamp),
+                    retention_start_ms(log, segment, retention),
                 )
                 for segment in log.segments
             ]

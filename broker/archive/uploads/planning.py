@@ -25,7 +25,11 @@ from typing import Final
 from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads.uploader import SMALL_EXTENT_BYTES
 from broker.generated.archiving_pb2 import Range
-from storage.archive.packing import PAGE_EXTENTS, set_first_aborted_offset
+from storage.archive.packing import (
+    PAGE_EXTENTS,
+    extent_retention_start_ms,
+    set_first_aborted_offset,
+)
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition
 from storage.log.retention import SegmentRetentionFacts, count_deletable_segments
@@ -84,7 +88,9 @@ def apply_retention(
     count = count_deletable_segments(
         [
             SegmentRetentionFacts(
-                extent.records_bytes, extent.end_offset, node_time(extent.retention_timestamp_ms)
+                extent.records_bytes,
+                extent.end_offset,
+                node_time(extent_retention_start_ms(extent, counts_arrival=config.counts_arrival)),
             )
             for extent in extents
         ],

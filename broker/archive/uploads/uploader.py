@@ -27,7 +27,7 @@ from broker.archive.cuts import REFILLING_HIGH_WATERMARK
 from broker.archive.uploads.continuity import first_difference
 from broker.archive.uploads.extent_copy import UploadThrottle, VerifyingExtentCopier
 from broker.generated import archiving_pb2 as pb
-from ottla.core.clock import Clock, client_timestamp_ms
+from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, ObjectPacker, SpareBuffers
@@ -307,6 +307,7 @@ class Uploader:
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
             size = sum(log_slice.size for log_slice in slices)
+            arrival_ms = max(log.arrival_ms(log.segment_at(part.base_offset)) for part in slices)
             packer = packers.large if size >= SMALL_EXTENT_BYTES else packers.small
             batches = await packer.reserve(size)
             copy = VerifyingExtentCopier(slices, batches, self._reader, self._pauses, check_leader)
@@ -320,8 +321,7 @@ class Uploader:
                     raise
                 damaged_offset = copy.offset
                 continue  # the next look-up waits for the repair, or ends before the damage
-            timestamp_ms = client_timestamp_ms(self._clock)
-            extent = await Work(partial(scanner.add, batches, timestamp_ms, is_checked=True))
+            extent = await Work(partial(scanner.add, batches, arrival_ms, is_checked=True))
             extent.location.CopyFrom(packer.commit_reserved_bytes(size, crc))
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:

@@ -229,8 +229,8 @@ class FollowerSession:
             self._stop_replicating(followed, unsubscribe=False)
             self._switch_stream(followed.partition)
         elif kind == frames.LONG_DATA:
-            (is_checked, crc, *_), start = frames.split_long_data_frame(body)
-            self._on_data(followed, body, start, crc if is_checked else None)
+            (is_checked, crc, age_ms, *_), start = frames.split_long_data_frame(body)
+            self._on_data(followed, body, start, crc if is_checked else None, age_ms)
         self._subscribe_queued()
 
     def _on_data(
@@ -239,10 +239,12 @@ class FollowerSession:
         body: memoryview,
         start: int = frames.DATA_PREFIX.size,
         crc: int | None = None,
+        age_ms: int = 0,
     ) -> None:
         """Append the batches of a DATA frame, which begin at byte `start` of its body.
 
-        `crc` is the checksum of all the batches, if the leader has checked them.
+        `crc` is the checksum of all the batches, if the leader has checked them. `age_ms` is how
+        long ago they arrived in the partition, at least.
         """
         if len(body) < start:
             raise DecodeError(f"a data frame of {len(body)} bytes")
@@ -250,7 +252,7 @@ class FollowerSession:
         try:
             log = followed.partition.usable_log
             if position == log.log_end_offset:
-                self._append(followed, log, body[start:], crc)
+                self._append(followed, log, body[start:], crc, age_ms)
                 followed.leader_state = high_watermark, deleted_below
                 # Without a writer thread, the batches are already written.
                 if not log.directory.writer.is_running:
@@ -263,13 +265,20 @@ class FollowerSession:
             self._on_log_error(followed, error)
 
     def _append(
-        self, followed: FollowedPartition, log: Log, batches: memoryview, crc: int | None
+        self,
+        followed: FollowedPartition,
+        log: Log,
+        batches: memoryview,
+        crc: int | None,
+        age_ms: int,
     ) -> None:
         partition, position = followed.partition, log.log_end_offset
         if crc is not None and checksum(batches) != crc:
             raise DecodeError(f"the batches from offset {position} on have changed on their way")
         try:
-            log.append_as_follower(batches, self._timestamp_ms, is_checked=crc is not None)
+            log.append_as_follower(
+                batches, self._timestamp_ms, is_checked=crc is not None, age_ms=age_ms
+            )
         except ProtocolError as error:
             followed.note_refused(log, position, error)
             raise

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from functools import partial
 
 from broker.replication.compaction import CompactionProgressReport, LeaderCompactionState
+from broker.replication.feed import Batches
 from broker.replication.leader.batch_source import BatchSource
 from broker.replication.leader.cold_reads import CheckedBatches, SliceReader
 from broker.replication.leader.send_queue import SendQueue
@@ -33,6 +34,7 @@ from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.levels import Level
 from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
 from storage.manifest.deletions import TombstoneRemovalLimits
 from storage.segments.blocks import checksum
@@ -390,9 +392,8 @@ class LeaderSession:
         partition, position = subscription.partition, subscription.position
         offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
         fields = b""
-        # CheckedBatches were verified after a disk read, and are sent with one checksum.
-        if isinstance(next_batches, CheckedBatches):
-            fields = self._checksum_field(subscription, next_batches)
+        if isinstance(next_batches, CheckedBatches) or position < subscription.backlog_end_offset:
+            fields = self._data_fields(subscription, next_batches)
         header = frames.encode_data_header(subscription.number, position, *offsets, size, fields)
         self._parts += (header, *batches)
         subscription.position = next_offset
@@ -405,10 +406,18 @@ class LeaderSession:
         return size
 
     @staticmethod
-    def _checksum_field(subscription: Subscription, run: CheckedBatches) -> bytes:
-        (batches,) = run.batches
-        level = subscription.partition.host.level
-        return frames.DATA_FIELDS.pack(True, checksum(batches), level=level)
+    def _data_fields(subscription: Subscription, found: Batches) -> bytes:
+        """Return the trailing fields of a DATA frame whose batches may not be new.
+
+        CheckedBatches were verified after a disk read, and are sent with one checksum. The age
+        keeps a copy from beginning the retention again (SAFETY.md, rule 73).
+        """
+        (batches, next_offset), partition = found, subscription.partition
+        level, is_checked = partition.host.level, isinstance(found, CheckedBatches)
+        crc = checksum(batches[0]) if is_checked else 0
+        has_age = level >= Level.ARRIVAL_TIMES
+        age_ms = partition.usable_log.age_ms_below(next_offset) if has_age else 0
+        return frames.DATA_FIELDS.pack(is_checked, crc, age_ms, level=level)
 
     def _requeue(self, subscription: Subscription) -> None:
         subscription.linger_until_ms = 0  # more data is ready, so do not delay it for batching

@@ -70,10 +70,11 @@ DAMAGED_BODY = FrameLayout("qqi")
 DATA_PREFIX = struct.Struct(">qqq")
 """The start of a DATA frame's body: the offset at which the follower must append, then the leader's
 high watermark and `deleted_below`. Whole record batches follow."""
-DATA_FIELDS = FrameLayout("", trailing=("?I",))
+DATA_FIELDS = FrameLayout("", trailing=("?I", "q"))
 """The trailing fields of DATA: whether the leader has checked the batches, and then the CRC-32C of
-all their bytes. A frame with these fields is sent as the kind LONG_DATA, in which the fields
-precede the batches.
+all their bytes. From metadata.version 32 on, the age of the batches in ms follows, since their
+arrival. An age, unlike a time, does not depend on the brokers' clocks agreeing. A frame with these
+fields is sent as the kind LONG_DATA, in which the fields precede the batches.
 """
 
 _FIELDS_SIZE_STRUCT = struct.Struct(">H")

@@ -46,7 +46,8 @@ def lost_archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
     ):
         admin.create_topic("orders", 2, 2, {"min.insync.replicas": "2"})
         admin.create_topic("prices", 1, 1, {"cleanup.policy": "compact"})
-        admin.create_topic("expired", 1, 1, {"retention.ms": str(HOUR_MS)})
+        by_timestamp = {"retention.ms": str(HOUR_MS), "ottla.retention.basis": "timestamp"}
+        admin.create_topic("expired", 1, 1, by_timestamp)
         admin.create_topic("scratch", 1, 1, {"ottla.backup.enable": "false"})
         write(cluster, "orders", range(10))
         with Producer(cluster.bootstrap) as producer:

@@ -78,7 +78,11 @@ def test_a_kill_neither_revives_producers_nor_makes_them_young():
 
 def test_a_log_with_more_segments_than_descriptors_is_opened_and_read():
     with Cluster(brokers=1) as cluster:
-        settings = {"segment.ms": HOUR_MS - 1, "retention.ms": -1}
+        settings = {
+            "segment.ms": HOUR_MS - 1,
+            "retention.ms": -1,
+            "ottla.retention.basis": "timestamp",
+        }
         topic = cluster.fresh_topic(partitions=1, settings=settings)
         records = [(b"%d" % hour, hour * HOUR_MS) for hour in range(1, 1201)]
         write(cluster, topic, records)

@@ -109,7 +109,8 @@ def test_a_release_deletes_what_it_has_shown_by_the_old_retention(tmp_path, is_d
         Admin(old.bootstrap) as admin,
     ):
         admin.create_topic("bookings")
-        admin.create_topic("clicks", 2, 1, {"retention.ms": "86400000"})
+        by_timestamp = {"retention.ms": "86400000", "ottla.retention.basis": "timestamp"}
+        admin.create_topic("clicks", 2, 1, by_timestamp)
         with Producer(old.bootstrap) as producer:
             for topic, index in (("bookings", 0), ("clicks", 0), ("clicks", 1)):
                 producer.send(topic, b"old", partition=index, timestamp_ms=month_ago_ms)

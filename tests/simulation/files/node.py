@@ -24,6 +24,8 @@ class FileNode(BrokerNode):
     """The services are connected as in broker/node/roles/broker.py."""
 
     world: FileWorld
+    # The scripts choose by timestamps what expires. A topic cannot have this setting at level 28.
+    topic_defaults = (("ottla.retention.basis", "timestamp"),)
     retention_interval_ms = 500
     compacts_at_start = False
 

@@ -389,6 +389,11 @@ class MemoryVfs:
     def modified_ms(self, path: str) -> int | None:
         return self._find(path).modified_ms
 
+    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
+        if not self.exists(path):
+            raise FileNotFoundError(errno.ENOENT, "no such file", path)
+        self._find(path).modified_ms = timestamp_ms
+
     def open_files_max(self) -> int:
         return self.files_limit
 

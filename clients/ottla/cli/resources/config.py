@@ -201,7 +201,8 @@ def _alter_configs(
 
 
 def _can_remove_records(change: ConfigChange) -> bool:
-    return change.key.removeprefix("log.") in ("retention.ms", "retention.bytes", "cleanup.policy")
+    name = change.key.removeprefix("ottla.").removeprefix("log.")
+    return name in ("retention.ms", "retention.bytes", "retention.basis", "cleanup.policy")
 
 
 def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) -> Iterator[str]:
@@ -226,6 +227,9 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
                 yield "Compaction removes all but the last record of each key, and all without one."
             if "delete" in new and "delete" not in (old or ""):
                 yield "Records beyond the retention are removed, also the last one of a key."
+        elif change.key.endswith("basis"):
+            if new.strip() == "timestamp" != old:
+                yield "Records with old timestamps are removed, even if they have just arrived."
         # A negative retention is unlimited. Records can be lost if the new limit is lower.
         elif int(new) >= 0 and (old is None or not 0 <= int(old) <= int(new)):
             unit = change.key.rpartition(".")[2]

@@ -42,6 +42,7 @@ DELETION_PROTECTION: Final = "ottla.deletion.protection"
 LEADER_THROTTLED_REPLICAS: Final = "leader.replication.throttled.replicas"
 FOLLOWER_THROTTLED_REPLICAS: Final = "follower.replication.throttled.replicas"
 REMOTE_STORAGE_ENABLE: Final = "remote.storage.enable"
+RETENTION_BASIS: Final = "ottla.retention.basis"
 _REMOTE_COPY_DISABLE_KEY: Final = "remote.log.copy.disable"
 _REMOTE_DELETE_ON_DISABLE_KEY: Final = "remote.log.delete.on.disable"
 
@@ -507,7 +508,7 @@ _ALL_SETTINGS: Final = (
         long_config(
             "retention.ms",
             7 * _DAY_MS,
-            "Age at which a segment is deleted; -1 is never.",
+            "Age at which a segment is deleted (see ottla.retention.basis). -1 is never.",
             minimum=-1,
             broker_setting="log.retention.ms",
         ),
@@ -572,6 +573,19 @@ _ALL_SETTINGS: Final = (
         ),
         level=Level.DELETED_TOPICS,
         mirror=SettingMirrorPolicy.COPY_ONCE,
+    ),
+    TopicSetting(
+        choice_config(
+            RETENTION_BASIS,
+            "arrival",
+            "From when retention.ms counts. With arrival, it is the later of a record's timestamp "
+            "and its arrival. With timestamp, as in Kafka, an old record can expire at once.",
+            ("arrival", "timestamp"),
+            broker_setting="ottla.log.retention.basis",
+        ),
+        level=Level.ARRIVAL_TIMES,
+        restore=RestoreDefaultPolicy.KEEP_OLD_DEFAULT,
+        mirror=SettingMirrorPolicy.FOLLOW_IF_DIFFERENT,
     ),
     TopicSetting(
         boolean_config(

@@ -58,12 +58,12 @@ def _data_loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
     for name in ("retention.ms", "retention.bytes"):
         if _retention_limit(new, name) < _retention_limit(old, name):
             yield f"records beyond a retention of {setting_text(name, new[name])} are removed"
-    timestamp_type = "message.timestamp.type"
-    if (
-        old[timestamp_type] != new[timestamp_type] == "CreateTime"
-        and _retention_limit(new, "retention.ms") < math.inf
-    ):
-        yield "new records age from their producer's timestamp, so they can be removed at once"
+    timestamp_type, basis = "message.timestamp.type", topic_configs.RETENTION_BASIS
+    if new[basis] == "timestamp" and _retention_limit(new, "retention.ms") < math.inf:
+        if old[basis] != new[basis]:
+            yield "records age from their timestamp alone, so old ones can be removed at once"
+        elif old[timestamp_type] != new[timestamp_type] == "CreateTime":
+            yield "new records age from their producer's timestamp, so they can be removed at once"
     if _has_cleanup_policy(new, "compact") and not _has_cleanup_policy(old, "compact"):
         yield "compaction removes all but the last record of each key"
     elif _has_cleanup_policy(new, "compact"):

@@ -41,7 +41,11 @@ def consents(plan: Plan) -> list[Consent]:
         ("cleanup.policy: compact", "cleanup.policy: [compact, delete]"),
         ("cleanup.policy: compact, min.compaction.lag.ms: 1d", "cleanup.policy: compact"),
         ("cleanup.policy: compact", "cleanup.policy: compact, delete.retention.ms: 1h"),
-        ("message.timestamp.type: LogAppendTime", ""),
+        ("", "ottla.retention.basis: timestamp"),
+        (
+            "message.timestamp.type: LogAppendTime, ottla.retention.basis: timestamp",
+            "ottla.retention.basis: timestamp",
+        ),
         ("remote.storage.enable: true", ""),
         ("ottla.deletion.protection: true", ""),
         ("", "ottla.backup.enable: false"),
