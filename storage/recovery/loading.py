@@ -215,9 +215,12 @@ class SegmentLoader:
         segment = Segment(self._vfs, self._folder, base_offset, size=size, next_offset=base_offset)
         segment.on_open, segment.expected = self._note_open, self._expected
         segment.transactions.checksum = self._survey.transaction_index_checksums.get(base_offset)
-        modified_ms = self._vfs.modified_ms(segment.file_path(names.LOG_SUFFIX))
-        if modified_ms is not None:
-            modified_ms = file_timestamp_ms(self._clock, modified_ms)
+        path = segment.file_path(names.LOG_SUFFIX)
+        if (modified_ms := self._vfs.modified_ms(path)) is not None:
+            corrected_ms = file_timestamp_ms(self._clock, modified_ms)
+            # A saved arrival has the cluster's time already, and not the machine's.
+            if corrected_ms != modified_ms and not self._vfs.is_modified_ms_set(path):
+                modified_ms = corrected_ms
             segment.modified_ms = min(modified_ms, self._clock.timestamp_ms())
         # Keep a time that lies in the future, because this node's clock may be behind.
         arrived_ms = self._clock.timestamp_ms() if modified_ms is None else modified_ms

@@ -181,6 +181,13 @@ class Vfs(Protocol):
         """Set the time that `modified_ms` returns until the next write. A power cut may undo it."""
         ...
 
+    def is_modified_ms_set(self, path: str) -> bool:
+        """Return whether the file's time comes from `set_modified_ms`, and not from a write.
+
+        A file system with coarse times always returns False.
+        """
+        ...
+
     def open_files_max(self) -> int:
         """Return how many files this process may have open."""
         ...

@@ -33,6 +33,7 @@ _OPEN_FLAGS_BY_MODE = {
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
 _PLAUSIBLE_MTIME_MS_MIN = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
+_SET_MTIME_MARK_NS = 73_100  # this fraction of a millisecond marks a time that was set
 _INODE_BYTES = 512  # on XFS and ZFS
 _REMOTE_FILE_SYSTEMS = ("9p", "ceph", "cifs", "fuse", "nfs", "smb", "virtiofs")
 """Prefixes of the types of file systems whose figures come from a server or another program."""
@@ -249,7 +250,11 @@ class OsVfs:
         return modified_ms if modified_ms > _PLAUSIBLE_MTIME_MS_MIN else None
 
     def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
-        os.utime(path, ns=(timestamp_ms * 1_000_000, timestamp_ms * 1_000_000))
+        timestamp_ns = timestamp_ms * 1_000_000 + _SET_MTIME_MARK_NS
+        os.utime(path, ns=(timestamp_ns, timestamp_ns))
+
+    def is_modified_ms_set(self, path: str) -> bool:
+        return os.stat(path).st_mtime_ns % 1_000_000 == _SET_MTIME_MARK_NS
 
     def open_files_max(self) -> int:
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -279,17 +279,9 @@ def cluster_clock_of(clock: Clock) -> ClusterClock | None:
 
 
 def file_timestamp_ms(clock: Clock, modified_ms: int) -> int:
-    """Translate the time of a file to the time of `clock`.
-
-    If the machine's clock is behind, the time is corrected, unless it lies ahead of that clock.
-    Such a time comes from the cluster's clock, or from before the machine's clock went wrong.
-    """
+    """Translate the time of a file, which the machine has stamped, to the time of `clock`."""
     real = cluster_clock_of(clock)
-    if (
-        real is not None
-        and (offset_ms := real.offset_ms()) < -TOLERANCE_MS
-        and modified_ms <= real.machine.timestamp_ms() + TOLERANCE_MS
-    ):
+    if real is not None and (offset_ms := real.offset_ms()) < -TOLERANCE_MS:
         modified_ms -= offset_ms
     return node_timestamp_ms(clock, modified_ms)
 

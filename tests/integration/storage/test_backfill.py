@@ -17,6 +17,7 @@ def test_a_backfill_stays_for_a_week_unless_its_topic_has_kafkas_rule(tmp_path, 
         admin.create_restore_point(f"after-{days}-days")  # the archive expires with an upload
 
     def start_offset(topic):
+        cluster.advance(seconds=1)  # runs retention, which waits for the archive after a restart
         return admin.list_offsets({(topic, 0): OffsetSpec.EARLIEST})[topic, 0].offset
 
     with Cluster(1, archive=tmp_path) as cluster, Admin(cluster.bootstrap) as admin:

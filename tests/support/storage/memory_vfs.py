@@ -57,6 +57,7 @@ class _Inode:
     durable: bytearray = field(default_factory=bytearray)
     waiting: list[_Change] = field(default_factory=list)
     modified_ms: int | None = None
+    is_modified_ms_set: bool = False
 
     def change(self, change: _Change) -> None:
         change.apply(self.content)
@@ -153,6 +154,7 @@ class MemoryFile:
             if taken or not content:
                 self._inode.change(_Change(position, content[:taken]))
                 self._inode.modified_ms = self._vfs.timestamp_ms()
+                self._inode.is_modified_ms_set = False
             guard.crash_if_due()
             return taken
 
@@ -392,7 +394,11 @@ class MemoryVfs:
     def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
         if not self.exists(path):
             raise FileNotFoundError(errno.ENOENT, "no such file", path)
-        self._find(path).modified_ms = timestamp_ms
+        inode = self._find(path)
+        inode.modified_ms, inode.is_modified_ms_set = timestamp_ms, True
+
+    def is_modified_ms_set(self, path: str) -> bool:
+        return self._find(path).is_modified_ms_set
 
     def open_files_max(self) -> int:
         return self.files_limit

@@ -123,7 +123,6 @@ def test_a_broker_that_may_have_slept_stamps_by_its_clock_until_it_is_contradict
 
 def test_the_files_of_a_machine_that_is_behind_do_not_look_old():
     assert file_timestamp_ms(told(-YEAR), TRUE - YEAR - HOUR) == TRUE - HOUR
-    assert file_timestamp_ms(told(-YEAR), TRUE - HOUR) == TRUE - HOUR
 
 
 def test_the_jumps_of_a_test_need_no_confirmation():

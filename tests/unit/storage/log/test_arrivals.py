@@ -9,6 +9,7 @@ from storage.log.expiry import delete_old_segments, retention_deadline_ms
 from storage.log.reclaiming import plan_oldest_segment_trim
 from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
 from storage.segments.arrivals import Arrivals
+from storage.vfs.real import OsVfs
 from tests.support.storage.compaction import compact, keyed
 from tests.support.storage.disk import Disk, batch, replicated
 
@@ -182,3 +183,13 @@ def test_the_samples_of_a_long_lived_segment_stay_even_and_never_too_early():
         arrivals.sample(second)
     for second in range(1, 20_000, 97):
         assert second - 2_000 < arrivals.end_offset_before(second * 1_000) < second
+
+
+def test_a_real_file_shows_whether_its_time_is_a_saved_arrival(tmp_path):
+    vfs, file = OsVfs(), tmp_path / "0.log"
+    file.touch()
+    vfs.set_modified_ms(str(file), 1_700_000_000_123)
+    assert vfs.modified_ms(str(file)) == 1_700_000_000_123
+    assert vfs.is_modified_ms_set(str(file))
+    file.write_bytes(b"a batch")
+    assert not vfs.is_modified_ms_set(str(file))
