@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewTopic
-from ottla.core.dead_letter_topics import with_letter_retention
+from ottla.core.dead_letter_topics import automatic_topic_settings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 from ottla.core.rate_limited_log import RateLimitedLogger
@@ -69,7 +69,7 @@ class AutoTopicCreator:
         """
         topics = (
             self.declared.get(name)
-            or NewTopic(name, *self.size, configs=with_letter_retention(name, {}))
+            or NewTopic(name, *self.size, configs=automatic_topic_settings(name))
             for name in names
         )
         errors = await self.create_topics(controller, topics, client)

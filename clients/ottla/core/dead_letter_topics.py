@@ -1,9 +1,11 @@
-"""The usual names of dead letter topics, and the retention with which such topics are created."""
+"""The usual names of dead letter topics, and the settings with which such topics are created."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final, TypeVar
+
+from ottla.core.configs.group_configs import DEAD_LETTER_TOPIC_SETTINGS
 
 _Value = TypeVar("_Value", bound=str | None)
 
@@ -34,3 +36,13 @@ def with_letter_retention(topic: str, settings: Mapping[str, _Value]) -> dict[st
     precedence.
     """
     return {"retention.ms": "-1", **settings} if source_topic(topic) else {**settings}
+
+
+def automatic_topic_settings(topic: str) -> dict[str, str]:
+    """Return the settings of a topic that is created because a client has asked for it.
+
+    A reader can cause that before a share group's first letter, which the topic must then accept.
+    """
+    is_for_share_group = topic.startswith(_SHARE_TOPIC_PREFIX)
+    settings = DEAD_LETTER_TOPIC_SETTINGS if is_for_share_group else {}
+    return with_letter_retention(topic, settings)

@@ -86,3 +86,13 @@ def test_an_empty_topic_name_opts_out(cluster: Cluster) -> None:
         worker.reject(*worker.poll(SECONDS_MAX))
     wait_until(lambda: queue.column("lag") == [0])
     assert "dlq.dropped" not in queue.ottla("topic list").text
+
+
+def test_a_topic_that_a_client_has_created_by_asking_for_it_receives_letters() -> None:
+    with Cluster(1) as cluster, Producer(cluster.bootstrap) as producer:
+        producer.send("dlq.early", b"by hand")
+        producer.flush()
+        fail_a_job(cluster, "early")
+        with Consumer(cluster.bootstrap) as consumer:
+            consumer.assign({("dlq.early", 0): 1})
+            assert next(consumer.records(idle_seconds=SECONDS_MAX)).value == b"job"
