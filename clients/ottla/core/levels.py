@@ -172,7 +172,9 @@ class Level:
     RESUME_OFFSETS: Final = 32
     """An election that may lose committed records stores an offset above all lost ones."""
     KEPT_TOPICS: Final = 32
-    """A deleted topic can be undeleted by default, also if its name is in use again."""
+    """A deletion purges earlier ones if the undeletable topics have too many partitions."""
+    LASTING_RETRY_OFFSETS: Final = 32
+    """No broker lets the offsets of groups named `ottla-dlt.*` expire."""
 
     LATEST: Final = 32
     """The highest level that this release supports."""

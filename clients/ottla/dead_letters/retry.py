@@ -38,6 +38,7 @@ from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import topic_name_fault
+from ottla.core.levels import Level
 from ottla.dead_letters import redelivery
 from ottla.dead_letters.compaction import NewestValues, UncheckedError
 from ottla.dead_letters.failure import Failure, read_failure
@@ -54,8 +55,6 @@ SIBLINGS_MAX = 20
 _SIBLING_METADATA_CHARACTERS_MAX = METADATA_CHARACTERS_MAX * 3 // 4
 """Siblings leave some of a commit's metadata for the selected letters."""
 PROBLEMS_MAX = 100
-_LASTING_OFFSETS_LEVEL = 32
-"""From this `metadata.version` on, no broker lets the offsets of a retry group expire."""
 _DEFAULT_OFFSETS_RETENTION_MINUTES = 7 * 24 * 60
 _TOO_MANY_GAPS_MESSAGE = (
     "the cluster cannot remember more retried letters between waiting ones; retry the oldest "
@@ -311,7 +310,7 @@ def retry(
 
 def _may_forget_retries(admin: Admin) -> bool:
     """Return whether the offsets of a retry group expire in this cluster."""
-    return finalized_level(admin.cluster) < _LASTING_OFFSETS_LEVEL
+    return finalized_level(admin.cluster) < Level.LASTING_RETRY_OFFSETS
 
 
 def _check_offsets_retention(admin: Admin, letters: Iterable[ConsumerRecord]) -> None:

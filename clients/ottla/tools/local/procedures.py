@@ -21,7 +21,7 @@ NO_ARCHIVE_LINK: Final = "docs/operate/recovery.md#a-broker-has-no-archive"
 CANNOT_CONNECT_LINK: Final = "docs/operate/troubleshooting.md#a-client-cannot-connect"
 STALLED_MEMBER_LINK: Final = "docs/operate/troubleshooting.md#a-member-that-does-not-fetch"
 HANGING_TRANSACTION_LINK: Final = "docs/develop/clients.md#a-transaction-that-stays-open"
-LETTERS_EXPIRE_LINK: Final = "docs/develop/dead-letters.md#what-a-retry-remembers"
+LETTERS_EXPIRE_LINK: Final = "docs/develop/dead-letters.md#how-long-letters-stay"
 UNCHECKED_PART_LINK: Final = (
     "docs/operate/troubleshooting.md#a-part-of-the-cluster-could-not-be-checked"
 )
