@@ -128,13 +128,13 @@ def _planted(
 AGEING_PLANTED = (
     _planted("fetch unchecked", _CHECKED, _fetch_unchecked, _ROT),
     _planted("source unchecked", _REPAIRED, _source_unchecked, _ROT),
-    _planted("damaged source believed", _REPAIRED, _damaged_source_believed, _ROT, known_seed=3),
+    _planted("damaged source believed", _REPAIRED, _damaged_source_believed, _ROT),
     _planted("tombstone removed", _AGREED, partial(_removed_by_time_alone, markers=False), _KEYS),
     _planted(
         "marker removed", _AGREED, partial(_removed_by_time_alone, markers=True), _TRANSACTIONS
     ),
     _planted("outdated replica continues", _AGREED, _outdated_replica_continues, _MONTHS),
-    _planted("rolls only at an append", _AGED, _rolls_only_at_an_append, _QUIET),
+    _planted("rolls only at an append", _AGED, _rolls_only_at_an_append, _QUIET, known_seed=1),
     _planted("producers made young", _AGED, _start_makes_producers_young, _QUIET),
     _planted("own clock deletes", _CLOCKS, partial(_own_clock, "expiry_ms"), _AHEAD),
     _planted("own clock stamps", _CLOCKS, partial(_own_clock, "timestamp_ms"), _BEHIND),
