@@ -71,7 +71,9 @@ class Extent(_message.Message):
     max_timestamp: _builtins.int
     """-1 if no record has a timestamp."""
     retention_timestamp_ms: _builtins.int
-    """The time from which retention counts: `max_timestamp`, or else the time of the upload."""
+    """The time from which retention counts: the later of `max_timestamp` and the last arrival.
+    Releases up to 0.8.0 write `max_timestamp`, or else the time of the upload.
+    """
     first_aborted_offset: _builtins.int
     """The lowest first offset of those transactions, also for a page."""
     @_builtins.property

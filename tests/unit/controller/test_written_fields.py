@@ -229,7 +229,10 @@ SINCE = {
             "LogEnd.epoch_starts",
             "LogEnd.log_start_offset",
             "PartitionLogEnd.epoch_starts",
+            "PartitionLogEnd.is_leading",
             "PartitionLogEnd.log_start_offset",
+            "PartitionRecord.awaits_resume_offset",
+            "PartitionRecord.resume_offset",
         }
     ),
 }
