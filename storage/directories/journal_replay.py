@@ -21,6 +21,7 @@ from ottla.record.batch import HEADER_SIZE, read_header
 from storage import names
 from storage.ballast import retry_freeing_ballast
 from storage.directories import marks
+from storage.directories.directory import StopState
 from storage.directories.journal import write_ring
 from storage.directories.journal_format import (
     JournalContent,
@@ -58,9 +59,11 @@ def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> JournalReplay
     Raises OSError and NewerFormat.
     """
     content, is_whole = read_journal(vfs, directory)
+    stop_state, _ = marks.read_stop_state(vfs, directory)
+    restore = partial(_restore, vfs, directory, trusts_cache=stop_state is StopState.PROCESS_CRASH)
     restorations = [] if content is None else [*_restorations(vfs, directory, content)]
     for group in in_groups(part for part in restorations if not part.follows_hole):
-        sync_together([_restore(vfs, directory, restoration) for restoration in group])
+        sync_together([restore(restoration) for restoration in group])
     for restoration in restorations:
         if restoration.follows_hole:
             save = partial(_save_as_cut_file, vfs, restoration, timestamp_ms)
@@ -144,11 +147,15 @@ def _contiguous_parts(entries: Sequence[JournalEntry]) -> list[tuple[int, bytes]
     return [(position, bytes(data)) for position, data in parts]
 
 
-def _restore(vfs: Vfs, directory: str, restoration: Restoration) -> VfsFile:
-    """Write the bytes even if the file shows them: after a failed sync, they are only cached."""
-    file = vfs.open(restoration.path, OpenMode.WRITE)
-    write = partial(pwrite_all, file, restoration.data, restoration.position)
-    retry_freeing_ballast(vfs, directory, write)
+def _restore(vfs: Vfs, directory: str, restoration: Restoration, *, trusts_cache: bool) -> VfsFile:
+    """Write the bytes, unless the file has them. A write would renew the time of their arrival.
+
+    Without `trusts_cache`, they are always written: after a failed sync, they may be only cached.
+    """
+    path, position, data, _ = restoration
+    file = vfs.open(path, OpenMode.WRITE)
+    if not trusts_cache or file.pread(len(data), position) != data:
+        retry_freeing_ballast(vfs, directory, partial(pwrite_all, file, data, position))
     return file
 
 

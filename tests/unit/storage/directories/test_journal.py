@@ -87,6 +87,15 @@ def test_a_start_replays_the_journal():
     assert disk.power_cut().log_end_offset == 4
 
 
+def test_a_start_after_a_crash_syncs_the_segment_and_keeps_its_time():
+    disk, _ = journaled()
+    disk.vfs.set_modified_ms(disk.path(0), 1_000)
+    disk.vfs.process_crash()
+    disk.open_manager()
+    assert disk.vfs.modified_ms(disk.path(0)) == 1_000
+    assert disk.power_cut().log_end_offset == 4
+
+
 def test_a_large_append_syncs_its_own_file():
     disk, log = journaled()
     append(log, batch(1, 100_000))
