@@ -12,12 +12,17 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
     With `to_end`, this stops when each assigned partition has reached the end offset that it had at
     the start.
     """
+    from ottla.client.administration.group_admin import committed_offsets
     from ottla.client.consuming.offsets import list_offsets
     from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
 
-    with new_consumer(
-        session, group, "earliest" if from_beginning or to_end else "latest"
-    ) as consumer:
+    reads_stored = from_beginning or to_end
+    if not reads_stored and not committed_offsets(session.cluster, group):
+        note(
+            "The group is new, or its offsets have expired, so it reads only new records. "
+            "--from-beginning reads the stored ones too."
+        )
+    with new_consumer(session, group, "earliest" if reads_stored else "latest") as consumer:
         consumer.subscribe(session.topics.names)
         end_offsets = {}
         if to_end:

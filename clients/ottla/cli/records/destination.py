@@ -12,6 +12,7 @@ import time
 from typing import TYPE_CHECKING
 
 from ottla.cli.terminal.output import note
+from ottla.core.configs.topic_configs import RETENTION_BASIS
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ class Destination:
         timestamp_ms = record.timestamp_ms
         if timestamp_ms is not None and 0 <= timestamp_ms < self._expired_before_ms:
             self._expired_before_ms = 0
-            keep_command = f"ottla config set retention.ms=-1 --topic {self.topic}"
+            keep_command = f"ottla config set {RETENTION_BASIS}=arrival --topic {self.topic}"
             note(
                 f"warning: some records are older than retention.ms of topic '{self.topic}', and "
                 f"may be deleted within minutes; '{keep_command}' keeps them"
@@ -125,7 +126,11 @@ class Destination:
                 f"warning: topic '{self.topic}' replaces the records' timestamps, because its "
                 "message.timestamp.type is LogAppendTime"
             )
-        elif "delete" in settings.get("cleanup.policy", "") and retention.isdigit():
+        elif (
+            "delete" in settings.get("cleanup.policy", "")
+            and retention.isdigit()
+            and settings.get(RETENTION_BASIS) != "arrival"
+        ):
             self._expired_before_ms = round(time.time() * 1000) - int(retention)
 
     def _partition_count(self, topic: str) -> int | None:

@@ -592,6 +592,8 @@ def _flush_and_summarize(producer: Producer, unit: str) -> str:
         return "the transaction is aborted"
     if not producer.delivered:
         return "nothing was sent"
+    if producer.delivered == 1:
+        return f"the {unit} before it was sent"
     return f"the {producer.delivered} {unit}s before it were sent"
 
 

@@ -127,6 +127,15 @@ def test_json(ottla: CommandLine) -> None:
     assert (second["key"], second["value"]) == (None, "ä")
 
 
+def test_a_group_without_offsets_is_told_that_it_skips_the_stored_records(
+    ottla: CommandLine,
+) -> None:
+    command = "consume", "t", "-g", "readers", "--timeout", "0.1"
+    assert "its offsets have expired" in ottla(*command).errors
+    ottla.kafka.committed["t", 0] = 5
+    assert ottla(*command).errors == ""
+
+
 def test_groups(ottla: CommandLine) -> None:
     first = ottla("consume", "t", "-g", "readers", "--from-beginning", "-n", "4")
     second = ottla("consume", "t", "-g", "readers", "--from-beginning", "--timeout", "1")

@@ -96,6 +96,13 @@ def test_a_topic_that_will_not_keep_the_copy_is_reported(ottla, configs, warning
     assert done.errors.count(warning) == 1
 
 
+def test_old_records_cause_no_warning_if_retention_counts_from_their_arrival(ottla):
+    fill(ottla, "b", [[]])
+    configs = "retention.ms=1000", "cleanup.policy=delete", "ottla.retention.basis=arrival"
+    ottla("config", "set", *configs, "--topic", "b")
+    assert "warning" not in ottla("produce", "b", "--json", stdin=line(timestamp=5)).errors
+
+
 @pytest.mark.parametrize(
     ("value", "warns"),
     [
