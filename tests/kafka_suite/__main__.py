@@ -32,6 +32,7 @@ def main():
     to_run = [method for method in methods if is_to_run(method.name, excuses)]
     last = [method for method in to_run if matches(method.name, listed["on_idle_machine"])]
     commands = {name: {"read_uncommitted_by_default": {}} for name in listed["reading_uncommitted"]}
+    commands |= {name: {"reuse_lost_offsets": {}} for name in listed["reusing_offsets"]}
     setup = Setup(broker_commands=commands)
     stage = Stage(setup, excuses, options.output / (options.part or ""))
     stage.run([[method] for method in to_run if method not in last], options.workers)

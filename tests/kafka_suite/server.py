@@ -21,6 +21,7 @@ from broker.generated.gateway_pb2 import Forward
 from broker.http.gateway.forwarding import ForwardedRequestHandler
 from broker.node.testing.channel import COMMANDS
 from broker.node.testing.settling import require_running_broker
+from broker.replication import assigned_partitions
 from broker.shares.delivery import loaded
 from ottla.core.errors import ProtocolError
 
@@ -110,6 +111,11 @@ def read_uncommitted_by_default(node):
     loaded.group_rules = with_kafkas_default
 
 
+def reuse_lost_offsets(node):
+    """Let a leader continue at its log end after an unclean election, as Kafka does."""
+    assigned_partitions.require_gap = lambda *_, **__: None
+
+
 def build_principals(node, path):
     """Let the test's principal.builder.class name each client, through Principals.java."""
     settings = node.parts.settings
@@ -149,6 +155,7 @@ if __name__ == "__main__":
         connection_count,
         authentications,
         read_uncommitted_by_default,
+        reuse_lost_offsets,
         build_principals,
     ):
         COMMANDS[command.__name__] = f"suite:{command.__name__}"
