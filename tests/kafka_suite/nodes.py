@@ -27,10 +27,9 @@ DEFAULTS = {
     "allow.plaintext": "true",
     # Kafka's default. With Ottla's 10 s, leaders move while a test still looks at them.
     "leader.imbalance.check.interval.seconds": "300",
-    # Kafka's defaults. Ottla's follow the size of the cluster.
-    "default.replication.factor": "1",
-    "min.insync.replicas": "1",
 }
+CONTROLLER_DEFAULTS = {"default.replication.factor": "1", "min.insync.replicas": "1"}
+"""Kafka's defaults. Ottla's follow the size of the cluster."""
 WAIT_SECONDS_MAX = 90
 _FILES_OF_KAFKAS_FORMATTER = ("meta.properties", "bootstrap.checkpoint")
 _ports_lock = threading.Lock()
@@ -141,6 +140,7 @@ class Nodes:
         node = self._nodes[cluster_id, node_id]
         voters = [f"{one.node_id}@{one.address('raft')}" for one in self._controllers[cluster_id]]
         node.properties.pop("broker.id", None)
+        node.properties = CONTROLLER_DEFAULTS | node.properties
         settings = self._common_settings(cluster_id, node) | {
             "process.roles": "controller",
             "raft.listener": node.address("raft"),
