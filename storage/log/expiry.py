@@ -12,7 +12,7 @@ from __future__ import annotations
 import logging
 from functools import partial
 
-from ottla.core.clock import node_timestamp_ms
+from ottla.core.clock import expiry_timestamp_ms, node_timestamp_ms
 from storage.config import NEVER, TimestampType
 from storage.log.log import Log
 from storage.log.retention import (
@@ -50,11 +50,22 @@ def retention_start_ms(log: Log, segment: Segment, retention: RetentionLimits) -
     # The damaged batches may be newer than `max_timestamp`, so their arrival counts too.
     counts_arrival = retention.counts_arrival or segment.has_unindexed_damage
     if segment.max_timestamp < 0 and segment.size:
-        return log.arrival_ms(segment)
+        return _latest_arrival_ms(log, segment)
     newest_ms = age_reference_timestamp_ms(log, segment, segment.max_timestamp)
     if counts_arrival and newest_ms is not None:
-        return max(newest_ms, log.arrival_ms(segment))
+        return max(newest_ms, _latest_arrival_ms(log, segment))
     return newest_ms
+
+
+def _latest_arrival_ms(log: Log, segment: Segment) -> int:
+    """Return the segment's last arrival, on the clock by which records expire.
+
+    That clock ignores an unconfirmed jump. The monotonic clock still proves a part of the age.
+    """
+    arrival_ms, expiry_ms = log.arrival_ms(segment), expiry_timestamp_ms(log.clock)
+    if arrival_ms <= expiry_ms:
+        return arrival_ms
+    return expiry_ms - (log.clock.now_ms() - segment.arrivals.noted_ms)
 
 
 def roll_deadline_ms(log: Log) -> int:
