@@ -9,6 +9,7 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
+from controller.partitions.elections import LOST_OFFSETS_MAX
 from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import OffsetSpec
 from ottla.protocol.calls.backup import RestoreRequest
@@ -170,9 +171,13 @@ def test_archived_records_and_group_offsets_return(tmp_path: Path, loss: str) ->
         if loss == "new disk":
             assert "in the archive return" in elect(cluster, "--dry-run")
         elect(cluster, "--execute")
+        gap = 0 if loss.startswith("cut") else LOST_OFFSETS_MAX
+        offsets = [*range(20), *range(20 + gap, len(records) + gap)]
         for topic in topics:
             send(cluster, topic, records[20:])
-            assert read(cluster, topic) == [(n, *record) for n, record in enumerate(records)]
+            assert read(cluster, topic) == [
+                (n, *one) for n, one in zip(offsets, records, strict=True)
+            ]
         with confluent_kafka.Consumer(group) as consumer, Admin(cluster.bootstrap) as admin:
             assert consumer.committed([position], 60)[0].offset == 17
             admin.create_restore_point("after")

@@ -3,6 +3,7 @@
 import shutil
 from unittest import mock
 
+from controller.partitions.elections import LOST_OFFSETS_MAX
 from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.archive.restores import restore
@@ -42,4 +43,4 @@ def test_a_topic_that_is_only_tiered_is_restored_from_that_point_after_sweeps(tm
         assert name.startswith("before-unclean-election-")
         restore(cluster, topic=topic, new_name="before", point_name=name)
         assert read(cluster, "before") == [(0, 0), (1, 1), (2, 2)]
-        assert read(cluster, topic) == [(0, 0), (1, 9)]
+        assert read(cluster, topic) == [(0, 0), (1 + LOST_OFFSETS_MAX, 9)]

@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from controller.partitions.elections import LOST_OFFSETS_MAX
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.model import OffsetSpec
@@ -88,7 +89,7 @@ def test_a_disk_that_returns_after_an_accepted_loss_keeps_its_records(cluster, t
     documented(cluster, "ottla leader elect --unclean")
     cluster.wait_in_sync(topic)
     write(cluster, topic, [7])
-    assert read(cluster, topic) == [(0, 7)]
+    assert read(cluster, topic) == [(LOST_OFFSETS_MAX, 7)]
 
     restart_with_disk(cluster, 1)
     cluster.wait_in_sync(topic)
@@ -101,7 +102,7 @@ def test_a_disk_that_returns_after_an_accepted_loss_keeps_its_records(cluster, t
     command = "ottla log replay FOLDER --to TOPIC --partition 0"
     documented(cluster, command, FOLDER=folder, TOPIC=recovered)
     assert read(cluster, recovered) == RECORDS
-    assert read(cluster, topic) == [(0, 7)]
+    assert read(cluster, topic) == [(LOST_OFFSETS_MAX, 7)]
 
     for folder in log_directory(cluster, 1).glob("*-diverged"):
         shutil.rmtree(folder)
@@ -149,7 +150,7 @@ def test_a_removed_folder_can_be_put_back_or_given_up():
         wait_until(lambda: problems_at(cluster.http_address(1), ""))
         documented(cluster, "ottla leader elect --unclean")
         write(cluster, topics[1], [7])
-        assert read(cluster, topics[1]) == [(100, 7)]
+        assert read(cluster, topics[1]) == [(LOST_OFFSETS_MAX, 7)]
         assert read(cluster, topics[0]) == RECORDS
 
 

@@ -75,7 +75,7 @@ def read(cluster, topic, start_offset=0):
 
         def read_more():
             found.extend((one.offset, int(one.value)) for one in consumer.poll(0.2))
-            return (found[-1][0] + 1 if found else start_offset) >= end
+            return consumer.positions().get((topic, 0), start_offset) >= end
 
         wait_until(read_more)
     return found
