@@ -145,7 +145,8 @@ class HistoryOracle:
         """They must continue the cluster's own records at `offset`. Returns their end."""
         previous = -1
         for batch in batches_in(data):
-            if batch.base <= previous or not cluster.past.has(topic, batch.base, batch.crc):
+            is_own = batch.is_gap or cluster.past.has(topic, batch.base, batch.crc)
+            if batch.base <= previous or not is_own:
                 self._fail(f"{cluster.name}: {where} has a foreign batch at {topic}:{batch.base}")
             self._check_gap(cluster, topic, range(offset, batch.base), where)
             offset, previous = max(offset, batch.next), batch.base
