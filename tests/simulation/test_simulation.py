@@ -12,7 +12,7 @@ from tests.simulation.regressions import REGRESSIONS
 from tests.simulation.settings import DELETED_FROM, REASSIGNED_FROM
 
 pytestmark = pytest.mark.process
-SEEDS = range(10)
+SEEDS = range(11)
 """Few, and in them everything happens; `make simulate` has more."""
 EVENTS_MIN = 250_000
 
