@@ -40,6 +40,8 @@ class Model:
     """Histories that were truncated or deleted, until a later record has counted."""
     counted_end: int = 0
     start: int = 0
+    compacted_end: int = 0
+    """Only committed records are compacted, so no replica truncates below this offset."""
     is_leaving: bool = False
 
     def cut(self, offset):
@@ -160,7 +162,7 @@ class Story:
     def truncate(self, index):
         log = self.logs[index]
         offset = log.log_end_offset - self.chance.randrange(1, 4)
-        if offset > max(log.log_start_offset, log.rewrites.clean_offset):
+        if offset > max(log.log_start_offset, self.models[index].compacted_end):
             self.models[index].cut(offset)
             self.leader_epoch += 1
             log.truncate_to(offset)
@@ -179,6 +181,8 @@ class Story:
         self.logs[1].flush()
         self.models[1].counted_end = self.logs[1].synced_end_offset
         asyncio.run(compactor(self).compact_most_urgent_log())
+        model = self.models[1]
+        model.compacted_end = max(model.compacted_end, self.logs[1].rewrites.clean_offset)
 
     def copy_again(self, index):
         """Remove a replica, or set it aside, and create it again."""
