@@ -75,6 +75,12 @@ class Machine:
         )
 
 
+def are_all_replicas_in_sync(address: str) -> bool:
+    with Admin(address) as admin:
+        partitions = [one for topic in admin.list_topics() for one in topic.partitions]
+    return all(len(one.isr) == len(one.replicas) for one in partitions)
+
+
 def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     with machine.run("--initialize") as process:
@@ -89,6 +95,8 @@ def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) ->
         os.kill(before[1001], signal.SIGKILL)
         machine.wait_serving(4)
         assert {i for i, pid in machine.pids().items() if pid != before[i]} == {1001}
+        # A stop before the broker has recovered all its logs is not clean.
+        wait_until(lambda: are_all_replicas_in_sync(machine.address))
         process.terminate()
         assert process.wait(SECONDS_MAX) == 0
     assert re.findall(r"node-(\d+) \S+ stopping", machine.output)[2:] == ["1"]

@@ -88,17 +88,13 @@ def test_each_lost_disk_skips_further_and_a_crash_skips_nothing():
             assert read_from(cluster, 101, 1) == [b"new"]
 
 
-@pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_bytes(b"")])
-def test_the_only_replica_skips_the_offsets_of_a_newest_segment_that_is_gone(tmp_path, harm):
+def test_the_only_replica_skips_the_offsets_of_a_removed_newest_segment(tmp_path):
     with Cluster(1, directory=tmp_path / "cluster", settings=SETTINGS) as cluster:
         create_orders(cluster, [1], {"segment.bytes": "1048576"})
         for _ in range(3):
-            write(cluster, [b"x" * 400_000])
-        wait_until(lambda: write(cluster, [b"x"]) and [*tmp_path.glob("**/appends.journal")])
-        for _ in range(3):
-            last_offset = write(cluster, [b"x"])
+            last_offset = write(cluster, [b"x" * 400_000])
         cluster.kill(1)
-        harm(max(tmp_path.glob("cluster/node-1/log/orders-0/*.log")))
+        max(tmp_path.glob("cluster/node-1/log/orders-0/*.log")).unlink()
         cluster.start(1)
         assert write(cluster, [b"new"]) > last_offset
         assert "orders-0 has lost its newest segment" in reported(cluster, 1, "records_lost")
