@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ottla.client.admin import Admin
+from ottla.client.model import OffsetSpec
 from ottla.tools.local.health import brokers_seen
 from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.cluster.foreign_client import check_group_and_transaction
@@ -75,14 +76,9 @@ class Machine:
         )
 
 
-def are_all_replicas_in_sync(address: str) -> bool:
-    with Admin(address) as admin:
-        partitions = [one for topic in admin.list_topics() for one in topic.partitions]
-    return all(len(one.isr) == len(one.replicas) for one in partitions)
-
-
 def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
+    machine.settings["ottla.topic.undelete.ms"] = 0  # a kept folder is not recovered
     with machine.run("--initialize") as process:
         machine.wait_serving(3)
         wait_until(lambda: brokers_seen(machine.address) == IDS)
@@ -95,8 +91,10 @@ def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) ->
         os.kill(before[1001], signal.SIGKILL)
         machine.wait_serving(4)
         assert {i for i, pid in machine.pids().items() if pid != before[i]} == {1001}
-        # A stop before the broker has recovered all its logs is not clean.
-        wait_until(lambda: are_all_replicas_in_sync(machine.address))
+        with Admin(machine.address) as admin:  # a clean stop needs all logs recovered
+            topics = admin.list_topics(internal=True)
+            keys = [(topic.name, one.index) for topic in topics for one in topic.partitions]
+            admin.list_offsets(dict.fromkeys(keys, OffsetSpec.LATEST))
         process.terminate()
         assert process.wait(SECONDS_MAX) == 0
     assert re.findall(r"node-(\d+) \S+ stopping", machine.output)[2:] == ["1"]
