@@ -90,7 +90,8 @@ def test_a_fault_is_named_and_stops_a_file_before_its_first_record(produce, data
     assert done.code == 1
     assert message in done.errors
     assert len(sent) == (0 if produce.is_file else piped)
-    assert (f"the {piped} elements before it" if sent else "nothing was sent") in done.errors
+    summaries = {0: "nothing was sent", 1: "the element before it was sent"}
+    assert summaries.get(len(sent), f"the {piped} elements before it") in done.errors
 
 
 def test_an_element_without_an_end_is_refused_at_the_limit(produce, monkeypatch):
