@@ -47,7 +47,8 @@ def test_only_a_released_record_returns_until_its_limit(cluster: Cluster) -> Non
     with worker(queue) as consumer:
         seen = work(consumer, 3_004, lambda offset: outcomes.get(offset, AcknowledgeType.ACCEPT))
     assert set(seen) == {(offset, 1) for offset in range(3_000)} | {(7, n) for n in range(2, 6)}
-    assert queue.column("start_offset") == [3_000]
+    # The two failed records are finished once their dead letters are committed.
+    wait_until(lambda: queue.column("start_offset") == [3_000])
 
 
 def test_a_group_receives_no_aborted_record_by_default(cluster: Cluster) -> None:
