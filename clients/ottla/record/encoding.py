@@ -7,10 +7,11 @@ an application would.
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 from uuid import UUID
 
-import msgspec
+from ottla.record.json_writing import is_pydantic as is_pydantic
+from ottla.record.json_writing import to_json as to_json
 
 Key: TypeAlias = str | bytes | int | UUID | None
 """The types of a key. An int or a UUID is sent as its text, so 7 and "7" are the same key."""
@@ -47,7 +48,7 @@ def value_bytes(value: Any) -> bytes | None:
     the value.
     """
     if type(value) is dict:
-        return JSON_ENCODER.encode(value)
+        return to_json(value)
     if value is None:
         return None
     if isinstance(value, str) and not isinstance(value, Enum):
@@ -57,26 +58,3 @@ def value_bytes(value: Any) -> bytes | None:
     if hasattr(value, "SerializeToString"):
         return bytes(value.SerializeToString())
     return to_json(value)
-
-
-def to_json(value: Any) -> bytes:
-    """Encode any supported value as JSON."""
-    if hasattr(value, "__pydantic_serializer__"):
-        return bytes(value.__pydantic_serializer__.to_json(value, by_alias=True))
-    return JSON_ENCODER.encode(value)
-
-
-def is_pydantic(kind: object) -> bool:
-    """Return whether `kind` is a model or a dataclass of pydantic 2."""
-    return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
-
-
-def _from_pydantic(value: object) -> msgspec.Raw:
-    if isinstance(value, str):  # a subclass, such as Django's SafeString
-        return msgspec.Raw(msgspec.json.encode(str.__str__(value)))
-    if not is_pydantic(type(value)):
-        raise TypeError(f"{type(value).__name__} has no JSON form")
-    return msgspec.Raw(to_json(value))
-
-
-JSON_ENCODER: Final = msgspec.json.Encoder(enc_hook=_from_pydantic)

@@ -9,16 +9,18 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, get_args
 
 import msgspec
 from msgspec import inspect as nodes
 
+from ottla.app.codecs.pydantic_input import PydanticInput, parse_number
 from ottla.app.codecs.type_nodes import is_text
 from ottla.app.errors import type_name
-from ottla.record.encoding import JSON_ENCODER
 from ottla.record.encoding import is_pydantic as is_pydantic
 from ottla.record.encoding import to_json as to_json
+from ottla.record.json_writing import json_writer as json_writer
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +42,20 @@ def model_of(kind: Any) -> Model:
 
         adapter = TypeAdapter(kind)
         adapter.rebuild()  # reports names that cannot be resolved
-        return Model(adapter.validator.validate_json, adapter.validate_python, adapter.json_schema)
+        return Model(
+            PydanticInput(adapter.core_schema).json_reader(adapter.validator.validate_json),
+            adapter.validate_python,
+            lambda: _written_schema(kind),
+        )
+    has_decimal = False
     for part in _walk_type_nodes(nodes.type_info(kind), set()):
         if isinstance(part, nodes.CustomType) and not (part.cls is object or is_pydantic(part.cls)):
             raise TypeError(f"{type_name(part.cls)} has no JSON form")
+        if isinstance(part, nodes.CustomType) and is_pydantic(part.cls):
+            has_decimal |= _input_of(part.cls).has_decimal
+    float_hook = parse_number if has_decimal else None
     return Model(
-        msgspec.json.Decoder(kind, dec_hook=_to_pydantic).decode,
+        msgspec.json.Decoder(kind, dec_hook=_to_pydantic, float_hook=float_hook).decode,
         lambda value: msgspec.convert(value, kind, str_keys=True, dec_hook=_to_pydantic),
         lambda: msgspec.json.schema(kind, schema_hook=_pydantic_schema),
     )
@@ -55,14 +65,6 @@ def is_protobuf(kind: object) -> bool:
     """Whether `kind` is a generated Protobuf message."""
     module = sys.modules.get("google.protobuf.message")
     return module is not None and isinstance(kind, type) and issubclass(kind, module.Message)
-
-
-def json_writer(kind: Any) -> Callable[[Any], bytes]:
-    """Return a function like `to_json` for values of exactly this type."""
-    if hasattr(kind, "__pydantic_serializer__"):
-        write = kind.__pydantic_serializer__.to_json
-        return lambda value: write(value, by_alias=True)
-    return JSON_ENCODER.encode
 
 
 def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
@@ -90,11 +92,34 @@ def _walk_type_nodes(node: object, seen: set[int]) -> Iterator[object]:
 
 def _to_pydantic(kind: Any, value: object) -> Any:
     """Build a pydantic model that is nested in another type. msgspec calls this hook."""
-    return value if kind is object else kind.__pydantic_validator__.validate_python(value)
+    if kind is object:
+        return value
+    return kind.__pydantic_validator__.validate_python(_input_of(kind).prepare(value))
+
+
+@lru_cache(maxsize=1024)
+def _input_of(model: Any) -> PydanticInput:
+    from pydantic import TypeAdapter
+
+    return PydanticInput(TypeAdapter(model).core_schema)
+
+
+def _written_schema(kind: Any) -> dict[str, Any]:
+    """Return the JSON Schema of what pydantic writes for a type."""
+    from pydantic import TypeAdapter
+    from pydantic.json_schema import GenerateJsonSchema
+
+    class Generator(GenerateJsonSchema):
+        def decimal_schema(self, schema: Any) -> dict[str, Any]:
+            # A decimal is written as a string, but other writers of the subject may use a number.
+            # A subject that allows both would refuse the narrower schema as incompatible.
+            return GenerateJsonSchema().decimal_schema(schema)
+
+    return TypeAdapter(kind).json_schema(mode="serialization", schema_generator=Generator)
 
 
 def _pydantic_schema(kind: Any) -> dict[str, Any]:
-    schema: dict[str, Any] = {} if kind is object else kind.model_json_schema()
+    schema: dict[str, Any] = {} if kind is object else _written_schema(kind)
     if "$defs" in schema:  # its references would not resolve inside another schema
         raise TypeError(f"{type_name(kind)} has nested models; make the outer type a model too")
     return schema

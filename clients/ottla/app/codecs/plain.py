@@ -79,7 +79,7 @@ def encode(value: Any, topic: str = "") -> bytes | None:
         raise unencodable(value, topic, error) from error
 
 
-def bare_encoder(kind: type) -> Callable[[Any], bytes | None]:
+def bare_encoder(kind: Any) -> Callable[[Any], bytes | None]:
     """Return a function like `encode` for values of exactly this type.
 
     The function raises the library's own errors.

@@ -1,0 +1,273 @@
+"""Writes a value as JSON, and refuses a value that the JSON would not contain.
+
+msgspec and pydantic write NaN and infinity as null, and both write the keys 1 and "1" as the same
+name. pydantic writes a secret as asterisks. Each of these leaves a trace in the output, so a value
+is inspected only if its JSON has such a trace.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from enum import Enum
+from functools import lru_cache
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+_Path: TypeAlias = tuple[tuple[object, int | None], ...]
+"""The key and the position of each step to a part of a value. A list has no keys, and a set has
+neither keys nor positions.
+"""
+
+_BRACE: Final = ord("{")
+_ASTERISK: Final = ord("*")
+_COLLECTIONS: Final = (list, tuple, set, frozenset, deque)
+_TEXT_TYPE: Final = frozenset({str})
+_PLAIN_TYPES: Final = frozenset({str, int, bool, type(None)})
+_NOT_FINITE: Final = "JSON has no NaN or infinity; send None or a string instead"
+_SECRET: Final = (
+    "a secret would be stored as asterisks; send get_secret_value(), for example from a "
+    "field_serializer, or leave the field out with Field(exclude=True)"
+)
+_SAME_NAME: Final = "two keys or fields have the same name in JSON; rename one of them"
+
+
+class UnwritableError(TypeError):
+    """A part of a value cannot be written as JSON."""
+
+    def __init__(self, problem: str, path: _Path = ()) -> None:
+        super().__init__(problem, path)
+        self.problem = problem
+        self.path = path
+
+    def __str__(self) -> str:
+        steps = (
+            f"[{'*' if position is None else position}]" if key is None else f".{key}"
+            for key, position in self.path
+        )
+        return f"${''.join(steps)}: {self.problem}"
+
+
+def to_json(value: Any) -> bytes:
+    """Encode any supported value as JSON. Raises UnwritableError, or an error of the library."""
+    kind: Any = type(value)
+    return json_writer(kind)(value)
+
+
+@lru_cache(maxsize=1024)
+def json_writer(kind: Any) -> Callable[[Any], bytes]:
+    """Return a function like `to_json` for values of exactly this type."""
+    if hasattr(kind, "__pydantic_serializer__"):
+        return _pydantic_writer(kind)
+    is_dict = issubclass(kind, dict)
+
+    def write(value: Any) -> bytes:
+        try:
+            data = _encode(value)
+        except TypeError:
+            _check_parts(value, has_failed=True)
+            raise
+        if data.find(b"null") >= 0:
+            _check_parts(value, has_failed=False)
+        if data.rfind(_BRACE) > 0 or (is_dict and not _TEXT_TYPE.issuperset(map(type, value))):
+            _check_names(data)
+        return data
+
+    return write
+
+
+def is_pydantic(kind: object) -> bool:
+    """Return whether `kind` is a model or a dataclass of pydantic 2."""
+    return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
+
+
+def schema_nodes(schema: Any) -> Iterator[dict[str, Any]]:
+    """Yield each node of a pydantic core schema."""
+    if isinstance(schema, dict):
+        is_node = isinstance(schema.get("type"), str)
+        if is_node:
+            yield schema
+        for name, part in schema.items():
+            if not (is_node and name in ("default", "metadata")):
+                yield from schema_nodes(part)
+    elif isinstance(schema, list | tuple):
+        for part in schema:
+            yield from schema_nodes(part)
+
+
+def fields_of(node: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a model, a dataclass or a TypedDict in a core schema, by name."""
+    fields = node["fields"]
+    return fields if isinstance(fields, dict) else {field["name"]: field for field in fields}
+
+
+def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
+    dump = kind.__pydantic_serializer__.to_json
+    nodes = list(schema_nodes(getattr(kind, "__pydantic_core_schema__", None)))
+    # A subclass of `Secret` can be displayed as any text, so it leaves no certain trace.
+    has_secret = not nodes or any(
+        "secret" in getattr(node.get("function"), "__name__", "") for node in nodes
+    )
+    can_repeat_names = not nodes or any(map(_can_repeat_names, nodes))
+
+    def write(value: Any) -> bytes:
+        data: bytes = dump(value, by_alias=True)
+        if can_repeat_names:
+            _check_names(data)
+        if has_secret or _ASTERISK in data or data.find(b"null") >= 0:
+            _check_model(value, data)
+        return data
+
+    return write
+
+
+def _can_repeat_names(node: dict[str, Any]) -> bool:
+    """Return whether a node of a core schema can write an object that has a name twice."""
+    if node["type"] == "dict":
+        return bool(node.get("keys_schema", {}).get("type") != "str")
+    if node["type"] in ("model-fields", "typed-dict", "dataclass-args"):
+        names = [field.get("serialization_alias", name) for name, field in fields_of(node).items()]
+        names += [f.get("alias", f["property_name"]) for f in node.get("computed_fields", ())]
+        return len(set(names)) < len(names)
+    return (
+        node["type"] in ("any", "function-plain", "function-wrap")
+        or node.get("config", {}).get("extra_fields_behavior") == "allow"
+    )
+
+
+class _Foreign:
+    """Carries an object that msgspec does not know through `msgspec.to_builtins`."""
+
+    def __init__(self, value: object) -> None:
+        self.value = value
+
+
+def _check_parts(value: Any, has_failed: bool) -> None:
+    """Raise UnwritableError for the first part of a value that msgspec changes or refuses."""
+    parts = msgspec.to_builtins(value, builtin_types=(_Foreign, msgspec.Raw), enc_hook=_Foreign)
+    for path, part in _suspects(parts):
+        if isinstance(part, float):
+            raise UnwritableError(_NOT_FINITE, path)
+        if has_failed:
+            try:
+                _write_foreign(part.value)
+            except UnwritableError as error:
+                raise UnwritableError(error.problem, path + error.path) from None
+
+
+def _check_model(model: Any, data: bytes) -> None:
+    """Raise UnwritableError if `data` has null for a number of the model, or a masked secret.
+
+    The JSON decides, because a serializer of the user may apply to JSON only.
+    """
+    if not (suspects := _suspects(_dump(model))):
+        return
+    parsed = json.loads(data)
+    for path, part in suspects:
+        written = _find(parsed, path)
+        if isinstance(part, float):
+            if None in written:
+                raise UnwritableError(_NOT_FINITE, path)
+        elif part.get_secret_value() not in (str(part), b"") and any(
+            str(part) in item if isinstance(item, dict) else item in (str(part), "*" * 10)
+            for item in written
+        ):
+            raise UnwritableError(_SECRET, path)
+
+
+def _dump(model: Any) -> Any:
+    """Return the fields of a pydantic model under their written names, with secrets and NaN."""
+    try:
+        return model.__pydantic_serializer__.to_python(model, by_alias=True, warnings=False)
+    except Exception:  # a set of models would become a set of dicts
+        if getattr(model, "__pydantic_root_model__", False):
+            return model.root
+        return {
+            field.serialization_alias or name: getattr(model, name, None)
+            for name, field in model.__pydantic_fields__.items()
+        }
+
+
+def _suspects(value: Any, path: _Path = ()) -> list[tuple[_Path, Any]]:
+    """Return each float that is not finite, each secret and each `_Foreign`, with its path."""
+    found: list[tuple[_Path, Any]] = []
+    if isinstance(value, dict):
+        for position, (key, item) in enumerate(value.items()):
+            if type(key) is not str and _is_secret(key):
+                found.append((path, key))
+            if type(item) not in _PLAIN_TYPES:
+                found += _suspects(item, (*path, (key, position)))
+    elif isinstance(value, float):
+        if not math.isfinite(value):
+            found.append((path, value))
+    elif isinstance(value, _COLLECTIONS):
+        is_set = isinstance(value, set | frozenset)
+        for position, item in enumerate(value):
+            if type(item) not in _PLAIN_TYPES:
+                found += _suspects(item, (*path, (None, None if is_set else position)))
+    elif isinstance(value, _Foreign) or _is_secret(value):
+        found.append((path, value))
+    elif isinstance(value, Enum):
+        return _suspects(value.value, path)
+    elif is_pydantic(type(value)):
+        return _suspects(_dump(value), path)
+    return found
+
+
+def _find(node: Any, path: _Path) -> list[Any]:
+    """Return what parsed JSON has at a path. A step into a set leads to all its items."""
+    if not path:
+        return [node]
+    key, position = path[0]
+    if isinstance(node, dict) and isinstance(key, str):
+        items = [node[key]] if key in node else []
+    elif isinstance(node, dict | list):
+        items = list(node.values()) if isinstance(node, dict) else node
+        items = items if position is None else items[position : position + 1]
+    else:
+        return []
+    return [found for item in items for found in _find(item, path[1:])]
+
+
+def _check_names(data: bytes) -> None:
+    """Raise UnwritableError if an object in the JSON has a name twice. A reader would keep one."""
+    with suppress(msgspec.DecodeError):
+        if _encode(_decode(data)) == data:
+            return
+    _check_pairs(json.loads(data, object_pairs_hook=tuple, parse_int=str), ())
+
+
+def _check_pairs(node: Any, path: _Path) -> None:
+    if isinstance(node, tuple):
+        if len(dict(node)) < len(node):
+            raise UnwritableError(_SAME_NAME, path)
+        for key, item in node:
+            _check_pairs(item, (*path, (key, None)))
+    elif isinstance(node, list):
+        for position, item in enumerate(node):
+            _check_pairs(item, (*path, (None, position)))
+
+
+def _is_secret(value: object) -> bool:
+    return hasattr(type(value), "get_secret_value")
+
+
+def _write_foreign(value: object) -> msgspec.Raw:
+    """Write an object that msgspec does not know. msgspec calls this hook."""
+    if isinstance(value, str):  # a subclass, such as Django's SafeString
+        return msgspec.Raw(_encode(str.__str__(value)))
+    if isinstance(value, float):  # a subclass
+        return msgspec.Raw(to_json(float(value)))
+    if _is_secret(value):
+        raise UnwritableError(_SECRET)
+    if not is_pydantic(type(value)):
+        raise UnwritableError(f"{type(value).__name__} has no JSON form")
+    return msgspec.Raw(to_json(value))
+
+
+_encode: Final = msgspec.json.Encoder(enc_hook=_write_foreign).encode
+_decode: Final = msgspec.json.Decoder().decode
