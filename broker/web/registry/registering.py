@@ -10,7 +10,6 @@ Confluent's, has written in a different form.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -33,6 +32,7 @@ from broker.web.registry.reading import (
 )
 from broker.web.registry.settings import check_writable, config_of, mode_of
 from ottla.core.security.acls import Operation
+from ottla.schemas.avro import AvroSchema
 from ottla.schemas.formats import REFERENCES_MAX, Incompatibility, InvalidSchema, Schema
 from ottla.schemas.json_schema import JsonSchema
 from ottla.schemas.json_source import refuse_repeated_keys
@@ -432,7 +432,9 @@ def _incompatibilities(
     compared = earlier[::-1] if transitive else earlier[-1:]
     sources = [source_of(call.state, version.content) for version in compared]
     reasons: list[str] = []
-    compare = partial(_compare, lenient=str(config.get("compatibilityPolicy")).upper() == "LENIENT")
+    lenient = str(config.get("compatibilityPolicy")).upper() == "LENIENT"
+    directions = {"BACKWARD": [False], "FORWARD": [True]}.get(direction, [False, True])
+    newest: Schema | None = None
     with call.unlocked():
         if config.get("validateFields") is True:
             reasons += contracts.reserved_field_conflicts(schema, submitted.content, latest)
@@ -440,11 +442,10 @@ def _incompatibilities(
             name = f"version {version.version}"
             try:
                 old = call.parser.parse(source)
-                if direction != "FORWARD":
-                    reasons += (fault.describe(name) for fault in compare(schema, old))
-                if direction != "BACKWARD":
-                    forward_faults = compare(old, schema)
-                    reasons += (fault.describe(name, forward=True) for fault in forward_faults)
+                newest = newest or old
+                for forward in directions:
+                    faults = _compare(schema, old, newest, forward=forward, lenient=lenient)
+                    reasons += (fault.describe(name, forward=forward) for fault in faults)
             except INCONCLUSIVE_ERRORS as error:
                 if reasons:  # The schema is already known to be incompatible.
                     break
@@ -463,7 +464,13 @@ def _incompatibilities(
     return reasons[:INCOMPATIBILITY_REASONS_MAX]
 
 
-def _compare(reader: Schema, writer: Schema, *, lenient: bool) -> list[Incompatibility]:
+def _compare(
+    new: Schema, old: Schema, newest: Schema, *, forward: bool, lenient: bool
+) -> list[Incompatibility]:
+    """Compare a new schema with an old version. `newest` is the latest of the compared versions."""
+    if isinstance(new, AvroSchema) and isinstance(old, AvroSchema):
+        return new.version_incompatibilities(old, newest, forward=forward, lenient=lenient)
+    reader, writer = (old, new) if forward else (new, old)
     faults = reader.incompatibilities(writer)
     if faults and lenient and isinstance(reader, JsonSchema) and isinstance(writer, JsonSchema):
         from ottla.schemas.json_schema_compatibility import incompatibilities

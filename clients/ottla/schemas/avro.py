@@ -89,6 +89,18 @@ class AvroSchema(Schema):
             return self._format_mismatch(writer)
         return avro_compatibility.incompatibilities(self._root, writer._root)
 
+    def version_incompatibilities(
+        self, old: AvroSchema, latest: Schema, *, forward: bool, lenient: bool
+    ) -> list[Incompatibility]:
+        """Compare this schema, as the version after `latest`, with the version `old`.
+
+        `avro_compatibility.version_incompatibilities` describes the rules.
+        """
+        latest_root = latest._root if isinstance(latest, AvroSchema) else old._root
+        return avro_compatibility.version_incompatibilities(
+            self._root, old._root, latest_root, forward=forward, lenient=lenient
+        )
+
     def encode(self, value: Any) -> bytes:
         data = Encoder().encode(self._root, value, self._root.name or "the value")
         if self._root.kind == "bytes":

@@ -1,15 +1,15 @@
 """Checks whether data written with one Avro type (the *writer*) can be read with another (the
 *reader*). The rules are those of "Schema Resolution" in the specification. Pure.
 
-As in Confluent's registry, logical types are ignored, and names are compared without their
-namespace.
+As in Confluent's registry, names are compared without their namespace. Unlike there, logical types
+count: a reader that applies its own scale or unit to the writer's number gets another value.
 
 The `parts` of a `Type` are the branches of a union, or the item type of an array or a map.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -25,11 +25,60 @@ _PROMOTIONS: Final = {
     "string": ("bytes",),
     "bytes": ("string",),
 }
+_TIME_TYPES: Final = (
+    "date",
+    "time-millis",
+    "time-micros",
+    *(
+        f"{kind}-{unit}"
+        for kind in ("timestamp", "local-timestamp")
+        for unit in ("millis", "micros", "nanos")
+    ),
+)
+_LOGICAL_TYPES_BY_KIND: Final = {
+    "int": _TIME_TYPES,
+    "long": _TIME_TYPES,
+    "bytes": ("decimal", "big-decimal"),
+    "fixed": ("decimal", "duration", "uuid"),
+}
+"""The logical types that change what the stored data means. Readers ignore unknown ones."""
+_LOGICAL_TYPE_MISMATCH: Final = "LOGICAL_TYPE_MISMATCH"
+
+_Tolerance = Callable[[Type, Type], bool]
+"""Returns whether to accept a reader's and a writer's type although their logical types differ."""
 
 
-def incompatibilities(reader: Type, writer: Type) -> list[Incompatibility]:
+def version_incompatibilities(
+    new: Type, old: Type, latest: Type, *, forward: bool, lenient: bool
+) -> list[Incompatibility]:
+    """Compare a subject's new version with an old one. With `forward`, the old one is the reader.
+
+    With `lenient`, logical types are ignored. Otherwise a change of a logical type is accepted only
+    if the version `latest` has already made it. No schema could match both sides of such a history.
+    """
+    earlier_changes: set[tuple[Type, str]] = set()
+
+    def compare(version: Type, tolerates: _Tolerance) -> list[Incompatibility]:
+        reader, writer = (old, version) if forward else (version, old)
+        return incompatibilities(reader, writer, tolerates)
+
+    def change(reader: Type, writer: Type) -> tuple[Type, str]:
+        return (reader, _meaning(writer)) if forward else (writer, _meaning(reader))
+
+    def remember(reader: Type, writer: Type) -> bool:
+        earlier_changes.add(change(reader, writer))
+        return True
+
+    if not lenient:
+        compare(latest, remember)
+    return compare(new, lambda reader, writer: lenient or change(reader, writer) in earlier_changes)
+
+
+def incompatibilities(
+    reader: Type, writer: Type, tolerates: _Tolerance = lambda reader, writer: False
+) -> list[Incompatibility]:
     try:
-        problems = _Comparison().compare(reader, writer)
+        problems = _Comparison(tolerates).compare(reader, writer)
     except (RecursionError, OverflowError):
         return [TOO_COMPLEX]
     return [problem.inside(reader.name or reader.kind) for problem in problems]
@@ -42,7 +91,8 @@ class _Comparison:
     reused wherever the same pair occurs.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, tolerates: _Tolerance) -> None:
+        self._tolerates = tolerates
         self._results: dict[tuple[Type, Type], list[Incompatibility]] = {}
         # For each union of the reader, its branches by their names and aliases.
         self._branches: dict[Type, dict[str, list[Type]]] = {}
@@ -69,20 +119,23 @@ class _Comparison:
                 yield from self.compare(reader, branch)
         elif reader.kind == "union":
             yield from self._compare_union(reader, writer)
-        elif reader.kind != writer.kind:
-            if reader.kind not in _PROMOTIONS.get(writer.kind, ()):
-                yield Incompatibility(
-                    "",
-                    f"the reader's schema has {reader}, which cannot read {writer} "
-                    "of the writer's schema",
-                    f"keep {writer}, or use a union that includes it",
-                    "TYPE_MISMATCH",
-                    f"keep {reader}, and put {writer} into a new field with a default",
-                )
+        elif reader.kind not in (writer.kind, *_PROMOTIONS.get(writer.kind, ())):
+            yield Incompatibility(
+                "",
+                f"the reader's schema has {reader}, which cannot read {writer} "
+                "of the writer's schema",
+                f"keep {writer}, or use a union that includes it",
+                "TYPE_MISMATCH",
+                f"keep {reader}, and put {writer} into a new field with a default",
+            )
         elif reader.parts:
             yield from self._compare_nested("[]", reader.parts[0], writer.parts[0])
-        elif reader.full_name:
-            yield from self._compare_named_types(reader, writer)
+        else:
+            if reader.full_name:
+                yield from self._compare_named_types(reader, writer)
+            problem = _logical_type_problem(reader, writer)
+            if problem and not self._tolerates(reader, writer):
+                yield problem
 
     def _compare_nested(self, step: str, reader: Type, writer: Type) -> Iterator[Incompatibility]:
         return (problem.inside(step) for problem in self.compare(reader, writer))
@@ -97,9 +150,14 @@ class _Comparison:
         keys = (str(writer), writer.full_name, *_PROMOTIONS.get(writer.kind, ()))
         first_problems = None
         for key in keys:
-            for branch in self._branches[reader].get(key, ()):
-                if not (problems := self.compare(branch, writer)):
-                    return []
+            branches = self._branches[reader].get(key, ())
+            self._steps += len(branches) // 16
+            for branch in sorted(branches, key=lambda part: part.full_name != writer.full_name):
+                problems = self.compare(branch, writer)
+                # A reader selects its branch without regard to logical types, so it never reaches a
+                # later branch that would fit better.
+                if all(problem.code == _LOGICAL_TYPE_MISMATCH for problem in problems):
+                    return problems
                 first_problems = first_problems or problems
         return first_problems or [
             Incompatibility(
@@ -150,6 +208,38 @@ class _Comparison:
                 )
             elif "default" not in field.source:
                 yield _missing_default_problem(field)
+
+
+def _meaning(node: Type) -> str:
+    """Return the logical type with a decimal's scale, or "" if the type has no known one."""
+    logical = node.source.get("logicalType")
+    if logical not in _LOGICAL_TYPES_BY_KIND.get(node.kind, ()):
+        return ""
+    if logical == "decimal":
+        return f"a decimal with the scale {str(node.source.get('scale', 0))[:20]}"
+    return str(logical)
+
+
+def _logical_type_problem(reader: Type, writer: Type) -> Incompatibility | None:
+    """Return why the reader gets another value than was written, or None if it gets the same."""
+    read, written = _meaning(reader), _meaning(writer)
+    is_decimal = "decimal" in read or "decimal" in written
+    if read == written:
+        digits, needed = reader.source.get("precision"), writer.source.get("precision")
+        if not (is_decimal and type(digits) is int and type(needed) is int and digits < needed):
+            return None
+        # Some libraries round to the reader's precision.
+        read, written = (f"a decimal with the precision {count}" for count in (digits, needed))
+    elif not (read and written) and not is_decimal:
+        return None  # A plain number has no unit to contradict, and stays the same number.
+    return Incompatibility(
+        "",
+        f"the reader's schema has {read or reader}, but the writer's schema has "
+        f"{written or writer}, so a reader would get other values",
+        "keep the type and add a new field with a default, "
+        "or set the subject's compatibilityPolicy to LENIENT",
+        _LOGICAL_TYPE_MISMATCH,
+    )
 
 
 def _as_alias(writer: Type, reader: Type) -> str:
