@@ -14,14 +14,14 @@ from __future__ import annotations
 
 import re
 import struct
-import uuid
+from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Context, Decimal, Inexact, InvalidOperation
 from typing import Any, Final
 
 from ottla.schemas.avro_types import DECIMAL_BYTES_MAX, SCALE_MAX, Type
 from ottla.schemas.formats import InvalidValue
-from ottla.schemas.json_numbers import NOT_FINITE, LosesDigits, to_binary
+from ottla.schemas.json_numbers import NOT_FINITE, LosesDigits, parse_decimal, to_binary
 from ottla.schemas.json_source import excerpt
 
 STEPS_MAX: Final = 500_000
@@ -51,11 +51,11 @@ _UUID_PATTERN: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-
 _UNION_BRANCH_PREFERENCE: Final[dict[type, dict[str, int]]] = {
     int: {"int": -3, "long": -3, "double": -2, "float": -1},
     float: {"double": -3, "float": -2, "int": -1, "long": -1},
-    str: {"string": -1, "enum": -1, "int": -1, "long": -1, "double": -1},
+    str: {"string": -2, "enum": -2, "int": -2, "long": -2, "double": -1},
 }
 """For each type of value, the ranks of the branches to try first, lowest rank first.
 
-So 1 is a long, 1.0 is a double, and "12" is a string before it is hex.
+So 1 is a long, 1.0 is a double, "12" is a string before it is hex, and "NaN" before it is a double.
 """
 
 
@@ -81,6 +81,8 @@ class Encoder:
     def __init__(self) -> None:
         self._out = bytearray()
         self._steps = self._size_bytes = 0
+        self._numbers_as_times = 0
+        """How many plain numbers were written as dates or times. A union avoids such branches."""
 
     def encode(self, node: Type, value: Any, where: str, *, is_default: bool = False) -> bytes:
         """Encode a value of the type `node`.
@@ -108,16 +110,22 @@ class Encoder:
         if self._steps > STEPS_MAX:
             return False
         self._steps += len(union.parts) // 16
-        for tried_index, branch, candidate in _branch_candidates(union, value, False):
-            if tried_index == index and candidate is value:
-                break
-            try:
+        # A later branch can win only against a value that may have a number in place of a time.
+        may_lose = isinstance(value, dict | list) or (
+            isinstance(value, int) and _is_time(union.parts[index])
+        )
+        try:
+            for tried_index, branch, candidate in _branch_candidates(union, value, False):
+                if tried_index == index and candidate is value:
+                    if may_lose:
+                        continue
+                    break
                 self._out.clear()
-                self._write(branch, candidate, False)
-            except _Mismatch:
-                continue
-            except (InvalidValue, RecursionError):
-                self._steps += STEPS_MAX
+                with suppress(_Mismatch):
+                    self._write(branch, candidate, False)
+                    return candidate is value and self._write_union(union, value, False) == index
+        except (InvalidValue, RecursionError):
+            self._steps += STEPS_MAX
             return False
         return True
 
@@ -141,9 +149,7 @@ class Encoder:
                 expected += "" if logical or is_default else " in hex"
             elif node.kind == "enum":
                 expected += f" ({', '.join(node.source['symbols'][:10])[:200]})"
-            elif node.kind in ("int", "long") and str(logical).startswith(
-                ("date", "time", "local")
-            ):
+            elif logical and _is_time(node):
                 expected += " in ISO 8601, or as a whole number without quotes"
             if logical == "uuid":
                 expected += ' such as "123e4567-e89b-12d3-a456-426614174000"'
@@ -174,6 +180,8 @@ class Encoder:
                 if not -limit <= number < limit or number != int(number):
                     raise ValueError
                 self._write_long(int(number))
+                if is_number and logical and _is_time(node):
+                    self._numbers_as_times += 1
             case "float" | "double", _ if is_number or value in NOT_FINITE:
                 real = float(value) if is_default else to_binary(value, node.kind)
                 self._out += struct.pack("<f" if node.kind == "float" else "<d", real)
@@ -220,26 +228,38 @@ class Encoder:
             else:
                 raise _Mismatch(f"the field {excerpt(field.name)} is missing, and has no default")
 
-    def _write_union(self, node: Type, value: Any, is_default: bool) -> None:
-        """Write the value with the first branch that fits.
+    def _write_union(self, node: Type, value: Any, is_default: bool) -> int:
+        """Write the value with the first branch that fits, and return the index of that branch.
 
-        If none fits, raise the error of the branch that the value was most likely meant for.
+        A branch that would turn numbers into times yields to one that turns fewer, unless the value
+        names it. So 5 is a long before it is 1970-01-06. If no branch fits, raise the error of the
+        branch that the value was most likely meant for.
         """
         self._steps += len(node.parts) // 16
-        start = len(self._out)
+        start, times_before = len(self._out), self._numbers_as_times
         closest_error = None
+        fitting: list[tuple[int, int, bytearray]] = []  # numbers as times, index, encoded value
         for index, branch, candidate in _branch_candidates(node, value, is_default):
+            if fitting and candidate is not value:
+                break
+            del self._out[start:]
+            self._numbers_as_times = times_before
             try:
                 self._write_long(index)
-                return self._write(branch, candidate, is_default)
+                self._write(branch, candidate, is_default)
+                if self._numbers_as_times == times_before or candidate is not value:
+                    return index
+                fitting.append((self._numbers_as_times, index, self._out[start:]))
             except _Mismatch as error:
-                del self._out[start:]
                 is_close = error.path or (branch.kind == "record" and isinstance(candidate, dict))
                 is_close = is_close or ("logicalType" in branch.source and candidate is not None)
                 is_deeper = closest_error is None or len(error.path) > len(closest_error.path)
                 if (is_close or error.is_close) and is_deeper:
                     closest_error = error
-        raise closest_error or ValueError
+        if not fitting:
+            raise closest_error or ValueError
+        self._numbers_as_times, index, self._out[start:] = min(fitting, key=lambda fit: fit[0])
+        return index
 
     def _write_big_decimal(self, text: str) -> None:
         """Write a big-decimal.
@@ -270,6 +290,12 @@ class Encoder:
             self._out.append(number & 0x7F | 0x80)
             number >>= 7
         self._out.append(number)
+
+
+def _is_time(node: Type) -> bool:
+    """Return whether the type is a date, a time of day or a timestamp."""
+    logical = str(node.source.get("logicalType"))
+    return node.kind in ("int", "long") and logical.startswith(("date", "time", "local"))
 
 
 def has_similar_branches(union: Type) -> bool:
@@ -354,11 +380,12 @@ def _to_bytes(node: Type, value: Any, logical: str, is_default: bool) -> bytes:
     if logical == "decimal" and (limits := _decimal_limits(node)):
         scale, digits = limits
         exact = Context(prec=digits, traps=[Inexact, InvalidOperation])
-        unscaled = int(exact.quantize(exact.scaleb(Decimal(str(value)), scale), Decimal(1)))
+        unscaled = int(exact.quantize(exact.scaleb(parse_decimal(str(value)), scale), Decimal(1)))
         size = node.source["size"] if node.kind == "fixed" else unscaled.bit_length() // 8 + 1
         return unscaled.to_bytes(min(size, DECIMAL_BYTES_MAX), signed=True)
     if not isinstance(value, str):
         raise ValueError
     if is_default:
         return value.encode("latin-1")
-    return uuid.UUID(value).bytes if logical == "uuid" and "-" in value else bytes.fromhex(value)
+    is_uuid = logical == "uuid" and _UUID_PATTERN.fullmatch(value)
+    return bytes.fromhex(value.replace("-", "") if is_uuid else value)

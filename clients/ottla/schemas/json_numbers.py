@@ -25,9 +25,13 @@ def parse_decimal(text: str) -> Decimal:
     if len(text) > _NUMBER_CHARACTERS_MAX:
         raise ValueError(f"a number has more than {_NUMBER_CHARACTERS_MAX:,} digits")
     try:
-        return Decimal(text)
+        number = Decimal(text)
     except ArithmeticError:
-        raise ValueError(f"{excerpt(text)} is not a valid number") from None
+        number = None
+    # `Decimal` also reads "1_0" as 10, and "NaN12" and "sNaN" as NaN.
+    if number is None or "_" in text or (number.is_nan() and text.lower() != "nan"):
+        raise ValueError(f"{excerpt(text)} is not a valid number")
+    return number
 
 
 def normalized(number: float | Decimal | str) -> Decimal:

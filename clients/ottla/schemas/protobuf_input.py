@@ -1,12 +1,13 @@
 """Prepares a user's JSON for Protobuf's parser, which would silently change some values. Pure.
 
 That parser rounds numbers and durations, skips what is not base64, reads `true` as an enum, and
-keeps only the last of two spellings of a field or a key. This module rejects such input first, and
-leaves all other faults for the parser to report.
+keeps only the last of two spellings of a field or a key. It also stores null as 0 or false. This
+module rejects such input first, and the faults that the parser would report without their path.
 """
 
 from __future__ import annotations
 
+import base64
 import math
 import re
 from collections.abc import Callable
@@ -27,13 +28,22 @@ _FREE_FORM_TYPES: Final = {f"google.protobuf.{name}" for name in ("Struct", "Val
 _STRING_FORMATS: Final = {
     "google.protobuf.Duration": (r"[-+]?\d+(\.\d{0,9}0*)?s", "1.000000001s"),
     "google.protobuf.Timestamp": (
-        r"[-\d]+T[:\d]+(\.\d{0,9})?(Z|[-+][012]?\d:[0-5]\d)",
+        r"[-\d]+T[:\d]+(\.\d{0,9})?(Z|[-+]([01]?\d|2[0-3]):[0-5]\d)",
         "2026-03-04T10:20:30.123456789Z",
     ),
     "google.protobuf.FieldMask": (r".*", "id,customer.firstName"),
 }
 """The pattern and an example of each message whose JSON is a string."""
 _BASE64_PATTERN: Final = re.compile(r"[-_+/A-Za-z0-9\r\n]*+=*\s*")
+_NULL_TYPE: Final = "google.protobuf.NullValue"
+_INTEGER_RANGES: Final = {
+    FieldDescriptor.CPPTYPE_ENUM: (-(2**31), 2**31),
+    FieldDescriptor.CPPTYPE_INT32: (-(2**31), 2**31),
+    FieldDescriptor.CPPTYPE_INT64: (-(2**63), 2**63),
+    FieldDescriptor.CPPTYPE_UINT32: (0, 2**32),
+    FieldDescriptor.CPPTYPE_UINT64: (0, 2**64),
+}
+"""The lowest value (inclusive) and the highest value (exclusive) of each type."""
 
 FindType = Callable[[str], Descriptor]
 """A function that returns the message type for the "@type" of an Any."""
@@ -64,7 +74,16 @@ def prepare_message(value: Any, kind: Descriptor, path: str, find: FindType) -> 
                 raise InvalidValue(f'{path}: "{first_name}" and "{name}" are one field; remove one')
             if inner is not None:
                 result[name] = _prepare_field(inner, field, f"{path}.{name}", find)
+            elif not (field.has_presence or field.is_repeated or _is_null_type(field)):
+                raise InvalidValue(
+                    f"{path}.{name}: the field cannot store null, so a reader would get its "
+                    'default; leave the field out, or declare it "optional"'
+                )
     return result
+
+
+def _is_null_type(field: Any) -> bool:
+    return bool(field.enum_type) and field.enum_type.full_name == _NULL_TYPE
 
 
 def _find_extension(kind: Descriptor, name: str) -> Any:
@@ -95,7 +114,7 @@ def _prepare_any(value: dict[str, Any], path: str, find: FindType) -> Any:
 def _prepare_field(value: Any, field: Any, path: str, find: FindType) -> Any:
     if field.message_type and is_map_entry(field.message_type):
         if not isinstance(value, dict):
-            return value
+            raise InvalidValue(f"{path}: expected an object, not {excerpt(value)}")
         key_field, value_field = field.message_type.fields
         entries = {
             str(_prepare_single_value(key, key_field, path, find)): _prepare_single_value(
@@ -109,7 +128,7 @@ def _prepare_field(value: Any, field: Any, path: str, find: FindType) -> Any:
     if not field.is_repeated:
         return _prepare_single_value(value, field, path, find)
     if not isinstance(value, list):
-        return value
+        raise InvalidValue(f"{path}: expected an array, not {excerpt(value)}")
     return [
         _prepare_single_value(item, field, f"{path}[{index}]", find)
         for index, item in enumerate(value)
@@ -120,10 +139,12 @@ def _prepare_single_value(value: Any, field: Any, path: str, find: FindType) -> 
     if field.message_type:
         return prepare_message(value, field.message_type, path, find)
     match field.type:
+        case FieldDescriptor.TYPE_STRING if not isinstance(value, str):
+            raise InvalidValue(f"{path}: expected a string, not {excerpt(value)}")
         case FieldDescriptor.TYPE_STRING | FieldDescriptor.TYPE_BOOL:
             return value
         case FieldDescriptor.TYPE_BYTES:
-            if not isinstance(value, str) or not _BASE64_PATTERN.fullmatch(value):
+            if not isinstance(value, str) or not _is_base64(value):
                 raise InvalidValue(f"{path}: expected bytes in base64, not {excerpt(value)}")
             return value
         case FieldDescriptor.TYPE_FLOAT:
@@ -132,13 +153,23 @@ def _prepare_single_value(value: Any, field: Any, path: str, find: FindType) -> 
             return _prepare_float(value, "double", path)
         case FieldDescriptor.TYPE_ENUM if isinstance(value, str) and value.isidentifier():
             return value
-        case FieldDescriptor.TYPE_ENUM if field.enum_type.full_name == "google.protobuf.NullValue":
+        case FieldDescriptor.TYPE_ENUM if _is_null_type(field):
             value = 0 if value is None else value  # the parser refuses null in a list or a map
-    limit = 2**31 if field.enum_type else 2**64
+    low, high = _INTEGER_RANGES[field.cpp_type]
     with suppress(ValueError, ArithmeticError):
-        if -limit <= (number := normalized(value)) < limit and number == int(number):
+        if low <= (number := normalized(value)) < high and number == int(number):
             return int(number)
     raise InvalidValue(f"{path}: expected an integer in the field's range, not {excerpt(value)}")
+
+
+def _is_base64(text: str) -> bool:
+    """Return whether the text is base64 whose decoding drops no bits, as that of "hi" would."""
+    if not _BASE64_PATTERN.fullmatch(text):
+        return False
+    digits = "".join(text.split()).rstrip("=").replace("-", "+").replace("_", "/")
+    last = digits[len(digits) // 4 * 4 :]
+    padded = last + "=" * (-len(last) % 4)
+    return len(last) != 1 and base64.b64encode(base64.b64decode(padded)).decode() == padded
 
 
 def _prepare_float(value: Any, kind: str, path: str) -> float | str:
