@@ -17,6 +17,7 @@ from sqlalchemy.orm import Session, scoped_session
 from ottla.app.application import App
 from ottla.app.codecs import Format
 from ottla.app.interfaces import Services
+from ottla.app.outbox_types import remember_type
 from ottla.app.records import Headers, Key
 from ottla.app.relay.runner import Relay
 from ottla.app.relay.tables import EVENTS, LEASE, Execute, NewEvent
@@ -107,6 +108,7 @@ class Outbox:
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
         if isinstance(session, Session | scoped_session | sql.Connection):
             row = event.build_row_blocking()
+            remember_type(row, value, format)
             if not isinstance(session, sql.Connection):
                 session.flush()
             session.execute(self._table.insert(), row)
@@ -120,6 +122,7 @@ class Outbox:
 
     async def _send_async(self, session: Any, event: NewEvent) -> None:
         row = await event.row()
+        remember_type(row, event.value, event.format)
         if hasattr(session, "flush"):
             await session.flush()
         await session.execute(self._table.insert(), row)

@@ -16,6 +16,7 @@ from django.db.transaction import TransactionManagementError
 from ottla.app.application import App
 from ottla.app.codecs import Format
 from ottla.app.interfaces import Services
+from ottla.app.outbox_types import remember_type
 from ottla.app.records import Headers, Key
 from ottla.app.relay.runner import Relay
 from ottla.app.relay.tables import INSERT, NewEvent
@@ -52,7 +53,9 @@ class Outbox:
                 f"outbox.send inside 'with transaction.atomic(using={self._using!r})'"
             )
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
-        self._execute(INSERT, event.build_row_blocking())
+        row = event.build_row_blocking()
+        remember_type(row, value, format)
+        self._execute(INSERT, row)
 
     def _create_relay(self, services: Services) -> Relay:
         return Relay(

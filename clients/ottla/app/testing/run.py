@@ -24,9 +24,10 @@ from ottla.app.codecs import (
     codec_for,
     encode,
 )
-from ottla.app.errors import SendError, describe_key
+from ottla.app.errors import SendError
 from ottla.app.expected_formats import ExpectedFormats, format_argument, receivers
 from ottla.app.listener import Listener, is_topic_name
+from ottla.app.outbox_types import event_annotation
 from ottla.app.records import Headers, Key, Record, Sent, header_list, key_bytes
 from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Host, Hosted
@@ -128,11 +129,15 @@ class Run:
         """Return the next committed record that was written to `topic` during this run and test.
 
         The value has the type `kind`. The default is the annotation of the listener that writes or
-        reads the topic, and otherwise bytes. A tombstone has the value None.
+        reads the topic. Without such a listener, an outbox event with a format has the type that
+        was sent, and any other value is bytes. A tombstone has the value None.
         """
         __tracebackhide__ = True  # pytest then shows the line of the test
-        decode = codec_for(self._value_type(topic) if kind is None else kind, self._registry).decode
+        declared = self._value_type(topic) if kind is None else kind
+        decode = codec_for(declared or bytes, self._registry).decode
         raw = self._next(topic, timeout)
+        if declared is None and (sent_type := event_annotation(topic, raw.headers)) is not None:
+            decode = codec_for(sent_type, self._registry).decode
         try:
             value = (
                 None
@@ -142,7 +147,7 @@ class Run:
         except UndecodableError as error:
             raise UndecodableError(
                 f"topic {topic}, partition {raw.partition}, offset {raw.offset}, "
-                f"{describe_key(raw.key)}, value {raw.value!r:.200}: {error}"
+                f"key {_decode_key(raw)!r:.100}, value {raw.value!r:.200}: {error}"
             ) from None
         if kind is None:
             self._warn_if_unreadable(topic, raw)
@@ -293,8 +298,8 @@ class Run:
     def _listeners_of_topic(self, topic: str) -> list[Listener]:
         return [listener for listener in self._app.listeners if listener.reads(topic)]
 
-    def _value_type(self, topic: str) -> object:
-        """Return the type that the topic's writers or else its readers declare, or bytes."""
+    def _value_type(self, topic: str) -> Any:
+        """Return the type that the topic's writers or else its readers declare, or None."""
         writers = [
             [handler.answer_annotation() for handler in listener.handlers if handler.to == topic]
             for listener in self._app.listeners
@@ -311,7 +316,7 @@ class Run:
                         f"run.next({topic!r}, dict)"
                     )
                 return declared_types[0]
-        return bytes
+        return None
 
     def _end(self) -> None:
         self._has_ended = True
