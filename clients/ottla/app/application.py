@@ -23,6 +23,7 @@ from ottla.app.connection import Connection
 from ottla.app.database_connections import close_connections
 from ottla.app.engine.group_runner import GroupRunner
 from ottla.app.environment import check_can_listen, run_on
+from ottla.app.error_texts import describe_exit
 from ottla.app.interfaces import Runner, Services
 from ottla.app.late_start import LateRunner, reach_cluster
 from ottla.app.listener import Listener, consumed_dead_letter_topics
@@ -259,7 +260,7 @@ class App(Router, Template):
         if not (self._has_halted or runners.stopped.done()):
             self._has_halted, host.exit = True, error
             level = logging.ERROR if error.code else logging.INFO
-            logger.log(level, "%s halts: a handler called sys.exit(%r)", self.name, error.code)
+            logger.log(level, "%s halts: a handler called %s", self.name, describe_exit(error))
             self._begin_stop(runners, host.stop_timeout)
             runners.spawn(report)
 
@@ -469,8 +470,8 @@ class App(Router, Template):
         """Return the reasons why the app is not healthy, or an empty list if it is healthy."""
         runners = self._runners
         if runners is None or not self.ready():
-            exits = [host.exit.code for host in self._hosts if host.exit is not None]
-            reason = f": a handler called sys.exit({exits[-1]!r})" if exits else ""
+            exits = [host.exit for host in self._hosts if host.exit is not None]
+            reason = f": a handler called {describe_exit(exits[-1])}" if exits else ""
             return [f"the app does not run{reason}"]
         return runners.problems() + [
             f"listener {listener.name}: {problem}"

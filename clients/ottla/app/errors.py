@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
@@ -10,9 +11,8 @@ from ottla.core.errors import ErrorCode, OttlaError
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message
 
+_CONTENT_VARIABLE: Final = "OTTLA_LOG_RECORD_CONTENT"
 _KEY_BYTES_MAX: Final = 100
-
-
 _REASON_CHARACTERS_MAX: Final = 500
 
 
@@ -33,18 +33,23 @@ class SendError(OttlaError):
         """The code of confluent-kafka's `KafkaError`, if there is one."""
 
 
+def logs_content() -> bool:
+    """Return whether the user allows the log and the spans to quote keys and values."""
+    return os.environ.get(_CONTENT_VARIABLE, "").lower() in ("true", "1")
+
+
 def describe(message: Message) -> str:
-    """Return the topic, partition, offset and key of a record, as text that is safe to print."""
-    return (
-        f"topic {message.topic()}, partition {message.partition()}, offset {message.offset()}, "
-        f"{describe_key(message.key())}"
-    )
+    """Return the topic, partition and offset of a record, and its key if `logs_content`."""
+    place = f"topic {message.topic()}, partition {message.partition()}, offset {message.offset()}"
+    return f"{place}, {describe_key(message.key())}" if logs_content() else place
 
 
 def describe_key(key: bytes | None) -> str:
-    """Return a key in quotes, shortened and with control characters escaped."""
+    """Return whether there is a key. If `logs_content`, return the key, shortened and escaped."""
     if key is None:
         return "no key"
+    if not logs_content():
+        return "with a key"
     text = key[:_KEY_BYTES_MAX].decode("utf-8", "backslashreplace")
     return f"key {text!r}{'…' if len(key) > _KEY_BYTES_MAX else ''}"
 
@@ -66,6 +71,9 @@ class UndecodableError(OttlaError, ValueError):
 class EncodeError(OttlaError, TypeError):
     """A value cannot be written in the chosen format."""
 
+    kind: object = None
+    """The type of the value, if it is known. The log may name the fields of this type."""
+
 
 class SchemaRefusedError(EncodeError):
     """The registry refuses the writer's schema. The deployment is at fault, and not the value."""
@@ -82,7 +90,7 @@ class SchemaRefusedError(EncodeError):
 def reason(error: BaseException) -> str:
     """Return the text of a library's error as one short, printable line.
 
-    The text may quote a record.
+    The text may quote a record, so the log uses error_texts.py instead.
     """
     if isinstance(error, RecursionError):
         return "it is nested too deeply"

@@ -17,6 +17,7 @@ from ottla.app.causes import Cause, cause_of
 from ottla.app.causes import is_final as is_final
 from ottla.app.causes import retry_delay as retry_delay
 from ottla.app.codecs import UndecodableError
+from ottla.app.error_texts import describe_error
 from ottla.app.errors import Reject, SendError, describe
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
@@ -53,10 +54,10 @@ def report_failure(
         outcome = f"next attempt in {delay:g} s"
     logger.log(
         logging.ERROR if delay is None else logging.WARNING,
-        "listener %s failed at %s: %.1000r; %s",
+        "listener %s failed at %s: %s; %s",
         listener.name,
         describe(message),
-        error,
+        describe_error(error, listener),
         outcome,
         exc_info=error if has_trace else None,
     )

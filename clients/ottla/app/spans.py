@@ -14,6 +14,8 @@ from opentelemetry import context, propagate, trace
 
 from ottla import __version__
 from ottla.app.codecs import UndecodableError
+from ottla.app.error_texts import describe_error, error_message, format_traceback
+from ottla.app.errors import logs_content
 from ottla.app.records import headers_of
 
 if TYPE_CHECKING:
@@ -58,7 +60,7 @@ class Spans:
         # Attaching the context passes its baggage on too.
         token = context.attach(sender_contexts[0] if listener.batch is None else context.Context())
         try:
-            with self._span("process", trace.SpanKind.CONSUMER, topic, attributes, links):
+            with self._span("process", trace.SpanKind.CONSUMER, topic, attributes, links, listener):
                 yield
         finally:
             context.detach(token)
@@ -82,6 +84,7 @@ class Spans:
         topic: str | None,
         attributes: dict[str, str | int],
         links: Sequence[trace.Link] = (),
+        listener: Listener | None = None,
     ) -> Iterator[None]:
         attributes |= {
             "messaging.system.name": "kafka",
@@ -93,12 +96,36 @@ class Spans:
         if topic is not None:
             attributes["messaging.destination.name"] = topic
         name = operation if topic is None else f"{operation} {topic}"
-        with self._tracer.start_as_current_span(name, None, kind, attributes, links) as span:
+        # The SDK's own report of an exception has its whole message, which can quote the record.
+        with self._tracer.start_as_current_span(
+            name,
+            None,
+            kind,
+            attributes,
+            links,
+            record_exception=False,
+            set_status_on_exception=False,
+        ) as span:
             try:
                 yield
             except Exception as error:
-                span.set_attribute("error.type", type(error).__qualname__)
+                if span.is_recording():
+                    _record_error(span, error, listener)
                 raise
+
+
+def _record_error(span: trace.Span, error: Exception, listener: Listener | None) -> None:
+    kind = type(error)
+    span.set_attribute("error.type", kind.__qualname__)
+    span.set_status(trace.Status(trace.StatusCode.ERROR, describe_error(error, listener)))
+    span.add_event(
+        "exception",
+        {
+            "exception.type": f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."),
+            "exception.message": error_message(error, listener),
+            "exception.stacktrace": format_traceback(error, listener),
+        },
+    )
 
 
 def _extract_trace_context(listener: Listener, message: Message) -> context.Context:
@@ -127,7 +154,7 @@ def _record_attributes(message: Message) -> dict[str, str | int]:
         "messaging.destination.partition.id": str(message.partition()),
         "kafka.offset": message.offset() or 0,
     }
-    if (key := message.key()) is not None:
+    if logs_content() and (key := message.key()) is not None:
         text = key[:_KEY_BYTES_MAX].decode("utf-8", "backslashreplace")
         attributes["kafka.message.key"] = text
     if message.value() is None:

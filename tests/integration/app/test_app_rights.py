@@ -64,7 +64,7 @@ def test_without_transactions_dead_letters_are_written_with_a_warning(cluster, c
     assert [letter.value() for letter in scene.read(scene.dlt)] == [b"poison"]
     assert scene.committed() == 2
     assert "a crash can repeat a dead letter" in caplog.text
-    assert "topic a-plain, partition 0, offset 0, key 'k'" in caplog.text
+    assert "topic a-plain, partition 0, offset 0" in caplog.text
 
 
 @pytest.mark.parametrize(

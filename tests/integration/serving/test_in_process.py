@@ -276,10 +276,10 @@ def test_a_trace_continues_through_listeners_and_their_answers(cluster, spans):
         "messaging.operation.type": "process",
         "messaging.destination.name": "orders",
         "messaging.consumer.group.name": "billing",
-        "kafka.message.key": "alice",
         "kafka.offset": 0,
     }
     assert expected.items() <= chain[0].attributes.items()
+    assert "alice" not in chain[0].to_json()
 
 
 def test_the_span_of_a_batch_links_to_its_senders_and_records_a_failure(cluster, spans):

@@ -162,9 +162,7 @@ async def a_call_longer_than_the_poll_interval_keeps_the_membership(scene):
         seen.append(n)
 
     async with app:
-        await async_wait_until(
-            lambda: "offset 5, key 'k' has lasted over 10 s" in "".join(app.problems())
-        )
+        await async_wait_until(lambda: "offset 5 has lasted over 10 s" in "".join(app.problems()))
         await asyncio.sleep(1.5)
         gate.set()
         await async_wait_until(lambda: len(seen) >= 12_000 and app.healthy())
@@ -424,6 +422,6 @@ async def send_needs_no_start_and_places_keys_as_java_does(scene):
         assert (await app.send(scene.name, 1, key=key)).partition == (java_hash & 0x7FFFFFFF) % 7
     first = app.send_sync(scene.name, 1, partition=3)
     assert app.send_sync(scene.name, 1, partition=3) == Sent(scene.name, 3, first.offset + 1)
-    with pytest.raises(SendError, match=f"topic {scene.name} .key 'big'.*too large"):
+    with pytest.raises(SendError, match=f"topic {scene.name} .with a key.*too large"):
         await app.send(scene.name, bytes(2**21), key="big")
     await app.stop()

@@ -19,6 +19,7 @@ from ottla.app.calls import Caller
 from ottla.app.engine.member import BrokersMoved, DamagedBatch
 from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.session import STUCK_SECONDS, Session
+from ottla.app.error_texts import error_message
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
 from ottla.app.stalls import NeedsRestart
@@ -178,7 +179,7 @@ class GroupRunner:
 
 def _describe_failure(error: BaseException) -> str:
     if not isinstance(error, KafkaException):
-        return str(error)
+        return error_message(error)
     text = str(error.args[0].str())
     return next(
         (f"{text}: {tip}" for part, tip in _ADVICE_BY_ERROR_TEXT.items() if part in text.lower()),

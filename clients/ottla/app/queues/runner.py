@@ -19,6 +19,7 @@ from typing import Final
 
 from confluent_kafka import KafkaException
 
+from ottla.app.error_texts import error_message
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
 from ottla.app.queues.delivery import ADMISSION_SECONDS, Delivery, QueueContext
@@ -219,4 +220,4 @@ class QueueRunner:
 
 
 def _error_text(error: Exception) -> str:
-    return str(error.args[0].str() if isinstance(error, KafkaException) else error)
+    return str(error.args[0].str()) if isinstance(error, KafkaException) else error_message(error)

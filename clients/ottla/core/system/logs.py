@@ -71,8 +71,8 @@ class TextFormatter(logging.Formatter):
         request_id = getattr(record, "request_id", None)
         if request_id is not None:
             text = f"[{request_id}] {text}"
-        if record.exc_info:
-            text += "\n" + self.formatException(record.exc_info)
+        if trace := _traceback_of(record, self):
+            text += "\n" + trace
         return (
             f"{stamp}.{int(record.msecs):03d}Z {record.levelname:<7} "
             f"{record.name}: {without_secrets(text).translate(_ESCAPES)}"
@@ -98,9 +98,14 @@ class JsonFormatter(logging.Formatter):
             value = getattr(record, name, None)
             if value is not None:
                 event[name] = value
-        if record.exc_info:
-            event["exception"] = without_secrets(self.formatException(record.exc_info))
+        if trace := _traceback_of(record, self):
+            event["exception"] = without_secrets(trace)
         return json.dumps(event)
+
+
+def _traceback_of(record: logging.LogRecord, formatter: logging.Formatter) -> str | None:
+    """Return the entry's traceback. The entries of an app have it only as text."""
+    return formatter.formatException(record.exc_info) if record.exc_info else record.exc_text
 
 
 def configure_logging(
