@@ -53,6 +53,10 @@ _COMMON_NAMES: Final = frozenset(
 _PLACEHOLDER_PATTERN: Final = re.compile(r"%[-#.\d]*[a-z]|\{[^{}]*\}")
 _PHRASE_PATTERN: Final = re.compile(r"(?=.*[^\W\d])(?=.*[\s=:]).*", re.DOTALL)
 """A literal without a separator is no phrase. It is often a value that the code compares with."""
+_HEAD_PATTERN: Final = re.compile(
+    r"cannot encode the \w+( for topic [\w.-]+)?|the value with schema id \d+"
+)
+"""The beginning of a codec's message, which names the type, the topic or the schema."""
 _MSGSPEC_PROBLEM_PATTERN: Final = re.compile(
     r"Object missing required field `[^`]*`|Expected `[\w |]+`(, got `\w+`)?"
     r"|Object contains unknown field|Invalid (enum value|value|UUID|RFC3339 encoded \w+)"
@@ -195,12 +199,13 @@ def _program_text(text: str, error: BaseException, names: frozenset[str]) -> str
         if phrase in text and _PHRASE_PATTERN.fullmatch(phrase):
             for match in re.finditer(re.escape(phrase), text):
                 is_kept[match.start() : match.end()] = [True] * len(phrase)
-    for match in re.finditer(r"schema id \d+|\w+", text):
-        is_schema_id = " " in match[0] and isinstance(error, UndecodableError)
-        if is_schema_id or match[0] in names:
+    for match in re.finditer(r"\w+", text):
+        if match[0] in names:
             is_kept[match.start() : match.end()] = [True] * len(match[0])
+    if isinstance(error, UndecodableError | EncodeError) and (head := _HEAD_PATTERN.match(text)):
+        is_kept[: head.end()] = [True] * head.end()
     masked = "".join(
-        char if kept or char in " .:,;[]" else _OMITTED
+        char if kept or char in " .:,;[]$" else _OMITTED
         for char, kept in zip(text, is_kept, strict=True)
     )
     return re.sub(rf"{_OMITTED}([ .:,;\[\]]*{_OMITTED})*", _OMITTED, masked)
@@ -278,7 +283,9 @@ def _declared_names(kinds: Iterable[Any]) -> frozenset[str]:
                 names += [name, field.alias, field.serialization_alias]
                 names += [part for alias in choices for part in getattr(alias, "path", [alias])]
                 pending.append(field.annotation)
-        else:
+        elif issubclass(kind, dict | tuple | msgspec.Struct) or any(
+            hasattr(kind, mark) for mark in ("__dataclass_fields__", "__attrs_attrs__")
+        ):
             with suppress(NameError, TypeError):
                 hints = get_type_hints(kind)
                 names += hints

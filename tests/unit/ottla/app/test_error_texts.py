@@ -222,7 +222,7 @@ def test_an_answer_that_cannot_be_encoded_is_not_quoted(report):
 
     result = report(answer, CARD, to="u")
     check_private(result)
-    assert "EncodeError: cannot encode the dict" in result.log
+    assert "EncodeError: cannot encode the dict for topic u" in result.log
 
 
 def test_the_dead_letter_keeps_the_message(report):
