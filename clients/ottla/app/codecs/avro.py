@@ -2,15 +2,15 @@
 
 If the user passes no reader schema, a value is decoded with the writer's schema, and its fields are
 matched by name to the user's Python type. So the name and the namespace of the writer's Avro record
-do not matter, except that the name chooses among the models of a union.
+do not matter, except in a union: there the name chooses among the user's models, and a model never
+reads a record if the writer's union has another record of the model's name.
 """
 
 from __future__ import annotations
 
 import io
 import json
-from datetime import date, datetime, time
-from decimal import Decimal
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
@@ -19,10 +19,19 @@ from fastavro import _read_py, parse_schema
 
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.app.codecs.avro_values import Values, with_names
-from ottla.app.codecs.models import to_builtins
+from ottla.app.codecs.avro_writing import Writer
 
 _WRITER_SCHEMAS_MAX: Final = 1_000
-_AVRO_NATIVE_TYPES: Final = (bytes, bytearray, datetime, date, time)
+
+
+@dataclass(frozen=True, slots=True)
+class _WriterSchema:
+    parsed: Any
+    named: dict[str, Any]
+    is_recursive: bool
+    has_bytes: bool
+    """Whether a value occupies at least one byte."""
+    has_union_of_records: bool
 
 
 class AvroSerde:
@@ -33,39 +42,50 @@ class AvroSerde:
         self._schema = schema
         self._registry = registry
         self._values = Values(kind)
-        self._deserializer = AvroDeserializer(
-            registry, schema, return_record_name=self._values.needs_names
-        )
+        self._deserializer = AvroDeserializer(registry, schema)
+        self._naming_deserializer = AvroDeserializer(registry, schema, return_record_name=True)
         self._writer_schema = lru_cache(_WRITER_SCHEMAS_MAX)(self._load_writer_schema)
         self._reader_schema: tuple[Any, dict[str, Any]] | None = None
-        if schema and self._values.needs_names:
+        if schema:
             named: dict[str, Any] = {}
             self._reader_schema = parse_schema(json.loads(schema), named), named
 
     def read(self, data: bytes, schema_id: int) -> Any:
         """Decode a value, which begins with a magic byte and a schema id of four bytes."""
-        schema, named, is_recursive = self._writer_schema(schema_id)
-        if is_recursive:
+        writer = self._writer_schema(schema_id)
+        if len(data) == 5 and writer.parsed in ("bytes", {"type": "bytes"}):
+            return self._values.from_avro(b"", has_names=False)
+        if not writer.has_bytes:
+            data += b"\0"  # confluent-kafka refuses an empty value, and ignores bytes after a value
+        if writer.is_recursive:
             # A deeply nested value overflows the stack of the compiled reader, which kills the
             # process. So the pure Python reader, which raises RecursionError instead, tries the
             # value first.
-            _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
-        value = self._deserializer(data)
-        if self._values.needs_names:
-            value = with_names(value, *(self._reader_schema or (schema, named)))
-        return self._values.from_avro(value)
+            _read_py.schemaless_reader(io.BytesIO(data[5:]), writer.parsed)
+        values = self._values
+        schema, named = self._reader_schema or (writer.parsed, writer.named)
+        has_union = writer.has_union_of_records or isinstance(schema, list)
+        if not (values.needs_names or (has_union and values.has_classes)):
+            return values.from_avro(self._deserializer(data), has_names=False)
+        value = self._naming_deserializer(data)
+        if isinstance(value, dict) and "name" in writer.parsed:
+            value = writer.parsed["name"], value  # fastavro names only the members of a union
+        value = with_names(value, schema, named)
+        return values.from_avro(value, has_names=True)
 
     def serializer(self, settings: dict[str, Any]) -> Any:
-        schema = self._schema or json.dumps(derive_schema(self._kind))
-        return AvroSerializer(self._registry, schema, self._to_avro, settings)
+        if self._reader_schema:
+            text, writer = self._schema, Writer(*self._reader_schema, classes=None)
+        else:
+            classes: dict[str, Any] = {}
+            schema = derive_schema(self._kind, classes)
+            text, writer = json.dumps(schema), Writer(schema, _named_types(schema), classes)
+        return AvroSerializer(
+            self._registry, text, lambda value, _: writer.prepare(value), settings
+        )
 
-    def _to_avro(self, value: Any, _: object) -> Any:
-        if self._schema:
-            return to_builtins(value, (*_AVRO_NATIVE_TYPES, Decimal))
-        return self._values.to_avro(value, to_builtins(value, _AVRO_NATIVE_TYPES))
-
-    def _load_writer_schema(self, schema_id: int) -> tuple[Any, dict[str, Any], bool]:
-        """Return the writer's schema, its named types, and whether it is recursive.
+    def _load_writer_schema(self, schema_id: int) -> _WriterSchema:
+        """Return the writer's schema with this id.
 
         Raises ValueError if the schema cannot be used.
         """
@@ -75,8 +95,10 @@ class AvroSerde:
         named: dict[str, Any] = {}
         parsed = self._parse(schema, named)
         checker = _UnsafeSchemaFinder(named)
-        checker.has_bytes(parsed)
-        return parsed, named, checker.is_recursive
+        has_bytes = checker.has_bytes(parsed)
+        return _WriterSchema(
+            parsed, named, checker.is_recursive, has_bytes, checker.has_union_of_records
+        )
 
     def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
         """Parse a schema and its references, and add their named types to `named`."""
@@ -85,6 +107,19 @@ class AvroSerde:
                 version = self._registry.get_version(reference.subject, reference.version, True)
                 self._parse(version.schema, named)
         return parse_schema(json.loads(schema.schema_str), named)
+
+
+def _named_types(schema: Any) -> dict[str, Any]:
+    """Return the named types of a derived schema. fastavro's parser would return copies."""
+    match schema:
+        case list():
+            return {name: part for item in schema for name, part in _named_types(item).items()}
+        case {"name": name}:
+            types = [field["type"] for field in schema.get("fields", ())]
+            return {name: schema, **_named_types(types)}
+        case {"items": inner} | {"values": inner}:
+            return _named_types(inner)
+    return {}
 
 
 class _UnsafeSchemaFinder:
@@ -96,6 +131,7 @@ class _UnsafeSchemaFinder:
 
     def __init__(self, named: dict[str, Any]) -> None:
         self.is_recursive = False
+        self.has_union_of_records = False
         self._named = named
         self._records: dict[str, bool | None] = {}  # None while the record is being visited
 
@@ -109,6 +145,8 @@ class _UnsafeSchemaFinder:
             case list():
                 for member in schema:
                     self.has_bytes(member)
+                members = [self._named.get(m, {}) if isinstance(m, str) else m for m in schema]
+                self.has_union_of_records |= sum("fields" in member for member in members) > 1
             case {"type": "map", "values": values}:
                 self.has_bytes(values)
             case {"type": "array", "items": items} if not self.has_bytes(items):

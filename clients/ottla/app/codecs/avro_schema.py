@@ -14,12 +14,16 @@ from enum import Enum, EnumMeta
 from typing import Any, Final
 
 from msgspec import inspect as nodes
+from msgspec.structs import replace
 
 from ottla.app.codecs.type_nodes import (
     WideUnion,
     fields_of,
+    has_serializer,
+    is_secret,
     is_text,
     item_of,
+    members_of,
     node_of,
     record_class,
 )
@@ -59,14 +63,22 @@ _AVRO_TYPES_OF_DEFAULT_VALUE: Final[dict[type, tuple[str, ...]]] = {
 """For each Python type of a default value, the Avro types that can have that default."""
 _AVRO_NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PASS_SCHEMA_ADVICE: Final = "pass the schema, as in Avro(schema_text)"
+SECRET_ADVICE: Final = (
+    "is a secret, which every reader of the topic would see; exclude the field, declare it as str "
+    "or bytes, or add a field_serializer that returns get_secret_value()"
+)
 
 
-def derive_schema(kind: Any) -> Any:
-    """Return the Avro schema of a type as a JSON value.
+class TextKeyMap(dict[str, Any]):
+    """The schema of a dict whose keys are declared as `str`, so no reader converts them back."""
+
+
+def derive_schema(kind: Any, named: dict[str, Any] | None = None) -> Any:
+    """Return the Avro schema of a type as a JSON value, and add its classes to `named`.
 
     Raises TypeError if a part of the type has no Avro form.
     """
-    return _schema_for_type_node(node_of(kind), {}, "the value")
+    return _schema_for_type_node(node_of(kind), {} if named is None else named, "the value")
 
 
 def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
@@ -78,22 +90,24 @@ def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -
             return _schema_for_type_node(node.type, named, place)
         case nodes.UnionType():
             schemas = [_schema_for_type_node(member, named, place) for member in node.types]
-            return _distinct(node, schemas, place) if isinstance(node, WideUnion) else schemas
+            if isinstance(node, WideUnion):
+                _check_distinct(node, schemas, place)
+            return _union(schemas)
         case _ if (item := item_of(node)) is not None:
             return {"type": "array", "items": _schema_for_type_node(item, named, place)}
         case nodes.DictType():
-            return {"type": "map", "values": _schema_for_type_node(node.value_type, named, place)}
+            values = _schema_for_type_node(node.value_type, named, place)
+            has_text_keys = isinstance(members_of(node.key_type)[0], nodes.StrType)
+            return (TextKeyMap if has_text_keys else dict)(type="map", values=values)
         case nodes.LiteralType():
-            first: Any = node.values[0]
-            kind = type(first.value if isinstance(first, Enum) else first)
-            return _schema_for_type_node(node_of(kind), named, place)
+            return _schema_for_constants(node.values, named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
             if not all(
                 isinstance(symbol, str) and _AVRO_NAME_PATTERN.fullmatch(symbol)
                 for symbol in symbols
             ):
-                return _schema_for_type_node(nodes.type_info(type(symbols[0])), named, place)
+                return _schema_for_constants(symbols, named, place)
             enum = {"type": "enum", "name": avro_name(node.cls), "symbols": symbols}
             return enum if _register_name(node.cls, named) else enum["name"]
         case nodes.StructType(array_like=False, tag_field=str(tag)):
@@ -111,33 +125,43 @@ def _schema_for_type_node(node: nodes.Type, named: dict[str, Any], place: str) -
                 plain = node_of(_PLAIN_TYPE_BY_PYDANTIC_NAME[name])
                 return _schema_for_type_node(plain, named, place)
             if name.startswith("Secret"):
-                raise TypeError(
-                    f"{place} is a secret, which every reader of the topic would see; remove the "
-                    "field, or declare it as str or bytes"
-                )
+                raise TypeError(f"{place} {SECRET_ADVICE}")
     raise TypeError(
         f"the type of {place} implies no Avro schema; declare it as a scalar, a model, or a list "
         f"or dict of those, or {_PASS_SCHEMA_ADVICE}"
     )
 
 
-def _distinct(union: WideUnion, schemas: list[Any], place: str) -> list[Any]:
-    """Return the schemas of a union's members without repetitions.
+def _schema_for_constants(values: Any, named: dict[str, Any], place: str) -> Any:
+    """Return the schema for the values of a `Literal` or an enum, which may differ in type."""
+    kinds = [type(value.value if isinstance(value, Enum) else value) for value in values]
+    schemas = _union([_schema_for_type_node(node_of(kind), named, place) for kind in kinds])
+    return schemas[0] if len(schemas) == 1 else schemas
 
-    Raises TypeError if a value of one member could be read as another member.
-    """
+
+def _union(schemas: list[Any]) -> list[Any]:
+    """Return the flat union of the schemas, without repetitions."""
     result: list[Any] = []
+    for schema in schemas:
+        for branch in schema if isinstance(schema, list) else [schema]:
+            if branch not in result:
+                result.append(branch)
+    return result
+
+
+def _check_distinct(union: WideUnion, schemas: list[Any], place: str) -> None:
+    """Raise TypeError if a value of one member could be read as another member."""
     owners: dict[str, object] = {}
     for member, schema in zip(union.types, schemas, strict=True):
         cls = getattr(member, "cls", None)
         # Members of one family may share an Avro type, since the value determines the class.
         family: object = id(member)
-        forms = {schema if isinstance(schema, str) else schema["type"]}
+        forms = {part if isinstance(part, str) else part["type"] for part in _union([schema])}
         if record_class(member) and not isinstance(member, nodes.TypedDictType):
             family, forms = "models", {"map"}
         elif isinstance(member, nodes.TypedDictType):
             forms = {"map"}
-        elif isinstance(member, nodes.LiteralType | nodes.StrType | nodes.IntType):
+        elif isinstance(member, nodes.LiteralType | nodes.StrType | nodes.IntType | nodes.NoneType):
             family = "plain"
         elif getattr(cls, "__module__", "") == "ipaddress":
             family = "addresses"
@@ -150,20 +174,37 @@ def _distinct(union: WideUnion, schemas: list[Any], place: str) -> list[Any]:
                 f"Avro cannot tell the members of the union in {place} apart; keep one of the "
                 "similar members, or wrap each in a model of its own"
             )
-        if schema not in result:
-            result.append(schema)
-    return result
 
 
 def _record_schema(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
     name = avro_name(cls)
     if not _register_name(cls, named):
         return name
+    infos = getattr(cls, "__pydantic_fields__", {})
+    written = [
+        replace(field, type=_revealed(field.type)) if has_serializer(cls, field.name) else field
+        for field in fields
+        if not getattr(infos.get(field.name), "exclude", False)
+    ]
     return {
         "type": "record",
         "name": name,
-        "fields": [_field_schema(field, named, name) for field in fields],
+        "fields": [_field_schema(field, named, name) for field in written],
     }
+
+
+def _revealed(node: nodes.Type) -> nodes.Type:
+    """Return the node with `str` or `bytes` in place of the secrets that a serializer reveals."""
+    match node:
+        case nodes.UnionType():
+            return replace(node, types=tuple(map(_revealed, node.types)))
+        case nodes.CollectionType():
+            return replace(node, item_type=_revealed(node.item_type))
+        case nodes.DictType():
+            return replace(node, value_type=_revealed(node.value_type))
+        case nodes.CustomType() if is_secret(node.cls):
+            return nodes.BytesType() if node.cls.__name__ == "SecretBytes" else nodes.StrType()
+    return node
 
 
 def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:

@@ -1,12 +1,11 @@
-"""Converts values between a Python type and its derived Avro schema. This module does no I/O.
+"""Builds the value of a Python type from what fastavro has read. This module does no I/O.
 
 For most types, msgspec or pydantic does all the work. The others need a walk over each value:
 
-- Avro and pydantic both choose the member of a union by its fields, which two models may share. So
-  the writer names the record, and the reader builds the class of that name.
+- pydantic and msgspec choose a class by its fields, which two records may share. So the reader
+  builds the class with the record's name, and refuses a record that is another member of a union.
 - A `RootModel` is a record with the field ``root``, but pydantic omits that level.
 - pydantic may write a field under one alias, and read it under another.
-- fastavro takes a tuple in a union for a pair of a name and a value.
 - pydantic does not find an enum's member in a `Literal` by its value.
 """
 
@@ -48,7 +47,7 @@ class NamedRecord(dict[str, Any]):
 
 
 class Values:
-    """Converts the values of one type.
+    """Builds the values of one type.
 
     The constructor raises TypeError or NameError if the type cannot be read.
     """
@@ -63,15 +62,12 @@ class Values:
             self._validate = _fallback_validator(kind, places, error)
         self.needs_names = any(len(_models(members)) > 1 for members in parts)
         """Whether `from_avro` needs each record as a `NamedRecord`."""
-        self._needs_walk = self.needs_names or any(map(_is_special, parts))
+        self.has_classes = any(record_class(member) for members in parts for member in members)
+        self._needs_walk = any(map(_is_special, parts))
 
-    def to_avro(self, value: Any, data: Any) -> Any:
-        """Return what fastavro writes for `value`, whose builtin form is `data`."""
-        return _to_avro(self._node, value, data) if self._needs_walk else data
-
-    def from_avro(self, data: Any) -> Any:
-        """Return the typed value for what fastavro has read."""
-        if self._needs_walk:
+    def from_avro(self, data: Any, has_names: bool) -> Any:
+        """Return the typed value. `has_names` is whether each record is a `NamedRecord`."""
+        if has_names or self._needs_walk:
             data = _from_avro(self._node, data)
         return _validated(self._validate, data)
 
@@ -82,13 +78,13 @@ def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
     `schema` is the parsed schema of `data`, and `named` has its named types.
     """
     union = schema if isinstance(schema, list) else ()
+    name = None
     if isinstance(data, tuple):
-        schema, data = data
+        name, data = data
     if not isinstance(data, list | dict):
         return data
-    if isinstance(schema, list):
-        wanted = "array" if isinstance(data, list) else "map"
-        schema = next(m for m in schema if isinstance(m, dict) and m["type"] == wanted)
+    if union:
+        schema = named.get(name or "") or _branch_of(data, name, union, named)
     if isinstance(schema, str):
         schema = named[schema]
     if isinstance(data, list):
@@ -101,6 +97,30 @@ def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
     )
     record.name, record.union = _short_name(schema), union
     return record
+
+
+def _branch_of(data: Any, name: str | None, union: Any, named: dict[str, Any]) -> Any:
+    """Return the branch of a union that a list or a dict was read with.
+
+    With a reader's schema, `name` is the writer's name, or None if the writer has no union here.
+    """
+    branches = [named.get(branch, {}) if isinstance(branch, str) else branch for branch in union]
+    kind = "array" if isinstance(data, list) else "map"
+    found = [branch for branch in branches if name is None and branch.get("type") == kind]
+    found = found or [
+        branch
+        for branch in branches
+        if "fields" in branch and {field["name"] for field in branch["fields"]} == data.keys()
+    ]
+    if name is not None and len(found) > 1:
+        found = [
+            branch
+            for branch in found
+            if _short_name(name) in map(_short_name, (branch, *branch.get("aliases", ())))
+        ]
+    if len(found) != 1:
+        raise ValueError("the record fits several members of the reader's union; remove the schema")
+    return found[0]
 
 
 def _short_name(schema: Any) -> str:
@@ -151,56 +171,25 @@ def _is_special(members: list[nodes.Type]) -> bool:
         cls = record_class(member)
         if (
             _is_root_model(cls)
-            or (len(members) > 1 and isinstance(member, nodes.TupleType | nodes.VarTupleType))
             or _enum_literals(member)
-            or (cls and any(_is_renamed(cls, field) for field in fields_of(member)))
+            or (cls and any(_read_path(cls, f) != [f.encode_name] for f in fields_of(member)))
         ):
             return True
     return False
 
 
-def _to_avro(node: nodes.Type, value: Any, data: Any) -> Any:
-    members = members_of(node)
-    records = {cls: member for member in members if (cls := record_class(member))}
-    cls = next((base for base in type(value).__mro__ if base in records), None)
-    if cls is None and len(records) == 1 and isinstance(data, dict):
-        cls = next(iter(records))  # a TypedDict, a generic class, or a dict in place of the class
-    if cls is not None:
-        if _is_root_model(cls) and isinstance(value, cls):
-            data = {"root": data}
-        if not isinstance(data, dict):  # the user's own serializer has changed the shape
-            return data
-        record = dict(data)
-        for field in fields_of(records[cls]):
-            if (key := _dumped_name(cls, field)) in data:
-                part = (
-                    value.get(key) if isinstance(value, dict) else getattr(value, field.name, None)
-                )
-                record[field.encode_name] = _to_avro(field.type, part, data[key])
-        return (avro_name(cls), record) if len(members) > 1 else record
-    for member in members:
-        if isinstance(data, list | tuple) and (item := item_of(member)) is not None:
-            parts = value if isinstance(value, list | tuple) and len(value) == len(data) else data
-            return [_to_avro(item, *pair) for pair in zip(parts, data, strict=True)]
-        if isinstance(data, dict) and isinstance(member, nodes.DictType):
-            source = value if isinstance(value, dict) and len(value) == len(data) else data
-            return {
-                key: _to_avro(member.value_type, part, data[key])
-                for key, part in zip(data, source.values(), strict=True)
-            }
-    return data
-
-
 def _from_avro(node: nodes.Type, data: Any) -> Any:
     members = members_of(node)
-    if isinstance(data, NamedRecord) and len(models := _models(members)) > 1:
-        for cls, member in models.items():
-            if avro_name(cls) == data.name:
+    if isinstance(data, NamedRecord):
+        has_choice = len(_models(members)) > 1
+        members = _members_for(data, members)
+        if has_choice:
+            models = _models(members)
+            if len(models) != 1:
+                return data  # the writer has other names, so pydantic chooses by the fields
+            [(cls, member)] = models.items()
+            if len(members) == 1:
                 return _validated(_validator(cls), _record_from_avro(member, data))
-        # The writer distinguishes this record from our classes, so it is none of them.
-        if {*map(avro_name, models)} <= {*map(_short_name, data.union)}:
-            raise ValueError(f"the union lacks {data.name}; add a class of that name to it")
-        return data  # the writer has other names, so pydantic chooses by the fields
     for member in members:
         if isinstance(data, list) and (item := item_of(member)) is not None:
             return [_from_avro(item, part) for part in data]
@@ -212,6 +201,32 @@ def _from_avro(node: nodes.Type, data: Any) -> Any:
             if choice.value == data:
                 return choice
     return data
+
+
+def _members_for(record: NamedRecord, members: list[nodes.Type]) -> list[nodes.Type]:
+    """Return the members that may be this record.
+
+    A class with the name of another member of the writer's union is not this record. Raises
+    ValueError if that applies to every class.
+    """
+    others = {*map(_short_name, record.union)} - {record.name}
+    possible: list[nodes.Type] = []
+    has_refused = False
+    for member in members:
+        if (cls := record_class(member)) is None:
+            if isinstance(member, nodes.DictType | nodes.AnyType):
+                possible.append(member)
+            continue
+        if avro_name(cls) == record.name:
+            return [member]
+        names = map(avro_name, (cls, *getattr(cls, "__mro__", ())))
+        if next((name for name in names if name in others or name == record.name), "") in others:
+            has_refused = True
+        else:
+            possible.append(member)
+    if has_refused and not possible:
+        raise ValueError(f"the union lacks {record.name}; add a class of that name to the type")
+    return possible
 
 
 def _record_from_avro(node: nodes.Type, data: dict[str, Any]) -> Any:
@@ -271,18 +286,8 @@ def _is_root_model(cls: Any) -> bool:
     return bool(getattr(cls, "__pydantic_root_model__", False))
 
 
-def _is_renamed(cls: Any, field: nodes.Field) -> bool:
-    name = field.encode_name
-    return _dumped_name(cls, field) != name or _read_path(cls, field) != [name]
-
-
 def _pydantic_field(cls: Any, field: nodes.Field) -> Any:
     return getattr(cls, "__pydantic_fields__", {}).get(field.name)
-
-
-def _dumped_name(cls: Any, field: nodes.Field) -> str:
-    """Return the key of the field in the builtin form of its class."""
-    return getattr(_pydantic_field(cls, field), "serialization_alias", None) or field.encode_name
 
 
 def _read_path(cls: Any, field: nodes.Field) -> list[Any]:

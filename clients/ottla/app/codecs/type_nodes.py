@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import abc
+from enum import Enum
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from pathlib import PurePath
@@ -39,6 +40,8 @@ def node_of(kind: Any, aliases: tuple[Any, ...] = ()) -> nodes.Type:
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated:
         return node_of(arguments[0], aliases)
+    if isinstance(kind, type) and issubclass(kind, Enum):  # its values differ in type
+        return nodes.EnumType(kind)
     if origin is Literal:
         return nodes.LiteralType(arguments)
     for attribute in ("__supertype__", "__value__"):  # NewType, and aliases from `type`
@@ -108,6 +111,29 @@ def is_text(kind: Any) -> bool:
         )
         for base in kind.__mro__
     )
+
+
+def is_secret(kind: Any) -> bool:
+    """Return whether this is one of pydantic's secrets, such as `SecretStr`."""
+    return hasattr(kind, "get_secret_value")
+
+
+def has_serializer(cls: Any, name: str) -> bool:
+    """Return whether the user has given pydantic a serializer that covers this field."""
+    info = getattr(cls, "__pydantic_fields__", {}).get(name)
+    if info is None:
+        return False
+    decorators = cls.__pydantic_decorators__
+    return (
+        bool(decorators.model_serializers)
+        or any({name, "*"} & {*each.info.fields} for each in decorators.field_serializers.values())
+        or any(map(_contains_serializer, (info.annotation, *info.metadata)))
+    )
+
+
+def _contains_serializer(kind: Any) -> bool:
+    is_serializer = type(kind).__name__ in ("PlainSerializer", "WrapSerializer")
+    return is_serializer or any(map(_contains_serializer, get_args(kind)))
 
 
 def _without_metadata(node: nodes.Type) -> nodes.Type:
