@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shlex
 import stat
 import time
 from collections.abc import Iterator
@@ -175,10 +176,11 @@ class WebCallHandler:
         right = operation.name.lower().replace("_", "-")
         kind = resource.name.lower().replace("_", " ")
         what = "the cluster" if resource is ResourceType.CLUSTER else f"{kind} '{name}'"
-        raise ProtocolError(
-            AUTHORIZATION_ERROR_CODES[resource],
-            f"{self._session.principal} needs the right '{right}' on {what}",
-        )
+        message = f"{self._session.principal} needs the right '{right}' on {what}"
+        if resource is ResourceType.SUBJECT:  # apps show this text in their logs
+            words = shlex.join([self._session.principal, right, f"subject:{name}"])
+            message += f"; run `ottla acl allow {words}`"
+        raise ProtocolError(AUTHORIZATION_ERROR_CODES[resource], message)
 
     def _broker_by_address(self, address: str) -> int:
         if address == messages.PLACEHOLDER_BOOTSTRAP_ADDRESS:

@@ -244,7 +244,10 @@ def _versions_with_id(call: RegistryRequest) -> list[Version]:
     try:
         call.rights.require(Operation.READ, versions[0].subject)  # logs the refusal
     except OttlaError:  # replace its message, which would reveal the subject
-        message = f"You need the right 'read' on a subject that has schema {name}."
+        message = (
+            f"You need the right 'read' on a subject that has schema {name}. For the values of a "
+            "topic, run `ottla acl allow User:USER read subject:TOPIC-value`"
+        )
         raise RegistryError(Code.FORBIDDEN, message) from None
     return versions[:1]
 

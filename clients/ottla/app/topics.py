@@ -6,13 +6,14 @@ import contextlib
 import logging
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
 from confluent_kafka.cimpl import NewTopic
 
+from ottla.app import rights
 from ottla.app.connection import Connection
 from ottla.core.dead_letter_topics import UNLIMITED_RETENTION
 from ottla.core.errors import ConfigError, OttlaError
@@ -82,7 +83,7 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
     try:
         metadata = admin.list_topics(source, timeout=_REQUEST_TIMEOUT_SECONDS).topics[source]
         settings = {"cleanup.policy": "delete", **UNLIMITED_RETENTION}
-        with contextlib.suppress(KafkaException, KeyError):
+        with using_defaults_if_refused(connection, topic, source):
             resource = ConfigResource("topic", source)
             response = admin.describe_configs([resource], request_timeout=_REQUEST_TIMEOUT_SECONDS)[
                 resource
@@ -98,8 +99,21 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
         admin.create_topics([wanted], request_timeout=_REQUEST_TIMEOUT_SECONDS)[topic].result()
     except KafkaException as error:
         if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-            logger.info("cannot create the topic %s: %s", topic, error.args[0].str())
+            advice = rights.advice(connection, error.args[0], rights.to_write(topic))
+            logger.info("cannot create the topic %s: %s%s", topic, error.args[0].str(), advice)
         _warn_if_letters_expire(admin, topic)
+
+
+@contextlib.contextmanager
+def using_defaults_if_refused(connection: Connection, topic: str, source: str) -> Iterator[None]:
+    """Surround code that copies settings of `source` for `topic`, and let it fail."""
+    try:
+        yield
+    except KeyError:
+        pass
+    except KafkaException as error:
+        if advice := rights.advice(connection, error.args[0], rights.to_copy_settings(source)):
+            logger.info("a new topic %s cannot get the limits of %s%s", topic, source, advice)
 
 
 def _warn_if_letters_expire(admin: AdminClient, topic: str) -> None:

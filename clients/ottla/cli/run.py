@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import os
 import shutil
@@ -73,6 +74,20 @@ def run(
     ] = "127.0.0.1",
     log_level: Annotated[Level, typer.Option(help="The lowest level to log.")] = Level.INFO,
     log_format: Annotated[Layout, typer.Option(help="The format of the log.")] = Layout.TEXT,
+    rights: Annotated[
+        str | None,
+        typer.Option(
+            metavar="USER",
+            help="Do not run. Print the 'ottla acl' commands that the app needs as this user.",
+        ),
+    ] = None,
+    sends_to: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="TOPIC",
+            help="With --rights: a topic of app.send or of an outbox. Repeat it for each topic.",
+        ),
+    ] = None,
     bootstrap: BootstrapOption = None,
 ) -> None:
     """Run the listeners of an ottla.app.App until Ctrl-C or SIGTERM.
@@ -87,6 +102,11 @@ def run(
         advice = _tool_install_advice() if is_uv_or_pipx_tool() else install_command("app")
         raise OttlaError(f"'ottla run' needs {error.name}: {advice}") from None
 
+    if rights is not None:
+        _print_rights(reference, rights, sends_to or [])
+        return
+    if sends_to:
+        raise ConfigError("--sends-to belongs to --rights; add --rights USER, or remove it")
     if bootstrap is not None:
         target.typed["bootstrap"] = bootstrap
     # With --reload, this process only watches files, and runs the app in a child process.
@@ -119,6 +139,21 @@ def run(
     except Exception:
         traceback.print_exc()
         raise typer.Exit(process.NOT_STARTED) from None
+
+
+def _print_rights(reference: str, user: str, sends_to: list[str]) -> None:
+    """Print a shell script that grants the rights of an app."""
+    from ottla.app.needed_rights import grant_script
+    from ottla.core.security.acl_words import parse_principal
+
+    try:
+        principal = parse_principal(user)
+    except ValueError as error:
+        raise ConfigError(f"--rights: {error}") from None
+    with contextlib.redirect_stdout(sys.stderr):  # what the module prints is no part of the script
+        app = load_app(reference)
+    lines = grant_script(app, principal, sends_to)
+    typer.echo("\n".join(lines))
 
 
 def _tool_install_advice() -> str:

@@ -91,6 +91,10 @@ librdkafka may skip such a batch, so the session must end before it commits a la
 """
 
 
+class TopicDenied(KafkaException):
+    """The app may not read a topic. The arguments are the KafkaError and the topic."""
+
+
 class DamagedBatch(OttlaError):
     """A fetched batch has a wrong checksum, or cannot be decompressed."""
 
@@ -537,6 +541,8 @@ class Member:
         """Return whether a polled message is a record. An error event is logged or raised."""
         if (error := message.error()) is None:
             return True
+        if error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED and (topic := message.topic()):
+            raise TopicDenied(error, topic)
         if (
             error.fatal()
             or error.code() == KafkaError._FATAL

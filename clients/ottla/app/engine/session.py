@@ -19,12 +19,13 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
-from confluent_kafka import Message
+from confluent_kafka import KafkaException, Message
 
+from ottla.app import rights
 from ottla.app.calls import Caller
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.commit_buffer import CommitBuffer
-from ottla.app.engine.member import Member
+from ottla.app.engine.member import Member, TopicDenied
 from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.engine.redeliveries import records_for
@@ -195,6 +196,15 @@ class Session:
 
     def on_failure(self, error: BaseException) -> None:
         if not self.failure.done():
+            if isinstance(error, KafkaException):
+                group = self._listener.group
+                topics = error.args[1:] if isinstance(error, TopicDenied) else self._listener.topics
+                needed = (
+                    rights.to_join(group),
+                    rights.to_transact(group),
+                    *map(rights.to_read, topics),
+                )
+                error = rights.explained(self._services.connection, error, *needed)
             self.failure.set_result(error)
             self._writer.abandoned.set()
             self._stop_scheduling()

@@ -27,6 +27,7 @@ from typing import Final
 
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
+from ottla.app import rights
 from ottla.app.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.member import Member, MembershipLost
@@ -168,7 +169,13 @@ class Writer:
                 self._uncommitted.clear()
                 return
             except Undelivered as error:
-                producer.abort()
+                rights.note_refused_topic(producer, error)
+                if KafkaError.TOPIC_AUTHORIZATION_FAILED in error.codes:
+                    # If the coordinator has added no partition, an abort fails fatally.
+                    self._producers.pop(True).close()
+                    self._init_transactions_with_retry(_COORDINATOR_WAIT_SECONDS_MAX)
+                else:
+                    producer.abort()
                 earlier_letter_count = len(batch.dead_letters)
                 parts = self._handle_undelivered(parts, written_parts, error, batch)
                 # Also write the dead letters that have just replaced invalid answers.
@@ -232,7 +239,8 @@ class Writer:
             return [*parts[:index], [shortened], *parts[index + 1 :]]
         if letter_indexes or not is_record_fault:
             self._created_topics.clear()
-            self._back_off(f"{error} (for {describe(sources[0])})")
+            advice = rights.write_advice(self._services.connection, error)
+            self._back_off(f"{error} (for {describe(sources[0])}){advice}")
             return parts
         failure = SendError(str(error))
         dead_lettered_ids = {id(letter[0]) for letter in batch.dead_letters}
@@ -255,7 +263,10 @@ class Writer:
     def _handle_failed_commit(self, failure: KafkaException) -> None:
         """Raise if repeating the commit cannot help. Otherwise wait before the next attempt."""
         error = failure.args[0]
-        reason = f"cannot commit offsets: {error.str()}"
+        needed = [rights.to_read(topic) for topic, _ in self._uncommitted]
+        needed.append(rights.to_join(self._listener.group))
+        advice = rights.advice(self._services.connection, error, *needed)
+        reason = f"cannot commit offsets: {error.str()}{advice}"
         if error.code() in _MEMBERSHIP_LOST_ERRORS:
             raise MembershipLost
         if error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
@@ -315,9 +326,11 @@ class Writer:
                 self._back_off("the coordinator of transactions does not respond")
 
     def _describe_transaction_error(self, error: KafkaException) -> str:
+        needed = rights.to_transact(self._listener.group)
         return (
             f"{error.args[0].str()}; the cluster must allow transactional ids that begin with "
             f"{self._listener.group + '-'!r}"
+            f"{rights.advice(self._services.connection, error.args[0], needed)}"
         )
 
     def _create_topics(self, batch: CommitBatch) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from confluent_kafka import AcknowledgeType, KafkaError, KafkaException, ShareConsumer
 
+from ottla.app import rights
 from ottla.app.connection import Connection
 from ottla.app.errors import describe
 from ottla.app.queues.jobs import Job, read_job
@@ -70,6 +71,7 @@ class Member:
 
     def __init__(self, connection: Connection, group: ShareGroup, records_max: int) -> None:
         self.group = group
+        self._connection = connection
         common = connection.common().items()
         self._settings = {
             "check.crcs": True,
@@ -111,7 +113,8 @@ class Member:
             messages = self._consumer.poll(_POLL_SECONDS)
         except KafkaException as error:
             if error.args[0].code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
-                raise
+                needed = rights.to_join(self.group.name), *map(rights.to_read, self.group.topics)
+                raise rights.explained(self._connection, error, *needed) from None
             return []
         jobs = []
         for message in messages:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import shlex
 import time
 from dataclasses import dataclass
 from typing import Any, Final
@@ -23,9 +24,11 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
 )
 from confluent_kafka.cimpl import NewTopic
 
+from ottla.app import rights
 from ottla.app.connection import Connection
 from ottla.app.listener import Listener
 from ottla.app.queues.jobs import Limits, retry_topic
+from ottla.app.topics import using_defaults_if_refused
 from ottla.core.configs.group_configs import DEAD_LETTER_TOPIC_SETTINGS
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import escaped_topic_name
@@ -65,28 +68,38 @@ class ShareGroup:
     limits: Limits
 
 
+def retry_group(group: str) -> str:
+    """Return the share group that reads the retry topics of a queue."""
+    return f"{group}.retry"
+
+
+def broker_letter_topic(group: str) -> str:
+    """Return the topic for the dead letters that a broker writes for a queue."""
+    return escaped_topic_name(f"dlq.{group}")
+
+
 def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, ShareGroup]:
     """Prepare a queue, and return the share groups for its records and for their copies.
 
     Raises ConfigError or KafkaException if the cluster refuses.
     """
     admin = AdminClient(connection.common())
-    name, retry_name = listener.group, f"{listener.group}.retry"
-    if _OFFSET_RESET_SETTING not in _describe_settings(admin, "group", name):
+    name, retry_name = listener.group, retry_group(listener.group)
+    if _OFFSET_RESET_SETTING not in _group_settings(admin, connection, name):
         raise ConfigError("the cluster has no share groups; upgrade it, or remove queue=True")
     sources_by_retry_topic = {retry_topic(topic, name): topic for topic in listener.topics}
     for topic, source in sources_by_retry_topic.items():
-        _create_retry_topic(admin, topic, source)
+        _create_retry_topic(admin, connection, topic, source)
     consumer_settings = connection.consumer(name)
     is_latest = consumer_settings["auto.offset.reset"] in ("latest", "largest", "end")
     required = {
         _OFFSET_RESET_SETTING: "latest" if is_latest else "earliest",
         _ISOLATION_SETTING: consumer_settings["isolation.level"],
     }
-    dead_letter_topic = escaped_topic_name(f"dlq.{name}")
-    limits = _configure_group(admin, name, required, dead_letter_topic)
+    dead_letter_topic = broker_letter_topic(name)
+    limits = _configure_group(admin, connection, name, required, dead_letter_topic)
     retry_limits = _configure_group(
-        admin, retry_name, {_OFFSET_RESET_SETTING: "earliest"}, dead_letter_topic
+        admin, connection, retry_name, {_OFFSET_RESET_SETTING: "earliest"}, dead_letter_topic
     )
     return (
         ShareGroup(name, {topic: topic for topic in listener.topics}, limits),
@@ -95,14 +108,18 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
 
 
 def _configure_group(
-    admin: AdminClient, group: str, required: dict[str, str], dead_letter_topic: str
+    admin: AdminClient,
+    connection: Connection,
+    group: str,
+    required: dict[str, str],
+    dead_letter_topic: str,
 ) -> Limits:
     """Configure a share group, and return its limits.
 
     The `required` settings must be applied unless the group has its own values. Higher limits and a
     dead letter topic are set only if the cluster allows it.
     """
-    entries = _describe_settings(admin, "group", group)
+    entries = _group_settings(admin, connection, group)
     values = {name: entry.value for name, entry in entries.items()}
     unset = {name for name, entry in entries.items() if entry.source != _GROUP_CONFIG_SOURCE}
     missing = {name: new for name, new in required.items() if name in unset and values[name] != new}
@@ -111,9 +128,10 @@ def _configure_group(
             _alter_group_settings(admin, group, missing)
     except KafkaException as error:
         pairs = " ".join(f"{name}={value}" for name, value in missing.items())
+        advice = rights.advice(connection, error.args[0], rights.to_configure(group))
         raise ConfigError(
-            f"cannot configure the group {group!r}: {error.args[0].str()}; allow alter-configs "
-            f"on it, or run: ottla config set --group {group!r} {pairs}"
+            f"cannot configure the group {group!r}: {error.args[0].str()}{advice}; an operator "
+            f"can also run: ottla config set --group {shlex.quote(group)} {pairs}"
         ) from None
     # During an upgrade, older brokers have another default, so even the default is stored.
     if _ISOLATION_SETTING in required.keys() & (unset - missing.keys()):
@@ -124,8 +142,9 @@ def _configure_group(
             with contextlib.suppress(KafkaException):
                 _alter_group_settings(admin, group, {name: raised})
                 values[name] = raised
+    advice = ""
     if _DEAD_LETTER_TOPIC_SETTING in unset:
-        with contextlib.suppress(KafkaException):
+        try:
             _create_topic(admin, dead_letter_topic, dict(DEAD_LETTER_TOPIC_SETTINGS))
             settings = {_DEAD_LETTER_TOPIC_SETTING: dead_letter_topic}
             # A cluster with a default topic also decides whether letters may have copies.
@@ -133,13 +152,19 @@ def _configure_group(
                 settings["errors.deadletterqueue.copy.record.enable"] = "true"
             _alter_group_settings(admin, group, settings)
             values[_DEAD_LETTER_TOPIC_SETTING] = dead_letter_topic
+        except KafkaException as error:
+            needed = rights.on_topic("create", dead_letter_topic), rights.to_configure(group)
+            advice = rights.advice(connection, error.args[0], *needed)
     if not values.get(_DEAD_LETTER_TOPIC_SETTING):
         logger.warning(
             "the group %r has no %s: if no process can write a record's dead letter in its last "
-            "two deliveries, the broker drops the record",
+            "two deliveries, the broker drops the record%s",
             group,
             _DEAD_LETTER_TOPIC_SETTING,
+            advice,
         )
+    elif advice:
+        logger.info("the group %r uses the cluster's topic for dead letters%s", group, advice)
     _await_offset_reset_setting(
         admin, group, missing.get(_OFFSET_RESET_SETTING, values[_OFFSET_RESET_SETTING])
     )
@@ -165,13 +190,15 @@ def _await_offset_reset_setting(admin: AdminClient, group: str, start: str) -> N
                 time.sleep(0.02)
 
 
-def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
+def _create_retry_topic(
+    admin: AdminClient, connection: Connection, topic: str, source: str
+) -> None:
     """Create the retry topic of `source`, with the same retention and a higher size limit."""
     settings = {
         "cleanup.policy": "delete",
         _MAX_MESSAGE_BYTES_SETTING: str(_RETRY_TOPIC_SIZE_LIMIT_BYTES_MIN),
     }
-    with contextlib.suppress(KafkaException, KeyError):
+    with using_defaults_if_refused(connection, topic, source):
         entries = _describe_settings(admin, "topic", source)
         settings["retention.ms"] = entries["retention.ms"].value
         settings[_MAX_MESSAGE_BYTES_SETTING] = str(
@@ -187,9 +214,10 @@ def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
         _create_topic(admin, topic, settings)
     except KafkaException as error:
         if admin.list_topics(topic, _REQUEST_TIMEOUT_SECONDS).topics[topic].error is not None:
+            advice = rights.advice(connection, error.args[0], rights.to_write(topic))
             raise ConfigError(
-                f"cannot create the topic {topic} for records that wait: {error.args[0].str()}; "
-                "create it, and allow the app to read and write it"
+                f"cannot create the topic {topic} for records that wait: {error.args[0].str()}"
+                + (advice or "; create it, and allow the app to read and write it")
             ) from None
 
 
@@ -203,6 +231,16 @@ def _create_topic(admin: AdminClient, topic: str, settings: dict[str, str]) -> N
             raise
 
 
+def _group_settings(admin: AdminClient, connection: Connection, group: str) -> dict[str, Any]:
+    """Return the settings of a group. Raises ConfigError if the app may not see them."""
+    try:
+        return _describe_settings(admin, "group", group)
+    except KafkaException as error:
+        if advice := rights.advice(connection, error.args[0], rights.to_configure(group)):
+            raise ConfigError(f"cannot read the settings of the group {group!r}{advice}") from None
+        raise
+
+
 def _describe_settings(
     admin: AdminClient, kind: str, name: str, **options: float
 ) -> dict[str, Any]:
@@ -212,8 +250,6 @@ def _describe_settings(
     try:
         return dict(response.result())
     except KafkaException as error:
-        if error.args[0].code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
-            raise ConfigError(f"a queue needs describe-configs on the group {name!r}") from None
         if error.args[0].code() == KafkaError.INVALID_REQUEST:  # this cluster has no group settings
             return {}
         raise

@@ -73,6 +73,11 @@ class Candidate:
         return self._last_seen_lease.owner == self._guest_name
 
     @property
+    def lease_name(self) -> str:
+        """The name of the lease that this process competes for, whoever owns it."""
+        return self._last_seen_lease.name
+
+    @property
     def scope(self) -> Scope:
         """The events that the owner of the lease sends."""
         return Scope(

@@ -31,6 +31,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient
 
+from ottla.app import rights
 from ottla.app.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.connection import Connection
 from ottla.app.listener import is_topic_name
@@ -143,7 +144,8 @@ class Publisher:
         if needs_leaders or topic not in self._topics:
             metadata = self._admin.list_topics(topic, _REQUEST_TIMEOUT_SECONDS).topics[topic]
             if metadata.error is not None:
-                return str(metadata.error.str())
+                advice = rights.advice(self._connection, metadata.error, *_topic_rights(topic))
+                return f"{metadata.error.str()}{advice}"
             for index, partition in metadata.partitions.items():
                 if needs_leaders and partition.leader < 0:
                     return f"its partition {index} has no leader"
@@ -170,11 +172,15 @@ class Publisher:
         except Undelivered as error:
             if error.codes & _FATAL_PRODUCER_ERRORS:
                 raise
-            raise Refused(str(error), is_of_topic=not error.codes & _INVALID_EVENT_ERRORS) from None
+            rights.note_refused_topic(self._producer, error)
+            text = f"{error}{rights.write_advice(self._connection, error)}"
+            raise Refused(text, is_of_topic=not error.codes & _INVALID_EVENT_ERRORS) from None
         except KafkaException as error:
             if error.args[0].code() != KafkaError.TOPIC_AUTHORIZATION_FAILED:
                 raise
-            raise Refused("the app must write and read the topic", is_of_topic=True) from None
+            advice = rights.advice(self._connection, error.args[0], rights.to_read(receipt.topic))
+            text = f"the relay may not commit an offset of the topic{advice}"
+            raise Refused(text, is_of_topic=True) from None
         self._tables.delete(events)
 
     def serve_callbacks(self) -> None:
@@ -184,6 +190,20 @@ class Publisher:
     def close(self) -> None:
         self._producer.close()
         del self._admin  # disconnects here, and not in a thread that collects garbage
+
+
+def relay_rights(stem: str) -> list[rights.Right]:
+    """Return the rights that a relay needs for any topic. `stem` is the result of `lease_stem`."""
+    return [rights.to_transact(stem), rights.to_join(f"{_ascii_group_id(stem)}-", is_prefix=True)]
+
+
+def _topic_rights(topic: str) -> list[rights.Right]:
+    return [rights.to_write(topic), rights.to_read(topic)]
+
+
+def check_group_access(connection: Connection, name: str, abandoned: threading.Event) -> None:
+    """Raise KafkaException if the app may not read the receipts. This fences no publisher."""
+    _fetch_receipts(AdminClient(connection.common()), name, abandoned, is_stable=False)
 
 
 def cluster_id(connection: Connection, abandoned: threading.Event) -> str:

@@ -18,16 +18,20 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from confluent_kafka import KafkaException
+
+from ottla.app import rights
 from ottla.app.codecs import SchemaPending
 from ottla.app.codecs.deferred import complete
 from ottla.app.errors import reason
 from ottla.app.interfaces import Services
 from ottla.app.relay.backlog import Backlog
 from ottla.app.relay.lease import Candidate
-from ottla.app.relay.publisher import Publisher, Refused
+from ottla.app.relay.publisher import Publisher, Refused, check_group_access, relay_rights
 from ottla.app.relay.selection import Selection
 from ottla.app.relay.tables import EVENTS, Event, Execute, Tables
 from ottla.core.backoff import Backoff
+from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 
@@ -39,6 +43,10 @@ _FAILING_SECONDS: Final = 3.0
 _SILENT_SECONDS: Final = 15.0
 """The relay reports a problem if one step has lasted this long."""
 _STOP_SECONDS_MAX: Final = 5.0
+_START_SECONDS_MAX: Final = 5.0
+"""How long a start waits for the first step, which shows whether the relay has its rights."""
+_REACH_SECONDS: Final = 1.5
+"""The wait ends after this time if the database or the cluster has not responded."""
 
 
 class Relay:
@@ -68,6 +76,8 @@ class Relay:
         # `Selection` chooses the events of each transaction, and sets failing topics aside.
         self._selection = Selection(self._tables)
         self._error: str | None = None
+        # True from `start` until the first step has ended.
+        self._is_starting = False
         self._last_success_at = time.monotonic()
         # `_stopping` lets the relay send the remaining events. `_abandoned` ends it at once.
         self._stopping = threading.Event()
@@ -85,9 +95,23 @@ class Relay:
         )
 
     async def start(self) -> None:
-        self._last_success_at = time.monotonic()
+        """Start the threads. Raises ConfigError if the cluster refuses the relay's id or group.
+
+        A refused topic does not fail the start, or one wrong event could keep the whole app down.
+        """
+        began_at = self._last_success_at = time.monotonic()
+        self._is_starting = True
         self._thread.start()
         self._backlog_thread.start()
+        while self._is_starting:
+            has_cluster = self._candidate.cluster_id is not None
+            if time.monotonic() - began_at > (
+                _START_SECONDS_MAX if has_cluster else _REACH_SECONDS
+            ):
+                return
+            await asyncio.sleep(0.01)
+        if (error := self._error) is not None and rights.names_a_right(error):
+            raise ConfigError(f"the relay of the outbox cannot start: {error}")
 
     async def stop(self, timeout: float) -> bool:
         """Stop after sending the remaining events, if time allows.
@@ -123,12 +147,13 @@ class Relay:
                 has_more = self._claim_lease_and_publish()
             except Exception as error:
                 self._recover(error)
-                has_more = False
+                has_more = self._is_starting = False
                 self._stopping.wait(backoff.next_delay_seconds())
             else:
                 if self._error is not None:
                     logger.info("the relay of the outbox works again")
                 self._error, self._last_success_at = None, time.monotonic()
+                self._is_starting = False
                 backoff.reset()
             if not has_more:
                 if is_last_round:
@@ -147,6 +172,10 @@ class Relay:
             text = "the tables of the outbox do not exist; run the migrations of your database"
         elif isinstance(error, TimeoutError) and not error.args:
             text = "the database did not respond in time"
+        elif isinstance(error, KafkaException):
+            needed = relay_rights(self._candidate.lease_name.rpartition("-")[0])
+            if advice := rights.advice(self._services.connection, error.args[0], *needed):
+                text = f"{error.args[0].str()}{advice}"
         if text != self._error and not self._abandoned.is_set():
             logger.warning("the relay of the outbox fails, and tries again: %s", text)
         self._error = text
@@ -166,6 +195,9 @@ class Relay:
             self._close_publisher()
             self._lease_name, self._selection = name, Selection(self._tables)
         if name is None:
+            if self._is_starting:
+                lease_name = self._candidate.lease_name
+                check_group_access(self._services.connection, lease_name, self._abandoned)
             return False
         if self._publisher is None:
             connection = self._services.connection

@@ -200,6 +200,11 @@ class Lease:
         return self.outbox == outbox[:_NAME_CHARACTERS_MAX]
 
 
+def lease_stem(outbox: str) -> str:
+    """Return the name of an outbox's lease, without the last hyphen and the random part."""
+    return f"{outbox[:_NAME_CHARACTERS_MAX]}-outbox"
+
+
 def first_beat(cluster_id: str) -> int:
     """Return the initial `Lease.beat` for a cluster, whose high bits are a hash of its id."""
     digest = hashlib.sha256(cluster_id.encode()).digest()
@@ -329,7 +334,7 @@ class Tables:
         self._execute(
             f"INSERT INTO {LEASE} (id, name, owner, beat) "
             f"VALUES ({seen[-1].id + 1 if seen else 1}, :name, '', 0) ON CONFLICT DO NOTHING",
-            {"name": f"{outbox[:_NAME_CHARACTERS_MAX]}-outbox-{uuid.uuid4().hex[:12]}"},
+            {"name": f"{lease_stem(outbox)}-{uuid.uuid4().hex[:12]}"},
         )
 
     def claim(self, seen: Lease, owner: str, beat: int) -> Lease:

@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from ottla.app import rights
 from ottla.app.serving.hosts import Host, Hosted
 from ottla.app.serving.status_port import status_port
 from ottla.core.addresses import Address
@@ -89,7 +90,10 @@ async def _serve(app: Hosted, host: _ProcessHost) -> bool:
         with host.cancelling():
             logger.info("%s is starting", app.name)
             await app._start()
-            logger.info("%s is running; Ctrl-C stops it", app.name)
+            if refusals := [text for text in app.problems() if rights.names_a_right(text)]:
+                logger.warning("%s has started, but lacks rights: %s", app.name, refusals[0])
+            else:
+                logger.info("%s is running; Ctrl-C stops it", app.name)
             await _log_health(app)
         logger.info(
             "%s is stopping; handlers and commits have %g s to finish", app.name, host.stop_timeout
