@@ -260,8 +260,10 @@ class Caller:
                         token = current_stage.set(stage := Stage(listener, message))
                         try:
                             result = await function(value) if is_async else function(value)
-                        finally:
-                            staged = stage.end()
+                        except BaseException:
+                            stage.discard()
+                            raise
+                        staged = stage.end()
                         current_stage.reset(token)
                     else:
                         result = await function(value) if is_async else function(value)
@@ -280,9 +282,14 @@ class Caller:
                         outputs.envelopes.append(envelope)
                         outputs.sources.append(message)
                 elif result is not None:
-                    answers = await self._retry_until_schema_arrives(
-                        work, handler.answers, message, result
-                    )
+                    try:
+                        answers = await self._retry_until_schema_arrives(
+                            work, handler.answers, message, result
+                        )
+                    except BaseException:
+                        if staged:
+                            stage.discard()
+                        raise
                     outputs.add(staged + answers)
                     if handler.has_plain_answers and type(result) not in (answer_type, Answer):
                         answer_type, encode_answer = handler.last_answer_encoder = (
@@ -321,14 +328,16 @@ class Caller:
                 result = chain.listener.function(value) if chain.is_bare else chain.call(value)
                 if self.is_async or not chain.is_bare:
                     result = await result
-            finally:
                 outputs = stage.end()
-            if token is not None:
-                current_stage.reset(token)
-            if result is not None:
-                outputs += await self._retry_until_schema_arrives(
-                    work, handler.answers, source, result
-                )
+                if token is not None:
+                    current_stage.reset(token)
+                if result is not None:
+                    outputs += await self._retry_until_schema_arrives(
+                        work, handler.answers, source, result
+                    )
+            except BaseException:
+                stage.discard()
+                raise
         work.outputs.add(outputs)
         work.succeeded.add(index)
 

@@ -2,26 +2,56 @@
 
 Python runs such code with the context variables of whatever it interrupts, and `App.transaction`
 keeps the current transaction in such a variable. A record that a signal handler sends would thus
-join an unrelated transaction. Python has no flag that marks an interruption, and replacing the
-signal handlers of a program would change their behaviour. This module therefore reads the stack.
+join an unrelated transaction. `gc.callbacks` reports the garbage collections. Python has no flag
+for the other interruptions, and replacing the signal handlers of a program would change their
+behaviour. For those, this module reads the stack.
 """
 
 from __future__ import annotations
 
+import dis
+import gc
 import signal
 import sys
+import threading
 import weakref
+from collections import OrderedDict
 from collections.abc import Container, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_VARARGS
 from itertools import pairwise
-from types import FrameType
-from typing import Final
+from types import CodeType, FrameType
+from typing import Any, Final
 
-_WEAKREF_FINALIZE_CODE: Final = weakref.finalize.__call__.__code__
 _F_LOCALS_IS_COPY: Final = sys.version_info < (3, 13)
-_DELETED_ARGUMENT: Final = object()
-"""Stands for an argument whose variable the function has deleted."""
+_ASSIGNMENTS: Final = ("STORE_FAST", "STORE_DEREF", "DELETE_FAST", "DELETE_DEREF")
+
+_phases: Final[OrderedDict[str, object]] = OrderedDict(start=None, stop=None)
+"""The collector's latest report of each phase. The phase that began last is at the end."""
+_phases_of_thread: threading.local | None = None
+
+
+def watch_collections() -> None:
+    """Make `current_collection` work. Call this once."""
+    global _phases_of_thread
+    _phases_of_thread = threading.local()  # created late, since gevent replaces the class
+    # The callbacks are built-in functions. A signal handler could run inside a Python function,
+    # and the collector would swallow its KeyboardInterrupt.
+    callbacks: list[Any] = [
+        partial(setattr, _phases_of_thread),
+        _phases.__setitem__,
+        _phases.move_to_end,
+    ]
+    gc.callbacks[:0] = callbacks
+
+
+def current_collection() -> object:
+    """Return an object that identifies the garbage collection that the calling thread runs.
+
+    Returns None if the thread runs none.
+    """
+    report = getattr(_phases_of_thread, "start", None)
+    return report if report is _phases["start"] and list(_phases)[-1] == "start" else None
 
 
 def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> bool:
@@ -33,7 +63,7 @@ def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> b
     for frame in callers(caller):
         if frame in origin:
             break
-        if _is_finalizer(frame) or _is_signal_handler(frame):
+        if _is_called_by_interpreter(frame):
             return True
     return False
 
@@ -48,41 +78,58 @@ def callers(frame: FrameType | None) -> Iterator[FrameType]:
         frame = frame.f_back
 
 
-def _is_finalizer(frame: FrameType) -> bool:
-    code = frame.f_code
-    # The garbage collector passes the dead weak reference as an argument. A direct call of the
-    # finalizer, which is no interruption, passes none.
-    if code is _WEAKREF_FINALIZE_CODE:
-        return frame.f_locals[code.co_varnames[1]] is not None
-    return code.co_name == "__del__"
+def _is_called_by_interpreter(frame: FrameType) -> bool:
+    """Return whether a frame runs `__del__`, a weak reference's callback or a signal handler.
 
-
-def _is_signal_handler(frame: FrameType) -> bool:
-    """Return whether a call received a signal number, followed by the frame that it interrupts."""
+    `signal.getsignal` alone cannot decide this. A program may call its handler directly, and a
+    running handler may have replaced itself. So the arguments decide, if they are still intact.
+    """
     code = frame.f_code
-    if code.co_argcount < 2 and not code.co_flags & CO_VARARGS:
+    if code.co_name == "__del__":
+        return True
+    if not code.co_argcount and not code.co_flags & CO_VARARGS:
         return False
+    # Before Python 3.13, reading `f_locals` would change the result of the function's `locals()`.
     if _F_LOCALS_IS_COPY and ("locals" in code.co_names or "vars" in code.co_names):
-        return _is_registered_signal_handler(
-            frame
-            # Before Python 3.13, reading `f_locals` would change the result of the function's
-            # `locals()`.
-        )
+        return _is_registered_signal_handler(code)
     variables, interrupted = frame.f_locals, frame.f_back
-    arguments = [
-        variables.get(name, _DELETED_ARGUMENT) for name in code.co_varnames[: code.co_argcount]
-    ]
+    arguments = [variables.get(name) for name in code.co_varnames[: code.co_argcount]]
     if code.co_flags & CO_VARARGS:
         rest = variables.get(code.co_varnames[code.co_argcount + code.co_kwonlyargcount])
-        arguments += rest if type(rest) is tuple else [_DELETED_ARGUMENT] * 2
+        arguments += rest if type(rest) is tuple else ()
+    # A signal handler receives a signal number, followed by the frame that it interrupts.
     for number, argument in pairwise(arguments):
-        if argument is interrupted and interrupted is not None:
-            return type(number) in (int, signal.Signals) or number is _DELETED_ARGUMENT
-    return id(_DELETED_ARGUMENT) in map(id, arguments) and _is_registered_signal_handler(frame)
+        if argument is interrupted is not None and type(number) in (int, signal.Signals):
+            return True
+    if _changes_parameters(code):
+        return _is_registered_signal_handler(code)
+    # The callback of a weak reference receives the dead reference. A direct call of a
+    # `weakref.finalize`, which is no interruption, passes none.
+    return any(type(value) is weakref.ref and value() is None for value in arguments)
 
 
-def _is_registered_signal_handler(frame: FrameType) -> bool:
-    """Return whether the frame runs the current handler of any signal."""
-    handlers = map(signal.getsignal, signal.valid_signals())
-    functions = (handler.func if type(handler) is partial else handler for handler in handlers)
-    return any(getattr(function, "__code__", None) is frame.f_code for function in functions)
+@lru_cache(maxsize=1024)
+def _changes_parameters(code: CodeType) -> bool:
+    """Return whether a function assigns to one of its parameters, or deletes it."""
+    count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & CO_VARARGS)
+    for instruction in dis.get_instructions(code):
+        if instruction.opname.startswith(_ASSIGNMENTS):
+            names = (
+                instruction.argval if type(instruction.argval) is tuple else [instruction.argval]
+            )
+            # An instruction with two names may only read the second.
+            names = names[:1] if "LOAD" in instruction.opname else names
+            if not set(names).isdisjoint(code.co_varnames[:count]):
+                return True
+    return False
+
+
+def _is_registered_signal_handler(code: CodeType) -> bool:
+    """Return whether this is the code of the current handler of any signal."""
+    for handler in filter(callable, map(signal.getsignal, signal.valid_signals())):
+        function: Any = handler
+        while isinstance(function, partial):
+            function = function.func
+        if any(getattr(part, "__code__", None) is code for part in (function, function.__call__)):
+            return True
+    return False

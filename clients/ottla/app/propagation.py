@@ -11,8 +11,8 @@ In a pool, the stage is attached to each submitted function and not to the worke
 the worker outlives the transaction that happens to start it. A stage cannot leave its process, so a
 send raises SendError in a function that was pickled for another process.
 
-A signal handler or finalizer that interrupts a transaction is not part of it. So the threads and
-tasks that such code starts receive no stage.
+A signal handler or finalizer that interrupts a transaction is not part of it. So the threads,
+tasks and callbacks that such code starts receive no stage.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from contextlib import suppress
 from typing import Any
 
 from ottla.app.environment import check_can_import
+from ottla.app.interruptions import watch_collections
 from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
@@ -76,6 +77,7 @@ def install() -> None:
     from multiprocessing.pool import Pool
     from multiprocessing.process import BaseProcess
 
+    watch_collections()
     _patch_method(threading.Thread, "start", _start_thread)
     _patch_method(BaseProcess, "start", _start_process)
     _patch_method(ThreadPoolExecutor, "submit", _make_transaction_wrapper(fn=0))
@@ -97,8 +99,8 @@ def install() -> None:
     with suppress(ImportError):
         loops.append(importlib.import_module("uvloop").Loop)
     for loop in loops:
-        _patch_method(loop, "create_task")
-        _patch_method(loop, "call_soon_threadsafe")
+        for name in ("create_task", "call_soon", "call_soon_threadsafe", "call_later", "call_at"):
+            _patch_method(loop, name)
 
 
 def _patch_method(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:
@@ -111,7 +113,8 @@ def _patch_method(owner: type, name: str, inside_stage: Callable[..., Any] | Non
 
     @functools.wraps(original)
     def method(self: object, /, *arguments: Any, **options: Any) -> Any:
-        if current_stage.get() is None:
+        # Each step of a task passes its own context to the loop, which then copies none.
+        if current_stage.get() is None or (not inside_stage and options.get("context") is not None):
             return original(self, *arguments, **options)
         # `stage_at` returns None if the caller is a signal handler or a finalizer.
         if (stage := stage_at(sys._getframe().f_back)) is None:

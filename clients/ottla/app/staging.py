@@ -8,8 +8,10 @@ succeeded.
 
 from __future__ import annotations
 
+import logging
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -17,12 +19,15 @@ from types import FrameType
 from typing import Final
 
 from ottla.app.errors import SendError
-from ottla.app.interruptions import callers, is_interruption
+from ottla.app.interruptions import callers, current_collection, is_interruption
 from ottla.app.listener import Listener
 from ottla.app.outputs import Output, Source
 from ottla.app.records import HeaderList
 from ottla.core.system.operating_system import after_fork_in_child
 
+logger = logging.getLogger("ottla.app")
+
+_LOGGED_TOPICS_MAX: Final = 20
 BLOCK_RECORDS_MAX: Final = 50_000
 BLOCK_BYTES_MAX: Final = 32 * 2**20
 """The most bytes of keys, values and headers in one block.
@@ -59,6 +64,24 @@ class Stage:
             self.source = None
         return self.outputs
 
+    def discard(self) -> None:
+        """Refuse further sends, and log how many records the abort discards for each topic."""
+        if not (outputs := self.end()):
+            return
+        counts = Counter(output[1] for output in outputs)
+        parts = [f"{count} for topic {name}" for name, count in counts.most_common()]
+        if len(parts) > _LOGGED_TOPICS_MAX:
+            parts[_LOGGED_TOPICS_MAX:] = ["the rest for other topics"]
+        logger.warning(
+            "%s is aborted, and discards %d record%s: %s",
+            f"the transaction of listener {self.listener.name}"
+            if self.listener
+            else "a transaction",
+            len(outputs),
+            "" if len(outputs) == 1 else "s",
+            ", ".join(parts),
+        )
+
     def _rejection_reason(self) -> str:
         if self.listener is None:
             return (
@@ -81,6 +104,8 @@ class Block(Stage):
         self.outer = outer
         # The frames in which the block began. The search for a signal handler ends at them.
         self.origin = frozenset(callers(sys._getframe().f_back))
+        # The garbage collection inside which the block began, if any.
+        self.collection = current_collection()
         self.id_checks: dict[tuple[str, bytes], Callable[[], bool]] = {}
         """For each topic and schema id of the sends, returns whether the id is still valid."""
         self._bytes = 0
@@ -128,7 +153,11 @@ def stage_at(caller: FrameType | None) -> Stage | None:
     stage = current_stage.get()
     if stage is None or stage is OTHER_PROCESS:
         return stage
-    origin = stage.origin if isinstance(stage, Block) else ()
+    origin, collection = (
+        (stage.origin, stage.collection) if isinstance(stage, Block) else ((), None)
+    )
+    if (running := current_collection()) is not None and running is not collection:
+        return None
     return None if is_interruption(caller, origin) else stage
 
 

@@ -99,16 +99,24 @@ class Transaction:
             current_stage.reset(self._token)
         except ValueError:
             if not has_failed:
+                self._block.discard()
                 raise OttlaError(
                     "app.transaction() began in another task or thread, so sends may have missed "
                     "it; in a dependency of FastAPI, use 'async def' and 'async with'"
                 ) from None
         # A forked child commits nothing, since its parent commits the block.
-        if has_failed or not outputs or os.getpid() != self._process_id:
+        if not outputs or os.getpid() != self._process_id:
+            return []
+        if has_failed:
+            self._block.discard()
             return []
         if self._outer is None:
             return outputs
-        self._outer.add([output[1:] for output in outputs])
+        try:
+            self._outer.add([output[1:] for output in outputs])
+        except SendError:
+            self._block.discard()
+            raise
         if isinstance(self._outer, Block):
             self._outer.id_checks = self._block.id_checks | self._outer.id_checks
         return []
@@ -116,7 +124,12 @@ class Transaction:
     def _commit(self, committer: Committer, outputs: list[Output], began_at: float) -> None:
         assert self._block is not None
         checks = self._block.id_checks.values()
-        committer.commit(outputs, began_at, lambda: all(check() for check in checks))
+        try:
+            committer.commit(outputs, began_at, lambda: all(check() for check in checks))
+        except SendError as error:
+            if not isinstance(error, CommitUnknown):
+                self._block.discard()
+            raise
         for topic, count in Counter(output[1] for output in outputs).items():
             for observer in self._app.observers:
                 observer.sent(topic, count)

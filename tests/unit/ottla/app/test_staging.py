@@ -302,6 +302,22 @@ def in_collected_generator(function):
     gc.collect()
 
 
+def in_callback_of_weak_reference(function):
+    target = set()
+    reference = weakref.ref(target, lambda _: function())
+    del target
+    assert reference() is None
+
+
+def in_callable_object_that_assigns_its_parameters(function):
+    class Handler:
+        def __call__(self, number, frame):
+            number, frame = signal.Signals(number).name, None  # noqa: F841
+            function()
+
+    raise_signal(Handler())
+
+
 interruptions = pytest.mark.parametrize(
     "interrupt",
     [
@@ -311,6 +327,9 @@ interruptions = pytest.mark.parametrize(
         in_destructor,
         in_weakref_finalizer,
         in_collected_destructor,
+        in_collected_generator,
+        in_callback_of_weak_reference,
+        in_callable_object_that_assigns_its_parameters,
     ],
 )
 
@@ -398,46 +417,70 @@ def test_ordinary_calls_that_resemble_an_interruption_join_the_transaction(app, 
     assert (wire.plain, wire.commits) == ([], [["inside"] * 3])
 
 
-def in_callback_of_weak_reference(send):
-    target = set()
-    reference = weakref.ref(target, lambda _: send())
-    del target
-    assert reference() is None
-
-
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="A record from an abandoned generator's finally block, or from the callback of a weak "
-    "reference, is lost if that code interrupts a transaction that aborts.",
+    reason="A record from the finally block of a generator is discarded with a transaction that "
+    "drops the generator's last reference and then aborts.",
 )
-@pytest.mark.parametrize("interrupt", [in_collected_generator, in_callback_of_weak_reference])
-def test_the_record_of_other_clean_up_code_survives_the_transaction(app, wire, interrupt):
+def test_the_record_of_a_dropped_generator_survives_the_transaction(app, wire):
+    def generator():
+        try:
+            yield
+        finally:
+            app.send_sync("t", "outside")
+
+    generators = [generator()]
+    next(generators[0])
     with contextlib.suppress(LookupError), app.transaction():
-        interrupt(lambda: app.send_sync("t", "outside"))
+        generators.clear()
         raise LookupError
     assert wire.plain == ["outside"]
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="A record from a signal handler that assigns to its parameters, or defers the send with "
-    "call_soon, is lost if the signal interrupts a transaction that aborts.",
-)
-@pytest.mark.parametrize("defers", [False, True])
+def test_a_collection_on_another_thread_takes_no_send_out_of_the_transaction(app, wire):
+    collecting, sent = threading.Event(), threading.Event()
+    thread = threading.Thread(
+        target=in_collected_generator, args=[lambda: (collecting.set(), sent.wait(30))]
+    )
+    with app.transaction():
+        gc.collect()
+        thread.start()
+        assert collecting.wait(30)
+        app.send_sync("t", "inside")
+        sent.set()
+        thread.join()
+    assert (wire.plain, wire.commits) == ([], [["inside"]])
+
+
+@pytest.mark.parametrize("fails", ["block", "write"])
+def test_an_abort_logs_its_topics_and_no_key_or_value(app, wire, caplog, fails):
+    wire.faults.append(("write", Abandoned()))
+    with contextlib.suppress(LookupError, SendError), app.transaction():
+        for topic in "aba":
+            app.send_sync(topic, "secret", key="secret")
+        if fails == "block":
+            raise LookupError
+    assert [entry.message for entry in caplog.records if entry.name == "ottla.app"] == [
+        "a transaction is aborted, and discards 3 records: 2 for topic a, 1 for topic b"
+    ]
+
+
+@pytest.mark.parametrize("defers", [None, "call_soon", "call_later", "call_at"])
 def test_the_record_of_any_signal_handler_survives_the_transaction(app, wire, defers):
     def assign_and_send(number, frame):
         number = frame = None  # noqa: F841
         app.send_sync("t", "outside")
 
     def defer_send(number, frame):
-        asyncio.get_running_loop().call_soon(app.send_sync, "t", "outside")
+        when = [] if defers == "call_soon" else [0]
+        getattr(asyncio.get_running_loop(), defers)(*when, app.send_sync, "t", "outside")
 
     async def abort():
         with contextlib.suppress(LookupError), app.transaction():
             signal.raise_signal(signal.SIGTERM)
-            await asyncio.sleep(0)
+            for _ in range(2):
+                await asyncio.sleep(0)
             raise LookupError
 
     previous = signal.signal(signal.SIGTERM, defer_send if defers else assign_and_send)
