@@ -19,7 +19,8 @@ from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from ottla.app.errors import describe_delivery
+from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
+from ottla.app.errors import SendError, describe_delivery
 from ottla.app.outputs import Output, Outputs, timestamp_of
 from ottla.core.errors import OttlaError
 
@@ -89,14 +90,22 @@ class BatchProducer:
         self._producer = Producer(settings)
         self._abandoned = abandoned
         self._is_in_transaction = False
+        # A new cluster rejects the transactional producers of the earlier one by itself.
+        self._watch = ClusterWatch.of(settings) if transactional_id is None else None
+        self._replacements = 0 if self._watch is None else self._watch.replacements
 
     def write(self, outputs: Sequence[Output]) -> None:
-        """Write the records, and wait until all are acknowledged. Raises Undelivered."""
+        """Write the records, and wait until all are acknowledged. Raises Undelivered.
+
+        Raises SendError if the records may have schema ids of a cluster that another one has
+        replaced. The producer must then be closed.
+        """
         self._failures.clear()
+        self._check_schema_ids(outputs)
         try:
             self._enqueue(outputs)
         finally:
-            self._flush()
+            self._flush(outputs)
         if self._failures:
             # Identify the failed records by topic and key, or by topic and value if they have no
             # key.
@@ -184,12 +193,12 @@ class BatchProducer:
                         self._producer.produce(topic, value, key, partition)
                     break
                 except BufferError:
-                    self._flush()
+                    self._flush(outputs)
                     self._check_not_abandoned()
                 except KafkaException as error:
                     if error.args[0].code() == KafkaError._FATAL:
                         raise
-                    self._flush()
+                    self._flush(outputs)
                     errors = [*(failure for failure, _ in self._failures), error.args[0]]
                     raise Undelivered(topic, errors, outputs) from None
 
@@ -234,9 +243,25 @@ class BatchProducer:
             raise Stalled("the transaction expired while the producer looked for its group")
         result.result()
 
-    def _flush(self) -> None:
-        while self._producer.flush(_POLL_SECONDS):
+    def _flush(self, outputs: Sequence[Output]) -> None:
+        seconds = _POLL_SECONDS
+        while self._producer.flush(seconds):
             self._check_not_abandoned()
+            self._check_schema_ids(outputs)
+            watch = self._watch
+            is_in_doubt = watch and self._may_have_ids(outputs) and watch.probe_if_in_doubt()
+            seconds = PROBE_SECONDS if is_in_doubt else _POLL_SECONDS
+
+    def _may_have_ids(self, outputs: Sequence[Output]) -> bool:
+        watch = self._watch
+        return watch is not None and any(watch.may_have_id(output[2]) for output in outputs)
+
+    def _check_schema_ids(self, outputs: Sequence[Output]) -> None:
+        """Withdraw the queued records and raise SendError, if their schema ids are outdated."""
+        is_replaced = self._watch is not None and self._watch.replacements != self._replacements
+        if is_replaced and self._may_have_ids(outputs):
+            self._producer.purge()
+            raise SendError(f"cannot write to the topic {outputs[0][1]}: {STALE_ID_REASON}")
 
     def _retry_transaction_call(
         self, step: Callable[[float], None], seconds_max: float = 60.0

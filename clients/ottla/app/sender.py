@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
+from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
 from ottla.app.connection import Connection
 from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
 from ottla.app.errors import SendError, describe_delivery, describe_key
@@ -53,7 +54,8 @@ class Sender:
 
     The sender connects at the first send, and again after `close`, a fork or a producer's fatal
     error. Once `owner` is garbage collected, the sender delivers the queued records and
-    disconnects.
+    disconnects. If another cluster replaces the app's cluster while a record with a schema id is
+    queued, all queued records fail.
     """
 
     def __init__(
@@ -70,6 +72,9 @@ class Sender:
 
         A green thread cannot wait inside librdkafka.
         """
+        self._watch = ClusterWatch.of(self._settings)
+        self._queued_ids: dict[Future[Sent], int] = {}
+        """For each queued record with a schema id, the value of `replacements` at its send."""
         seconds = delivery_seconds(self._settings)
         self.wait_seconds_max = seconds and seconds + _DELIVERY_TIMEOUT_MARGIN_SECONDS
         """How long to wait for the future of a send."""
@@ -97,13 +102,20 @@ class Sender:
         if on_done is not None:
             future.add_done_callback(on_done)
 
+        queued_at, is_reported = self.replacements(), False
+
         def fail(reason: str, code: int | None = None) -> None:
             place = f"topic {topic} ({describe_key(key)}) at {self._connection.bootstrap}"
             future.set_exception(SendError(f"cannot send to {place}: {reason}", code))
 
         def report(error: KafkaError | None, message: Message) -> None:
+            nonlocal is_reported
+            is_reported = True
+            self._queued_ids.pop(future, None)
             if error is None:
                 future.set_result(Sent(topic, message.partition(), message.offset()))
+            elif error.code() == KafkaError._PURGE_QUEUE and queued_at != self.replacements():
+                fail(f"{STALE_ID_REASON}; send the record again", error.code())
             elif error.code() == KafkaError._MSG_TIMED_OUT:
                 fail("no broker acknowledged the record in time; check that the cluster runs")
             else:
@@ -119,6 +131,10 @@ class Sender:
                 self._ensure_producer().produce(
                     topic, value, key, index, report, timestamp=timestamp, headers=headers
                 )
+                if self.may_have_id(value):
+                    self._queued_ids[future] = queued_at
+                    if is_reported:  # the reporting thread was faster
+                        self._queued_ids.pop(future, None)
             except BufferError:
                 fail("too many records wait for the cluster; await earlier sends first")
             except KafkaException as error:
@@ -148,6 +164,14 @@ class Sender:
         sent = self.send(topic, value, key, headers, partition, on_done=wake)
         await reported.wait()
         return sent.result()
+
+    def replacements(self) -> int:
+        """Return a number that changes when another cluster replaces the app's cluster."""
+        return 0 if self._watch is None else self._watch.replacements
+
+    def may_have_id(self, value: bytes | None) -> bool:
+        """Return whether an encoded value may begin with a schema id."""
+        return self._watch is not None and self._watch.may_have_id(value)
 
     def connect(self) -> bool:
         """Create the producer before the first send. Returns False if it exists already."""
@@ -184,6 +208,7 @@ class Sender:
     def _after_fork(self) -> None:
         self._lock = threading.RLock()
         self._producer = self._thread = self._wake = None
+        self._queued_ids = {}
 
     def _ensure_producer(self) -> Producer:
         if self._producer is not None and self._wake is None and green_threads():
@@ -229,17 +254,26 @@ class Sender:
             finally:
                 self._lock.release()
 
+    def _withdraw_stale_ids(self, producer: Producer) -> None:
+        """Fail the queued records if one of them has a schema id of a replaced cluster."""
+        replacements = self.replacements()
+        if replacements and set(self._queued_ids.copy().values()) - {replacements}:
+            # After a purge, the producer could reuse the sequence numbers of stored records.
+            self._retire(producer)
+
     def _poll_delivery_reports(
         self, producer: Producer, wake: threading.Event | None, process_id: int
     ) -> None:
         while self._producer is producer:
             try:
+                is_in_doubt = self._queued_ids and self._watch and self._watch.probe_if_in_doubt()
                 if wake is None:
-                    producer.poll(_POLL_SECONDS)
+                    producer.poll(PROBE_SECONDS if is_in_doubt else _POLL_SECONDS)
                 else:
                     wake.clear()
                     producer.poll(0)
                     wake.wait(_GREENLET_POLL_SECONDS if len(producer) else _POLL_SECONDS)
+                self._withdraw_stale_ids(producer)
                 self._discard_producer_if_unused(producer)
             except Exception:  # a fatal error of the producer, or of a callback in `config`
                 self._retire(producer)

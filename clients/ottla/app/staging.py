@@ -72,11 +72,10 @@ class Stage:
         parts = [f"{count} for topic {name}" for name, count in counts.most_common()]
         if len(parts) > _LOGGED_TOPICS_MAX:
             parts[_LOGGED_TOPICS_MAX:] = ["the rest for other topics"]
+        owner = f"the transaction of listener {self.listener.name}" if self.listener else None
         logger.warning(
             "%s is aborted, and discards %d record%s: %s",
-            f"the transaction of listener {self.listener.name}"
-            if self.listener
-            else "a transaction",
+            owner or "a transaction",
             len(outputs),
             "" if len(outputs) == 1 else "s",
             ", ".join(parts),
@@ -153,9 +152,8 @@ def stage_at(caller: FrameType | None) -> Stage | None:
     stage = current_stage.get()
     if stage is None or stage is OTHER_PROCESS:
         return stage
-    origin, collection = (
-        (stage.origin, stage.collection) if isinstance(stage, Block) else ((), None)
-    )
+    origin = stage.origin if isinstance(stage, Block) else ()
+    collection = stage.collection if isinstance(stage, Block) else None
     if (running := current_collection()) is not None and running is not collection:
         return None
     return None if is_interruption(caller, origin) else stage

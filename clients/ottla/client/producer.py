@@ -134,6 +134,8 @@ class Producer(ClientContext):
         """Number of records that were passed to `send`."""
         self.delivered = 0
         self.failed = 0
+        self.before_requests: Callable[[], None] = lambda: None
+        """Runs before each attempt to send batches. If it raises, the batches stay unsent."""
 
     def _finish(self, *, has_failed: bool) -> None:
         try:
@@ -259,6 +261,7 @@ class Producer(ClientContext):
             # `stale` means that an error has cast doubt on the cached leaders.
             if self._cluster.stale:
                 topic_errors = self._cluster.refresh({batch.key[0] for batch in ready})
+            self.before_requests()
             self._prepare(ready)
         except OttlaError as error:
             if not self._cluster.may_retry(error):

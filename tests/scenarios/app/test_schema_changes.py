@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, make_dataclass
 from functools import partial
 from typing import Annotated
@@ -11,6 +11,7 @@ import pytest
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from ottla.app import App, Avro, SendError
+from ottla.app.cluster_watch import ClusterWatch
 from ottla.core.errors import ConfigError
 from ottla.testing import Cluster
 from tests.support.app.outbox_shop import Shop
@@ -159,21 +160,64 @@ async def send_during_replacement(place):
         await app.stop()
 
 
-def test_a_send_that_carries_an_old_id_into_a_new_cluster_fails(place):
-    with pytest.raises(SendError, match="schema id of the earlier cluster"):
+def test_a_queued_record_with_an_old_id_fails_and_is_not_stored(place):
+    with pytest.raises(SendError, match="schema id of the earlier cluster; send the record again"):
         asyncio.run(send_during_replacement(place))
+    assert place.values("orders") == []
 
 
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="A record that waits in an app's producer while a new cluster replaces the old one is "
-    "stored with the old cluster's schema id.",
+    reason="A record is stored with the old cluster's schema id if the app's producer reaches the "
+    "new cluster before the app's probe does.",
 )
-def test_a_new_cluster_stores_no_record_with_an_old_id(place):
-    with suppress(SendError):
+def test_a_new_cluster_stores_no_old_id_if_the_probe_is_late(place, monkeypatch):
+    monkeypatch.setattr(ClusterWatch, "probe_if_in_doubt", lambda _: False)
+    with pytest.raises(SendError, match="schema id of the earlier cluster"):
         asyncio.run(send_during_replacement(place))
-    assert place.values("orders") in ([], [{"id": 2}])
+    assert place.values("orders") == []
+
+
+@in_loop
+async def test_a_queued_record_with_an_id_outlasts_a_restart_of_its_cluster(place):
+    async with App("shop", bootstrap=place.cluster.bootstrap) as app:
+        await app.send("orders", Order(1), format=Avro())
+        place.cluster.pause(1)
+        send = asyncio.create_task(app.send("orders", Order(2), format=Avro()))
+        await asyncio.sleep(0)
+        place.cluster.kill(1)
+        await asyncio.to_thread(place.cluster.start, 1)
+        await send
+    assert place.values("orders") == [{"id": 1}, {"id": 2}]
+
+
+@pytest.mark.parametrize("options", [{}, {"queue": True}, {"exactly_once": True}], ids=str)
+@in_loop
+async def test_a_new_cluster_stores_no_answer_with_an_old_id(place, options):
+    app = App("shop", bootstrap=place.cluster.bootstrap)
+    is_sent, paused = asyncio.Event(), asyncio.Event()
+
+    @app.listener("in", to="orders", **options)
+    async def bill(value: str) -> Annotated[Order, Avro()]:
+        if value == "2" and not paused.is_set():
+            await is_sent.wait()
+            place.cluster.pause(1)
+            paused.set()
+        return Order(int(value))
+
+    async with app:
+        await app.send("in", "1")
+        await place.cluster.aio.wait_for_records("orders", 1, timeout=60)
+        await app.send("in", "2")
+        is_sent.set()
+        await paused.wait()
+        await asyncio.sleep(0.3)  # the answer reaches the producer
+        place.cluster.kill(1)
+        await asyncio.to_thread(place.replace)
+        await app.send("in", "3")
+        await place.cluster.aio.wait_for_records("orders", 1, timeout=90)
+    assert place.values("orders") == [{"id": 3}]
 
 
 def test_an_event_in_an_outbox_gets_the_schema_id_of_the_cluster_that_receives_it(place, tmp_path):

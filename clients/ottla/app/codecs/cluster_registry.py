@@ -66,6 +66,15 @@ def address_of(connection: Mapping[str, Any], security: Security) -> RegistryAdd
         return find_registry(admin.cluster)
 
 
+def cluster_id_of(connection: Mapping[str, Any]) -> str | None:
+    """Return the id of the cluster that librdkafka's settings name.
+
+    This blocks, and does not retry.
+    """
+    with admin_of(connection, security_of(connection)) as admin:
+        return admin.cluster.metadata([]).cluster_id
+
+
 def admin_of(connection: Mapping[str, Any], security: Security) -> Admin:
     """Return Ottla's own client for the cluster that librdkafka's settings name."""
     bootstrap = ",".join(

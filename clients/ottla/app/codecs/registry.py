@@ -168,6 +168,8 @@ class SchemaRegistry:
         """Grows at each `forget`. A cache of schema ids is valid only for one generation."""
         self.has_forgotten = False
         """Whether `forget` has dropped responses, and the registry has not responded since."""
+        self.before_request: Callable[[bool], None] = lambda _: None
+        """Runs on the thread of each request, and receives `is_of_cluster`."""
 
     def forget(self) -> None:
         """Drop all responses, because the cluster may have been replaced by one with other ids.
@@ -292,6 +294,7 @@ class SchemaRegistry:
 
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
         """Send a request on this background thread, cache the response, and wake the waiters."""
+        self.before_request(self.is_of_cluster)
         responses = self._responses  # a response that `forget` overtakes is dropped with these
         response = self._try_request(send)
         if response is None or response.refusal is not None:

@@ -17,6 +17,7 @@ from typing import Final
 
 from confluent_kafka import KafkaError
 
+from ottla.app.cluster_watch import STALE_ID_REASON
 from ottla.app.errors import SendError
 from ottla.app.failures import dead_letter, report_failure, smaller
 from ottla.app.interfaces import Services
@@ -56,10 +57,12 @@ class QueueWriter:
 
     async def answer(self, output: Output) -> SendError | None:
         """Write an answer. Returns the error if the topic can never accept this answer."""
+        sender = self._services.sender
+        replacements = sender.replacements() if sender.may_have_id(output[2]) else None
         try:
-            await self._services.sender.deliver(*output[1:])
+            await sender.deliver(*output[1:])
         except SendError:
-            if (refusal := await self._write(output)) is not None:
+            if (refusal := await self._write(output, replacements)) is not None:
                 return refusal
         for observer in self._services.observers:
             observer.sent(output[1], 1)
@@ -93,12 +96,15 @@ class QueueWriter:
     async def close(self) -> None:
         await asyncio.to_thread(self._unbatched_sender.close, 0.0)
 
-    async def _write(self, output: Output) -> SendError | None:
+    async def _write(self, output: Output, replacements: int | None = None) -> SendError | None:
         """Write an output, with retries.
 
-        Returns the error if the record itself is invalid, or else None.
+        Returns the error if the record itself is invalid, or else None. An output with a schema id
+        passes `Sender.replacements` from the time of its encoding. If that changes, it is invalid.
         """
         while True:
+            if replacements not in (None, self._unbatched_sender.replacements()):
+                return SendError(f"cannot send to topic {output[1]}: {STALE_ID_REASON}")
             try:
                 await self._unbatched_sender.deliver(*output[1:])
             except SendError as error:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from ottla.core.errors import OttlaError
+
 if TYPE_CHECKING:
     from ottla.client.connections.cluster import Cluster
 
@@ -19,7 +21,7 @@ class ClusterWatch:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._cluster_id = self._fetch_cluster_id()
+        self._first_id = self._cluster_id = self._fetch_cluster_id()
         self._checked_ms = cluster.now_ms()
 
     def was_replaced(self) -> bool:
@@ -32,6 +34,15 @@ class ClusterWatch:
         previous_id, self._cluster_id = self._cluster_id, self._fetch_cluster_id()
         self._checked_ms = self._cluster.now_ms()
         return self._cluster_id != previous_id
+
+    def require_same_cluster(self) -> None:
+        """Raise OttlaError if the cluster was replaced since the watch began."""
+        if self.was_replaced() or self._cluster_id != self._first_id:
+            raise OttlaError(
+                "a new cluster has replaced the one that this command started with, and its "
+                "schemas have other ids; the waiting records were not sent, so run the "
+                "command again"
+            )
 
     def _fetch_cluster_id(self) -> str | None:
         cluster = self._cluster

@@ -320,9 +320,7 @@ def produce(
         checks: list[Callable[[NewRecord], None]] = []
         if not subject:
             checks.append(PlainJsonWarning(admin.cluster, target, topic).check)
-        if subject or key_subject:
-            watch = ClusterWatch(admin.cluster)
-            checks.append(lambda record: _require_same_cluster(watch))
+        watch = ClusterWatch(admin.cluster) if subject or key_subject else None
         name = "standard input" if file is None else str(file)
         single_record: NewRecord | None = None
         # --lines confirms that the lines of an array are meant. Typed lines are never held back.
@@ -358,6 +356,8 @@ def produce(
                 _PARTITIONERS[partitioner or PartitionerChoice.JAVA],
             ) as producer,
         ):
+            if watch is not None:
+                producer.before_requests = watch.require_same_cluster
             skipped = form.trailing_empty_lines
             if single_record is not None:
                 _send(producer, routing, single_record, checks)
@@ -471,14 +471,6 @@ def _send(
             partition=partition,
             headers=record.headers,
             timestamp_ms=record.timestamp_ms,
-        )
-
-
-def _require_same_cluster(watch: ClusterWatch) -> None:
-    if watch.was_replaced():
-        raise OttlaError(
-            "a new cluster has replaced the one that this command started with, and its schemas "
-            "have other ids; the last record was not sent, so run the command again"
         )
 
 

@@ -127,6 +127,21 @@ def test_what_outlives_a_call_cannot_join_the_transaction_of_the_next(options):
     assert (type(work.error), len(work.outputs)) == (SendError, 1)
 
 
+@pytest.mark.parametrize("options", [{}, {"when": {}}])
+@pytest.mark.parametrize("fails", ["handler", "answer"])
+def test_a_failed_call_logs_the_sends_that_it_discards(options, fails, caplog):
+    def bill(value: str):
+        current_stage.get().add([("audit", b"secret", b"secret", None, -1)])
+        if fails == "handler":
+            raise LookupError
+        return object()
+
+    assert called(app_of(bill, exactly_once=True, **options), "a").error
+    assert caplog.messages == [
+        "the transaction of listener bill is aborted, and discards 1 record: 1 for topic audit"
+    ]
+
+
 def test_a_late_call_is_cancelled_and_its_clean_up_sees_the_error(monkeypatch):
     monkeypatch.setattr(chain, "_CLEAN_UP_SECONDS", 0.01)
     seen = []

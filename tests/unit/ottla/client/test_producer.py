@@ -5,8 +5,9 @@ import random
 import pytest
 
 from ottla.client import DeliveryError, Producer
+from ottla.client.errors import ConnectionLostError
 from ottla.client.producing.accumulator import Delivery
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.api import ApiKey
 from ottla.record.compression import Compression, RewriteError
@@ -289,3 +290,17 @@ def test_a_wrongly_compressed_batch_is_kept_and_not_sent(kafka: FakeKafka) -> No
                 producer.flush()
         assert values(kafka) == []
     assert values(kafka) == [bytes(9_000)]
+
+
+def test_a_check_can_stop_the_retry_of_a_batch(kafka: FakeKafka) -> None:
+    attempts = iter([ConnectionLostError("the cluster is down")])
+
+    def check() -> None:
+        raise next(attempts, OttlaError("another cluster"))
+
+    producer = producer_of(kafka)
+    producer.before_requests = check
+    producer.send("t", b"old id")
+    with pytest.raises(OttlaError, match="another cluster"):
+        producer.close()
+    assert values(kafka) == []
