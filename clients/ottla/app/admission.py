@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Hashable, Sequence
 from typing import Final
 
 from ottla.app.causes import Cause, cause_of, is_final, retry_delay
-from ottla.app.errors import reason
+from ottla.app.error_texts import describe_error
 from ottla.app.listener import Listener
 from ottla.app.observer import Observer, PauseObserver
 from ottla.app.outages import Breaker, FailureHistory
@@ -163,7 +163,7 @@ class Admission:
             return None
         cause = cause_of(error, options.outage_on) if options.pause_on_outage else Cause.RECORD
         if cause is not Cause.RECORD:
-            self._last_errors[handler] = f"{type(error).__name__}: {reason(error)}"
+            self._last_errors[handler] = describe_error(error, options)
             is_outage = cause is Cause.OUTAGE
             # The breaker returns False if an outage excuses the failure, so that it uses no
             # attempt.

@@ -33,7 +33,7 @@ async def an_outage_keeps_its_backlog(scene, keys=20, error=RuntimeError, **opti
         numbers = [int(one) for one in (value if "batch" in options else [value])]
         calls.append(numbers)
         if is_down:
-            raise error("the database is down")
+            raise error(f"the database is down: card-{numbers[0]}")
         assert 50 not in numbers
         seen.extend(numbers)
 
@@ -43,6 +43,7 @@ async def an_outage_keeps_its_backlog(scene, keys=20, error=RuntimeError, **opti
             lambda: "the database is down" in "".join(app.problems()), pause_seconds=0.05
         )
         assert gauge(scene, "outage") == 1
+        assert "down: card-…;" in "".join(app.problems())
         assert len(calls) < 50
         is_down = False
         await async_wait_until(

@@ -96,4 +96,6 @@ def bare_encoder(kind: Any) -> Callable[[Any], bytes | None]:
 def unencodable(value: object, topic: str, error: Exception) -> EncodeError:
     """Return the error for a value that a library refuses to write."""
     place = f" for topic {topic}" if topic else ""
-    return EncodeError(f"cannot encode the {type_name(type(value))}{place}: {reason(error)}")
+    failure = EncodeError(f"cannot encode the {type_name(type(value))}{place}: {reason(error)}")
+    failure.kind = type(value)
+    return failure

@@ -15,6 +15,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, field_validator
 
 from ottla.app import App, Reject, spans
+from ottla.app.codecs import encode
 from ottla.app.error_texts import describe_error, describe_exit
 from ottla.app.failures import dead_letter, report_failure
 from ottla.app.log import BoundedJsonFormatter, ReadableFormatter
@@ -223,6 +224,21 @@ def test_an_answer_that_cannot_be_encoded_is_not_quoted(report):
     result = report(answer, CARD, to="u")
     check_private(result)
     assert "EncodeError: cannot encode the dict for topic u" in result.log
+
+
+@dataclass
+class Rates:
+    by_card: dict[str, float]
+
+
+def test_a_send_that_cannot_be_encoded_is_reported_by_its_field(report):
+    def send(card: str):
+        encode(Rates({card: float("nan")}), "u")
+
+    result = report(send, CARD)
+    check_private(result)
+    assert "cannot encode the Rates" in result.log
+    assert "by_card" in result.log
 
 
 def test_the_dead_letter_keeps_the_message(report):
