@@ -148,8 +148,8 @@ def is_same(given, found, is_json):
 def test_a_foreign_reader_gets_the_same_value_or_the_send_raises(server, format, family):
     registry, refusals = SchemaRegistry(), []
     others = MISFITS
-    if family == "pydantic" and format != Avro():  # the next test has the faults of these two
-        others = [value for value in MISFITS if not isinstance(value, bool | pydantic.SecretStr)]
+    if family == "pydantic" and format != Avro():  # the next test has that fault
+        others = [value for value in MISFITS if not isinstance(value, bool)]
     for seed in range(SEEDS):
         random = Random(f"{family} {seed}")
         shape = model_shape(random, family, depth=2)
@@ -175,15 +175,9 @@ def test_a_foreign_reader_gets_the_same_value_or_the_send_raises(server, format,
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="If a pydantic model has skipped validation, JSON stores 1 for True in an int, and {} "
-    "for an object of another class in place of a model",
+    reason="If a pydantic model has skipped validation, JSON stores 1 for True in an int.",
 )
-@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
-@pytest.mark.parametrize(
-    ("kind", "given"),
-    [(int, True), (pydantic.create_model("Inner", id=int), pydantic.SecretStr("4111"))],
-)
-def test_json_keeps_or_refuses_a_wrong_type_in_a_pydantic_model(kind, given):
-    value = pydantic.create_model("Event", field=kind).model_construct(field=given)
+def test_json_keeps_or_refuses_a_bool_in_an_int_of_a_pydantic_model():
+    value = pydantic.create_model("Event", field=int).model_construct(field=True)
     with suppress(EncodeError):
-        assert is_same({"field": given}, json.loads(encode(value)), is_json=True)
+        assert is_same({"field": True}, json.loads(encode(value)), is_json=True)

@@ -2,11 +2,13 @@
 
 msgspec and pydantic write NaN and infinity as null, and both write the keys 1 and "1" as the same
 name. pydantic writes a secret as asterisks. Each of these leaves a trace in the output, so a value
-is inspected only if its JSON has such a trace.
+is inspected only if its JSON has such a trace. pydantic also omits the fields that a nested model
+has beyond its declared class. That leaves no trace, so the classes of nested models are compared.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import math
 from collections import deque
@@ -14,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, get_args
 
 import msgspec
 
@@ -34,6 +36,10 @@ _SECRET: Final = (
     "field_serializer, or leave the field out with Field(exclude=True)"
 )
 _SAME_NAME: Final = "two keys or fields have the same name in JSON; rename one of them"
+_UNDECLARED: Final = (
+    "the declared class lacks fields of this model, which would be lost; declare a union of the "
+    "classes or SerializeAsAny, or convert the model"
+)
 
 
 class UnwritableError(TypeError):
@@ -113,6 +119,7 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
         "secret" in getattr(node.get("function"), "__name__", "") for node in nodes
     )
     can_repeat_names = not nodes or any(map(_can_repeat_names, nodes))
+    has_nested_models = bool(_model_fields(kind))
 
     def write(value: Any) -> bytes:
         data: bytes = dump(value, by_alias=True)
@@ -120,6 +127,8 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
             _check_names(data)
         if has_secret or _ASTERISK in data or data.find(b"null") >= 0:
             _check_model(value, data)
+        if has_nested_models and (undeclared := _undeclared_models(value, (), ())):
+            _check_fields(undeclared, data)
         return data
 
     return write
@@ -137,6 +146,64 @@ def _can_repeat_names(node: dict[str, Any]) -> bool:
         node["type"] in ("any", "function-plain", "function-wrap")
         or node.get("config", {}).get("extra_fields_behavior") == "allow"
     )
+
+
+@lru_cache(maxsize=1024)
+def _model_fields(kind: Any) -> list[tuple[str, str, tuple[type, ...]]]:
+    """Return the attribute, the written name and the classes of each field that declares models."""
+    return [
+        (name, field.serialization_alias or name, classes)
+        for name, field in getattr(kind, "__pydantic_fields__", {}).items()
+        if (classes := _model_classes(field.annotation))
+    ]
+
+
+def _model_classes(annotation: Any) -> tuple[type, ...]:
+    if is_pydantic(annotation) or dataclasses.is_dataclass(annotation):
+        return (annotation,)
+    return tuple(found for part in get_args(annotation) for found in _model_classes(part))
+
+
+def _undeclared_models(
+    value: Any, path: _Path, declared: tuple[type, ...]
+) -> list[tuple[_Path, Any]]:
+    """Return each nested model or secret whose class its field does not name, with its path."""
+    kind: Any = type(value)
+    found: list[tuple[_Path, Any]] = []
+    if not declared or kind in declared:
+        for attribute, name, classes in _model_fields(kind):
+            step = path if _is_root_model(value) else (*path, (name, None))
+            found += _undeclared_models(getattr(value, attribute, None), step, classes)
+    elif isinstance(value, dict):
+        for position, (key, item) in enumerate(value.items()):
+            found += _undeclared_models(item, (*path, (key, position)), declared)
+    elif isinstance(value, _COLLECTIONS):
+        is_set = isinstance(value, set | frozenset)
+        for position, item in enumerate(value):
+            if type(item) not in declared or _model_fields(type(item)):
+                step = (*path, (None, None if is_set else position))
+                found += _undeclared_models(item, step, declared)
+    elif is_pydantic(kind) or dataclasses.is_dataclass(kind) or _is_secret(value):
+        found.append((path, value))
+    return found
+
+
+def _check_fields(models: list[tuple[_Path, Any]], data: bytes) -> None:
+    """Raise UnwritableError if `data` lacks a field that one of these models writes by itself."""
+    parsed = json.loads(data)
+    for path, model in models:
+        written = [item for item in _find(parsed, path) if isinstance(item, dict)]
+        if not written:  # the field is excluded, or has a serializer
+            continue
+        if _is_secret(model):
+            raise UnwritableError(_SECRET, path)
+        own = json.loads(to_json(model))
+        if isinstance(own, dict) and not any(own.keys() <= item.keys() for item in written):
+            raise UnwritableError(_UNDECLARED, path)
+
+
+def _is_root_model(model: object) -> bool:
+    return getattr(model, "__pydantic_root_model__", False)
 
 
 class _Foreign:
@@ -184,7 +251,7 @@ def _dump(model: Any) -> Any:
     try:
         return model.__pydantic_serializer__.to_python(model, by_alias=True, warnings=False)
     except Exception:  # a set of models would become a set of dicts
-        if getattr(model, "__pydantic_root_model__", False):
+        if _is_root_model(model):
             return model.root
         return {
             field.serialization_alias or name: getattr(model, name, None)

@@ -16,7 +16,6 @@ import msgspec
 from msgspec import inspect as nodes
 
 from ottla.app.codecs.pydantic_input import PydanticInput, parse_number
-from ottla.app.codecs.type_nodes import is_text
 from ottla.app.errors import type_name
 from ottla.record.encoding import is_pydantic as is_pydantic
 from ottla.record.encoding import to_json as to_json
@@ -65,11 +64,6 @@ def is_protobuf(kind: object) -> bool:
     """Whether `kind` is a generated Protobuf message."""
     module = sys.modules.get("google.protobuf.message")
     return module is not None and isinstance(kind, type) and issubclass(kind, module.Message)
-
-
-def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
-    """Convert a value to dicts, lists and scalars. Values of the `kept` types stay as they are."""
-    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_to_builtin)
 
 
 def _contains_pydantic_model(kind: Any) -> bool:
@@ -123,12 +117,3 @@ def _pydantic_schema(kind: Any) -> dict[str, Any]:
     if "$defs" in schema:  # its references would not resolve inside another schema
         raise TypeError(f"{type_name(kind)} has nested models; make the outer type a model too")
     return schema
-
-
-def _to_builtin(value: Any) -> Any:
-    """Convert a nested pydantic model, a URL, an address or a path. msgspec calls this hook."""
-    if is_pydantic(type(value)):
-        return value.__pydantic_serializer__.to_python(value, by_alias=True)
-    if is_text(type(value)):
-        return str(value)
-    raise TypeError(f"{type_name(type(value))} is not supported")

@@ -187,7 +187,9 @@ def test_the_outbox_refuses_a_value_that_does_not_fit():
 
 
 @pytest.mark.xfail(
-    strict=True, raises=EncodeError, reason="A pydantic model with a set of models cannot be sent"
+    strict=True,
+    raises=EncodeError,
+    reason="A pydantic model with a set of models cannot be sent as Avro.",
 )
 def test_a_set_of_frozen_models_is_stored(server):
     key = p.create_model("Key", __config__={"frozen": True}, id=int)

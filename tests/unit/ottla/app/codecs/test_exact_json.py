@@ -17,6 +17,7 @@ from pydantic import (
     Secret,
     SecretBytes,
     SecretStr,
+    SerializeAsAny,
     TypeAdapter,
     computed_field,
     create_model,
@@ -56,6 +57,10 @@ class Point(BaseModel, frozen=True):
     y: float
 
 
+class Point3(Point, frozen=True):
+    z: float
+
+
 class Pin(Secret[int]):
     def _display(self):
         return "hidden"
@@ -71,6 +76,10 @@ class Pin(Secret[int]):
         (model(float | None)(x=nan), r"\$\.x: JSON has no NaN"),
         (model(Any)(x={3: Box(inf)}), r"\$\.x\.3\.x: JSON has no NaN"),
         (model(set[Point])(x={Point(y=inf)}), r"\$\.x\[\*\]\.y: JSON has no NaN"),
+        (model(Point)(x=Point3(y=1, z=2)), r"\$\.x: the declared class lacks fields"),
+        (model(list[Point] | None)(x=[Point(y=1), Point3(y=1, z=2)]), r"\$\.x\[1\]: the declared"),
+        (Box(model(dict[str, Point])(x={"a": Point3(y=1, z=2)})), r"\$\.x\.x\.a: the declared"),
+        (model(Point).model_construct(x=Box(1)), r"\$\.x: the declared class lacks fields"),
         (model(SecretStr)(x="4111"), r"\$\.x: a secret.*field_serializer"),
         (model(list[SecretBytes])(x=[b"4111"]), r"\$\.x\[0\]: a secret"),
         (model(Any)(x=SecretStr("4111")), r"\$\.x: a secret"),
@@ -207,3 +216,15 @@ def test_a_copy_of_a_protobuf_message_in_another_package_is_read(server):
     value = message("shop", "Int64Value", "value")(value=7)
     data = settled(encode, value, "orders", Protobuf(), SchemaRegistry())
     assert settled(codec_for(Annotated[Int64Value, Protobuf()]).decode, data).value == 7
+
+
+@pytest.mark.parametrize("kind", [SerializeAsAny[Point], Point | Point3, Point | Any])
+def test_a_subclass_is_stored_whole_if_its_field_allows_that(kind):
+    assert json.loads(encode(model(kind)(x=Point3(y=1, z=2)))) == {"x": {"y": 1, "z": 2}}
+
+
+def test_a_subclass_that_adds_no_field_is_stored():
+    class Origin(Point, frozen=True):
+        pass
+
+    assert json.loads(encode(model(Point)(x=Origin(y=0)))) == {"x": {"y": 0}}
