@@ -9,6 +9,7 @@ behaviour. For those, this module reads the stack.
 
 from __future__ import annotations
 
+import atexit
 import dis
 import gc
 import signal
@@ -43,6 +44,14 @@ def watch_collections() -> None:
         _phases.move_to_end,
     ]
     gc.callbacks[:0] = callbacks
+    atexit.register(_stop_watching, callbacks)
+
+
+def _stop_watching(callbacks: list[Any]) -> None:
+    """Remove the callbacks, since gevent's `local` raises while Python shuts down."""
+    global _phases_of_thread
+    _phases_of_thread = None
+    gc.callbacks[:] = [callback for callback in gc.callbacks if callback not in callbacks]
 
 
 def current_collection() -> object:
