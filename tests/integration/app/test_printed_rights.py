@@ -188,11 +188,10 @@ def test_a_refusal_at_work_names_the_command(shop, caplog, words, quoted_words):
     assert expected in asyncio.run(run())
 
 
-def test_an_app_whose_events_are_refused_does_not_say_running_and_recovers(
-    shop, caplog, monkeypatch
-):
+def test_an_app_with_refused_events_does_not_say_running_and_recovers(shop, caplog, monkeypatch):
     # After a stop, the host's timers would end the process of pytest.
     monkeypatch.setattr(process, "_call_later", lambda *_: None)
+    monkeypatch.setattr(process.faulthandler, "dump_traceback_later", lambda *_, **__: None)
     caplog.set_level(logging.INFO, "ottla.app")
     command = shop.grant_all_but("write,create topic:NAME.orders")
     shop.program["place_orders"]()
