@@ -89,6 +89,7 @@ class App(Router, Template):
         self.observers.append(self._metrics)
         self._lifespan = lifespan
         self._background_runners: dict[str, Callable[[Services], Runner]] = {}
+        self._outbox_names: list[str] = []
         self._pauses = Pauses()
         self._has_run = False
         self._reset_run_state()
@@ -115,8 +116,8 @@ class App(Router, Template):
         """Start the listeners on the running loop. ``async with app:`` starts and stops them.
 
         Raises OttlaError if no broker responds within `timeout` seconds, or if a listener cannot
-        run. An app with an outbox starts without a broker, and its listeners start once a broker
-        responds.
+        run, or if the cluster refuses the relay of an outbox. An app with an outbox starts without
+        a broker, and its listeners start once a broker responds.
         """
         check_can_listen()
         if self._is_already_started_by_test():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, cast
+from typing import Any
 
 from ottla.app import rights
 from ottla.app.application import App
@@ -25,9 +25,7 @@ def grant_script(app: App, principal: str, sends_to: Sequence[str]) -> list[str]
     `sends_to` has the topics of the app's own sends and outbox events, which no declaration names.
     Raises ConfigError if one of them is no topic name.
     """
-    listeners = app.listeners
-    # Each background runner is created by a method of its `Outbox`.
-    outboxes = [cast(Any, create).__self__._name for create in app._background_runners.values()]
+    listeners, outboxes = app.listeners, app._outbox_names
     sections = [(f"listener {listener.name!r}", _of_listener(listener)) for listener in listeners]
     sections += [(f"outbox {outbox!r}", relay_rights(lease_stem(outbox))) for outbox in outboxes]
     sections.append(("sends", _of_sends(app.name, sends_to, has_outbox=bool(outboxes))))

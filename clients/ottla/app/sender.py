@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
+from ottla.app import rights
 from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
 from ottla.app.connection import Connection
 from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
@@ -105,6 +106,8 @@ class Sender:
         queued_at, is_reported = self.replacements(), False
 
         def fail(reason: str, code: int | None = None) -> None:
+            if code is not None:
+                reason += rights.advice(self._connection, [code], rights.to_write(topic))
             place = f"topic {topic} ({describe_key(key)}) at {self._connection.bootstrap}"
             future.set_exception(SendError(f"cannot send to {place}: {reason}", code))
 

@@ -61,6 +61,7 @@ class Outbox:
         self._name = name or app.name
         title = "outbox" if self._name == app.name else f"outbox {name}"
         app._add_runner(f"{title} of {self._database}", self._create_relay)
+        app._outbox_names.append(self._name)
 
     @overload
     def send(

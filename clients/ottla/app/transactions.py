@@ -23,7 +23,7 @@ from typing import Final, Protocol
 
 from confluent_kafka import KafkaException
 
-from ottla.app import propagation
+from ottla.app import propagation, rights
 from ottla.app.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.connection import Connection
 from ottla.app.environment import call_blocking, running_loop, watch_forks
@@ -231,12 +231,17 @@ class Committer:
             is_committed = True
             return None
         except Undelivered as error:
-            return self._not_committed_error(str(error), min(error.codes))
+            code = min(error.codes)
+            rights.note_refused_topic(producer, error)
+            advice = rights.write_advice(self._connection, error)
+            return self._not_committed_error(f"{error}{advice}", code)
         except Abandoned:
             reason, code = "no response in time", None
         except KafkaException as error:
             reason, code = error.args[0].str(), error.args[0].code()
             reason = "no response in time" if error.args[0].retriable() else reason
+            needed = rights.to_transact(self._name), *(rights.to_write(row[1]) for row in outputs)
+            reason += rights.advice(self._connection, error.args[0], *needed)
             is_committing = is_committing and not error.args[0].txn_requires_abort()
         finally:
             if is_committed:

@@ -180,7 +180,8 @@ def _undeclared_models(
     elif isinstance(value, _COLLECTIONS):
         is_set = isinstance(value, set | frozenset)
         for position, item in enumerate(value):
-            if type(item) not in declared or _model_fields(type(item)):
+            kind = type(item)
+            if kind not in declared or _model_fields(kind):
                 step = (*path, (None, None if is_set else position))
                 found += _undeclared_models(item, step, declared)
     elif is_pydantic(kind) or dataclasses.is_dataclass(kind) or _is_secret(value):

@@ -8,9 +8,11 @@ import logging
 import runpy
 import shlex
 import sys
+from contextlib import nullcontext
 
 import pytest
 
+from ottla.app import SendError
 from ottla.app.serving import process
 from ottla.cli.options import common
 from ottla.client import Admin, ClientOptions
@@ -207,6 +209,23 @@ def test_an_app_with_refused_events_does_not_say_running_and_recovers(shop, capl
 
     asyncio.run(run())
     assert "is running" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("words", "is_transaction"),
+    [
+        ("write,create topic:NAME.orders", False),
+        ("write,create topic:NAME.orders", True),
+        ("write transactional-id:NAME- --prefix", True),
+    ],
+)
+def test_a_refused_send_names_the_command(shop, words, is_transaction):
+    command = shop.grant_all_but(words)
+    block = shop.app.transaction() if is_transaction else nullcontext()
+    with pytest.raises(SendError) as raised, block:
+        shop.app.send_sync(f"{shop.name}.orders", b"order")
+    asyncio.run(shop.app.stop())
+    assert command in str(raised.value)
 
 
 def test_a_process_without_the_lease_checks_the_group_of_the_relay(shop):

@@ -34,6 +34,7 @@ class Outbox:
         self._name = name or app.name
         title = "outbox" if self._name == app.name else f"outbox {name}"
         app._add_runner(f"{title} of {using}", self._create_relay)
+        app._outbox_names.append(self._name)
 
     def send(
         self,
