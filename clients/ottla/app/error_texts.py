@@ -6,7 +6,7 @@ keeps only the parts that come from the program, and writes "…" for the rest:
 
 - the *phrases*, which are the string literals of the function that raised the error;
 - the names of the listener's types and of their fields;
-- what pydantic, msgspec and the operating system report about the kind and place of an error.
+- what Python, pydantic, msgspec and the operating system report about an error's kind and place.
 
 Ottla's errors about the cluster and librdkafka's errors stay whole. Dead letters do not use this
 module. `OTTLA_LOG_RECORD_CONTENT=true` switches it off.
@@ -22,7 +22,7 @@ import traceback
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache
-from types import CodeType
+from types import CodeType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, get_args, get_type_hints
 
 import msgspec
@@ -62,6 +62,17 @@ _MSGSPEC_PROBLEM_PATTERN: Final = re.compile(
     r"|Object contains unknown field|Invalid (enum value|value|UUID|RFC3339 encoded \w+)"
     r"|JSON is malformed: [a-z ]+|Input data was truncated"
 )
+_ZERO_DIVISION_PATTERN: Final = re.compile(
+    r"((float|integer|complex|floor|division|or|modulo) )+by zero"
+)
+_PYDANTIC_PROBLEMS: Final = {
+    "assertion_error": "An assertion of a validator failed",
+    "enum": "Input should be a member of the enum",
+    "literal_error": "Input should be one of the allowed values",
+    "union_tag_invalid": "Input should have the tag of a member of the union",
+    "value_error": "A validator refused the value",
+}
+"""Fixed texts for the codes of pydantic's errors whose own messages can quote a value."""
 _MSGSPEC_PATH_PATTERN: Final = re.compile(r" - at (`key` in )?`\$(\.[\w-]+|\[(\d+|\.\.\.)\])*`$")
 
 
@@ -140,6 +151,10 @@ def _message(error: BaseException, names: frozenset[str], causes_left: int) -> s
         return reason(error)
     if isinstance(error, OSError) and type(error.errno) is int and 0 < error.errno < 256:
         return os.strerror(error.errno)
+    if isinstance(error, ZeroDivisionError) and _ZERO_DIVISION_PATTERN.fullmatch(str(error)):
+        return str(error)
+    if isinstance(error, AttributeError | NameError) and (text := _missing_name(error, names)):
+        return text
     pydantic = sys.modules.get("pydantic_core")
     if pydantic is not None and isinstance(error, pydantic.ValidationError):
         return _pydantic_message(error, names)
@@ -170,11 +185,31 @@ def _is_about_cluster(error: BaseException) -> bool:
     )
 
 
+def _missing_name(error: AttributeError | NameError, names: frozenset[str]) -> str | None:
+    """Return which attribute or variable is missing, or None if the error does not name one.
+
+    `getattr` and `eval` can take a name from a record, so only a name from the source code stays.
+    """
+    if error.name is None:
+        return None
+    is_in_source = error.name in names or any(
+        error.name in (*code.co_names, *code.co_freevars, *code.co_consts)
+        for frame, _ in traceback.walk_tb(error.__traceback__)
+        if not (code := frame.f_code).co_filename.startswith("<")
+    )
+    name = repr(error.name) if is_in_source else _OMITTED
+    if isinstance(error, NameError):
+        return f"name {name} is not defined"
+    if isinstance(error.obj, type | ModuleType):
+        return f"{error.obj.__name__!r} has no attribute {name}"
+    return f"{type(error.obj).__name__!r} object has no attribute {name}"
+
+
 def _pydantic_message(error: Any, names: frozenset[str]) -> str:
     """Return the path and the problem of each field.
 
     A path can contain the keys of a dict and the names of unknown fields. A message with a context
-    can contain the input or a validator's text, so the error's code replaces it.
+    can contain the input or a validator's text, so a fixed text or the error's code replaces it.
     """
     names |= _names_of_pydantic_model(error.title)
     problems = []
@@ -183,7 +218,8 @@ def _pydantic_message(error: Any, names: frozenset[str]) -> str:
         if detail["type"] == "missing" and path:
             path[-1] = str(detail["loc"][-1])
         is_fixed_text = "url" in detail and "ctx" not in detail  # a custom error has no URL
-        problem = detail["msg"] if is_fixed_text else detail["type"]
+        code = detail["type"]
+        problem = detail["msg"] if is_fixed_text else _PYDANTIC_PROBLEMS.get(code, code)
         problems.append(f"{'.'.join(path)}: {problem}".removeprefix(": "))
     return "; ".join(problems)
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import logging
 import math
+from contextlib import suppress
+from functools import lru_cache
 from typing import Final
 
 from confluent_kafka import Message
@@ -17,6 +19,7 @@ from ottla.app.causes import Cause, cause_of
 from ottla.app.causes import is_final as is_final
 from ottla.app.causes import retry_delay as retry_delay
 from ottla.app.codecs import UndecodableError
+from ottla.app.dispatch import Dispatch
 from ottla.app.error_texts import describe_error
 from ottla.app.errors import Reject, SendError, describe
 from ottla.app.interfaces import Services
@@ -55,7 +58,7 @@ def report_failure(
     logger.log(
         logging.ERROR if delay is None else logging.WARNING,
         "listener %s failed at %s: %s; %s",
-        listener.name,
+        _handler_name(listener, message),
         describe(message),
         describe_error(error, listener),
         outcome,
@@ -63,6 +66,21 @@ def report_failure(
     )
     for observer in services.observers:
         observer.failed(listener, error, delay is not None)
+
+
+def _handler_name(listener: Listener, message: Message) -> str:
+    """Return the name of the record's handler, or the listener's name if no handler accepts it."""
+    if listener.others:
+        dispatch = _dispatch_of(listener)
+        with suppress(UndecodableError):
+            headers = dict(headers_of(message)) if dispatch.reads_headers else {}
+            return listener.handlers[dispatch.choose(headers, message.value()) or 0].name
+    return listener.name
+
+
+@lru_cache(maxsize=256)
+def _dispatch_of(listener: Listener) -> Dispatch:
+    return Dispatch(listener.handlers)
 
 
 def dead_letter(listener: Listener, message: Message, error: BaseException) -> Output:

@@ -63,6 +63,10 @@ class Brand(Enum):
     VISA = "visa"
 
 
+class Card(BaseModel):
+    brand: Brand
+
+
 class Account(msgspec.Struct, forbid_unknown_fields=True):
     brand: Brand = Brand.VISA
     limits: dict[str, int] = {}
@@ -118,8 +122,9 @@ def check_private(result):
         (Payment, {"card": CARD, "cents": HOLDER}, "cents: Input should be a valid integer"),
         (Wallet, {"limits": {CARD: {"card": CARD}}}, "limits.*.cents: Field required"),
         (Wallet, {CARD: 1}, "*: Extra inputs are not permitted"),
-        (Wallet, {"means": {"kind": CARD}}, "means: union_tag_invalid"),
-        (Wallet, {"ownerName": HOLDER}, "ownerName: value_error"),
+        (Wallet, {"means": {"kind": CARD}}, "means: Input should have the tag of a member"),
+        (Wallet, {"ownerName": HOLDER}, "ownerName: A validator refused the value"),
+        (Card, {"brand": CARD}, "brand: Input should be a member of the enum"),
         (Account, {"brand": CARD}, "Invalid enum value - at `$.brand`"),
         (Account, {CARD: 1}, "Object contains unknown field"),
         (Account, {"limits": {CARD: HOLDER}}, "Expected `int`, got `str` - at `$.limits[...]`"),
@@ -271,3 +276,37 @@ def test_an_error_without_a_usable_message_is_still_described():
     assert describe_error(circular).startswith("ValueError: ")
     assert CARD not in describe_error(circular)
     assert describe_exit(SystemExit(CARD)) == "sys.exit('…')"
+
+
+@pytest.mark.parametrize(
+    ("fail", "expected"),
+    [
+        (lambda text: text.amount, "AttributeError: 'str' object has no attribute 'amount'"),
+        (lambda text: json.lods(text), "AttributeError: 'json' has no attribute 'lods'"),
+        (lambda text: getattr(None, text), "AttributeError: 'NoneType' object has no attribute …"),
+        (lambda text: totl, "NameError: name 'totl' is not defined"),  # noqa: F821
+        (lambda text: eval(text), "NameError: name … is not defined"),
+        (lambda text: len(text) / 0, "ZeroDivisionError: division by zero"),
+    ],
+)
+def test_an_everyday_error_keeps_the_names_from_the_source_code(report, fail, expected):
+    def handle(value: str):
+        fail(value)
+
+    result = report(handle, HOLDER)
+    check_private(result)
+    assert f"{expected};" in result.log
+
+
+@pytest.mark.parametrize(("kind", "name"), [("check", "check"), ("unknown", "cash")])
+def test_a_failure_names_the_handler_of_the_record(caplog, kind, name):
+    def cash(value: Cash): ...
+
+    def check(value: Check): ...
+
+    app = App("a")
+    app.listener("t")(cash)
+    app.listener("t")(check)
+    record = SimpleNamespace(**vars(RECORD) | {"value": json.dumps({"kind": kind}).encode})
+    report_failure(app.listeners[0], SimpleNamespace(observers=[]), record, Reject("no"), None)
+    assert f"{name} failed at" in caplog.text
