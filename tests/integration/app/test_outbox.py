@@ -94,7 +94,7 @@ def test_an_event_with_a_low_id_that_commits_late_is_sent(shop):
 def test_a_refused_event_holds_back_only_its_key_and_is_reported(shop):
     for value, key in [("a1", "a"), ("x" * 20_000, "a"), ("a3", "a"), ("b1", "b"), ("c1", None)]:
         shop.add(value, key)
-    shop.add("from the future", key=None, timestamp_ms=2**50)
+    shop.add("from the future", key=None, timestamp_ms=2**45)
     shop.add("c2", key=None)
     with shop.relay() as relay:
         wait_until(lambda: shop.waiting() == 3)

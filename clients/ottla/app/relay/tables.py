@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 EVENTS: Final = "ottla_outbox"
 LEASE: Final = "ottla_outbox_relay"
 ID_HEADER: Final = "ottla-event-id"
+_YEAR_10000_MS: Final = 253_402_300_800_000
+"""A timestamp from this value on has a wrong unit, such as microseconds."""
 _COLUMNS: Final = "event_id, topic, record_key, record_value, headers, timestamp_ms"
 INSERT: Final = (
     f"INSERT INTO {EVENTS} ({_COLUMNS}) "
@@ -121,8 +123,12 @@ class NewEvent:
         app, topic = self.app, self.topic
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
-        if (time_ms := self.timestamp_ms) is not None and (type(time_ms) is not int or time_ms < 1):
-            raise SendError(f"timestamp_ms is a positive int of milliseconds, not {time_ms!r}")
+        time_ms = self.timestamp_ms
+        if time_ms is not None and not (type(time_ms) is int and 0 < time_ms < _YEAR_10000_MS):
+            raise SendError(
+                f"timestamp_ms is a positive int of milliseconds since 1970, not {time_ms!r}; "
+                "for a datetime, pass int(moment.timestamp() * 1000)"
+            )
         if self.format is None:
             app._expected_formats.check_plain(app.listeners, topic, self.value, self.headers)
         internal_headers: list[tuple[str, object]] = [

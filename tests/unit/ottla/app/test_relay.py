@@ -9,11 +9,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from ottla.app import App, SendError
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
 from ottla.app.interfaces import Services
 from ottla.app.relay import backlog, publisher
 from ottla.app.relay.runner import Relay
+from ottla.app.relay.tables import NewEvent
 from tests.support.app.outbox_shop import TABLES
 
 
@@ -59,3 +61,9 @@ def test_the_consumer_of_the_relay_avoids_the_deadlock_of_librdkafka(monkeypatch
         monkeypatch.setattr(publisher, name, MagicMock())
     publisher.Publisher(Connection("a", "localhost:1", {}), "a", None, threading.Event()).open()
     assert publisher.Consumer.call_args.args[0]["metadata.recovery.strategy"] == "none"
+
+
+@pytest.mark.parametrize("wrong", [0, 1.7e12, 1_767_225_600_000_000, 2**63])
+def test_a_send_refuses_a_timestamp_that_is_not_in_milliseconds(wrong):
+    with pytest.raises(SendError, match="milliseconds"):
+        NewEvent(App("shop"), "t", "x", None, None, wrong, None, None)._try_build_row(0)
