@@ -69,8 +69,13 @@ class BatchProducer:
     """
 
     def __init__(
-        self, settings: dict[str, Any], abandoned: threading.Event, transactional_id: str | None
+        self,
+        settings: dict[str, Any],
+        abandoned: threading.Event,
+        transactional_id: str | None,
+        replacements: int = 0,
     ) -> None:
+        """`replacements` is the count of the `ClusterWatch` before any output was encoded."""
         settings = {**settings, "delivery.report.only.error": True}
         # Drop the user's delivery time-outs. If a record expired, later records with the same key
         # would overtake it.
@@ -92,7 +97,7 @@ class BatchProducer:
         self._is_in_transaction = False
         # A new cluster rejects the transactional producers of the earlier one by itself.
         self._watch = ClusterWatch.of(settings) if transactional_id is None else None
-        self._replacements = 0 if self._watch is None else self._watch.replacements
+        self._replacements = replacements
 
     def write(self, outputs: Sequence[Output]) -> None:
         """Write the records, and wait until all are acknowledged. Raises Undelivered.
@@ -254,7 +259,9 @@ class BatchProducer:
 
     def _may_have_ids(self, outputs: Sequence[Output]) -> bool:
         watch = self._watch
-        return watch is not None and any(watch.may_have_id(output[2]) for output in outputs)
+        if watch is None or not watch.uses_registry:  # avoids a pass over all outputs
+            return False
+        return any(watch.may_have_id(output[2]) for output in outputs)
 
     def _check_schema_ids(self, outputs: Sequence[Output]) -> None:
         """Withdraw the queued records and raise SendError, if their schema ids are outdated."""

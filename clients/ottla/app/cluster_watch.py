@@ -53,7 +53,7 @@ class ClusterWatch:
         self._logger = settings["logger"]
         self._error_callback = settings.get("error_cb")
         self._cluster_id: str | None = None
-        self._uses_registry = False
+        self.uses_registry = False
         self._outages = 0
         # The value of `_outages` when the latest successful probe began.
         self._probed_outages: int | None = None
@@ -67,7 +67,7 @@ class ClusterWatch:
 
     def may_have_id(self, value: bytes | None) -> bool:
         """Return whether an encoded value may begin with a schema id from the app's registry."""
-        return self._uses_registry and value is not None and value[:1] == b"\0"
+        return self.uses_registry and value is not None and value[:1] == b"\0"
 
     def probe_if_in_doubt(self) -> bool:
         """Start a probe in the background if none has succeeded since the last outage.
@@ -103,7 +103,7 @@ class ClusterWatch:
 
         A registry with a URL of its own does not wait for the cluster.
         """
-        self._uses_registry = True
+        self.uses_registry = True
         if not is_of_cluster:
             self.probe_if_in_doubt()
         elif self._probed_outages != self._outages:

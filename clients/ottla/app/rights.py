@@ -126,8 +126,18 @@ def names_a_right(text: str) -> bool:
     return _GRANT_COMMAND in text
 
 
+def refuses_producer_id(error: KafkaError | Iterable[int]) -> bool:
+    """Return whether a producer's error means that its user may not write any topic."""
+    return _has_code(error, KafkaError.CLUSTER_AUTHORIZATION_FAILED)
+
+
 def _refuses(error: KafkaError | Iterable[int], right: Right) -> bool:
-    code = getattr(KafkaError, f"{right.resource.type.name}_AUTHORIZATION_FAILED")
+    if right == to_write(right.resource.name) and refuses_producer_id(error):
+        return True
+    return _has_code(error, getattr(KafkaError, f"{right.resource.type.name}_AUTHORIZATION_FAILED"))
+
+
+def _has_code(error: KafkaError | Iterable[int], code: int) -> bool:
     if not isinstance(error, KafkaError):
         return code in error
     # All fatal errors of librdkafka have the same code, so only their text shows the cause.

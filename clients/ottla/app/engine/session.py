@@ -199,11 +199,13 @@ class Session:
             if isinstance(error, KafkaException):
                 group = self._listener.group
                 topics = error.args[1:] if isinstance(error, TopicDenied) else self._listener.topics
-                needed = (
+                needed = [
                     rights.to_join(group),
                     rights.to_transact(group),
                     *map(rights.to_read, topics),
-                )
+                ]
+                if rights.refuses_producer_id(error.args[0]):
+                    needed += map(rights.to_write, self._writer.topics())
                 error = rights.explained(self._services.connection, error, *needed)
             self.failure.set_result(error)
             self._writer.abandoned.set()

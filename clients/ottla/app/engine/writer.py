@@ -29,6 +29,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from ottla.app import rights
 from ottla.app.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered
+from ottla.app.cluster_watch import ClusterWatch
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.member import Member, MembershipLost
 from ottla.app.engine.partition_queue import Partition
@@ -80,6 +81,9 @@ class Writer:
         self._transactional_id = transactional_id
         # The key is whether the producer is transactional.
         self._producers: dict[bool, BatchProducer] = {}
+        # A producer that is created later may receive answers that were encoded before it existed.
+        watch = ClusterWatch.of(services.connection.common())
+        self._replacements = 0 if watch is None else watch.replacements
         self._has_transactions = False
         self._next_transaction_check_at: float | None = None
         # False if the lists of unfinished records are omitted, since a broker rejected their size.
@@ -133,6 +137,12 @@ class Writer:
                 observer.sent(topic, records)
             if batch.dead_letters:
                 observer.dead_lettered(self._listener, len(batch.dead_letters))
+
+    def topics(self) -> list[str]:
+        """Return the topics of the answers, or else the topics of the dead letters."""
+        listener = self._listener
+        answer_topics = [handler.to for handler in listener.handlers if handler.to is not None]
+        return answer_topics or [listener.dead_letter_topic(topic) for topic in listener.topics]
 
     def close(self) -> None:
         while self._producers:
@@ -347,6 +357,7 @@ class Writer:
                 self._services.connection.producer(),
                 self.abandoned,
                 self._transactional_id if transactional else None,
+                self._replacements,
             )
         return self._producers[transactional]
 

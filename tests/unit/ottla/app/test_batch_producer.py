@@ -2,11 +2,16 @@ import gc
 import threading
 import weakref
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from ottla.app import batch_producer
+from ottla.app import App, SendError, batch_producer
+from ottla.app.codecs import SchemaRegistry
+from ottla.app.connection import Connection
+from ottla.app.engine.writer import CommitBatch, Writer
+from ottla.app.interfaces import Services
 from tests.support.waiting import SECONDS_MAX
 
 
@@ -75,3 +80,31 @@ def test_a_transaction_that_expires_in_a_stall_can_be_repeated(waits, raised, mo
     producer = batch_producer.BatchProducer({"socket.timeout.ms": 1}, threading.Event(), "id")
     with pytest.raises(raised):
         producer.commit([], None)
+
+
+def test_a_late_producer_refuses_an_answer_with_an_id_of_the_replaced_cluster(monkeypatch):
+    fake = MagicMock(**{"flush.return_value": 0})
+    monkeypatch.setattr(batch_producer, "Producer", lambda _: fake)
+    app, connection, registry = App("a"), Connection("a", "localhost:1", {}), SchemaRegistry()
+    app.listener("t")(lambda value: None)
+    watch = connection.watch(registry)
+    watch.uses_registry = True
+    writer, batch = (
+        Writer(app.listeners[0], Services(connection, None, registry), "id"),
+        CommitBatch(),
+    )
+    writer.open()
+    batch.answers.add([(None, "answers", b"\0\0\0\0\1", None, None, -1)])
+    watch.replacements += 1
+    with pytest.raises(SendError, match="schema id of the earlier cluster"):
+        writer.write(batch, None, commit=False)
+    fake.produce.assert_not_called()
+
+
+def test_a_slow_flush_does_not_read_the_outputs_of_an_app_without_schemas(monkeypatch):
+    fake, outputs = MagicMock(**{"flush.side_effect": [1, 1, 0]}), MagicMock()
+    monkeypatch.setattr(batch_producer, "Producer", lambda _: fake)
+    connection = Connection("a", "localhost:1", {})
+    connection.watch(SchemaRegistry())
+    batch_producer.BatchProducer(connection.producer(), threading.Event(), None)._flush(outputs)
+    outputs.__iter__.assert_not_called()
