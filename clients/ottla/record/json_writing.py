@@ -12,18 +12,16 @@ import dataclasses
 import json
 import math
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
-from typing import Any, Final, TypeAlias, get_args
+from typing import Any, Final, get_args
 
 import msgspec
 
-_Path: TypeAlias = tuple[tuple[object, int | None], ...]
-"""The key and the position of each step to a part of a value. A list has no keys, and a set has
-neither keys nor positions.
-"""
+from ottla.record.pydantic_input import fields_of, schema_nodes
+from ottla.record.read_back import Path, misreading_finder
 
 _BRACE: Final = ord("{")
 _ASTERISK: Final = ord("*")
@@ -45,7 +43,7 @@ _UNDECLARED: Final = (
 class UnwritableError(TypeError):
     """A part of a value cannot be written as JSON."""
 
-    def __init__(self, problem: str, path: _Path = ()) -> None:
+    def __init__(self, problem: str, path: Path = ()) -> None:
         super().__init__(problem, path)
         self.problem = problem
         self.path = path
@@ -91,26 +89,6 @@ def is_pydantic(kind: object) -> bool:
     return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
 
 
-def schema_nodes(schema: Any) -> Iterator[dict[str, Any]]:
-    """Yield each node of a pydantic core schema."""
-    if isinstance(schema, dict):
-        is_node = isinstance(schema.get("type"), str)
-        if is_node:
-            yield schema
-        for name, part in schema.items():
-            if not (is_node and name in ("default", "metadata")):
-                yield from schema_nodes(part)
-    elif isinstance(schema, list | tuple):
-        for part in schema:
-            yield from schema_nodes(part)
-
-
-def fields_of(node: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of a model, a dataclass or a TypedDict in a core schema, by name."""
-    fields = node["fields"]
-    return fields if isinstance(fields, dict) else {field["name"]: field for field in fields}
-
-
 def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
     dump = kind.__pydantic_serializer__.to_json
     nodes = list(schema_nodes(getattr(kind, "__pydantic_core_schema__", None)))
@@ -120,6 +98,7 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
     )
     can_repeat_names = not nodes or any(map(_can_repeat_names, nodes))
     has_nested_models = bool(_model_fields(kind))
+    find_misreading = misreading_finder(kind)
 
     def write(value: Any) -> bytes:
         data: bytes = dump(value, by_alias=True)
@@ -129,6 +108,8 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
             _check_model(value, data)
         if has_nested_models and (undeclared := _undeclared_models(value, (), ())):
             _check_fields(undeclared, data)
+        if find_misreading and (misreading := find_misreading(value, data)):
+            raise UnwritableError(*misreading)
         return data
 
     return write
@@ -165,11 +146,11 @@ def _model_classes(annotation: Any) -> tuple[type, ...]:
 
 
 def _undeclared_models(
-    value: Any, path: _Path, declared: tuple[type, ...]
-) -> list[tuple[_Path, Any]]:
+    value: Any, path: Path, declared: tuple[type, ...]
+) -> list[tuple[Path, Any]]:
     """Return each nested model or secret whose class its field does not name, with its path."""
     kind: Any = type(value)
-    found: list[tuple[_Path, Any]] = []
+    found: list[tuple[Path, Any]] = []
     if not declared or kind in declared:
         for attribute, name, classes in _model_fields(kind):
             step = path if _is_root_model(value) else (*path, (name, None))
@@ -189,7 +170,7 @@ def _undeclared_models(
     return found
 
 
-def _check_fields(models: list[tuple[_Path, Any]], data: bytes) -> None:
+def _check_fields(models: list[tuple[Path, Any]], data: bytes) -> None:
     """Raise UnwritableError if `data` lacks a field that one of these models writes by itself."""
     parsed = json.loads(data)
     for path, model in models:
@@ -260,9 +241,9 @@ def _dump(model: Any) -> Any:
         }
 
 
-def _suspects(value: Any, path: _Path = ()) -> list[tuple[_Path, Any]]:
+def _suspects(value: Any, path: Path = ()) -> list[tuple[Path, Any]]:
     """Return each float that is not finite, each secret and each `_Foreign`, with its path."""
-    found: list[tuple[_Path, Any]] = []
+    found: list[tuple[Path, Any]] = []
     if isinstance(value, dict):
         for position, (key, item) in enumerate(value.items()):
             if type(key) is not str and _is_secret(key):
@@ -286,7 +267,7 @@ def _suspects(value: Any, path: _Path = ()) -> list[tuple[_Path, Any]]:
     return found
 
 
-def _find(node: Any, path: _Path) -> list[Any]:
+def _find(node: Any, path: Path) -> list[Any]:
     """Return what parsed JSON has at a path. A step into a set leads to all its items."""
     if not path:
         return [node]
@@ -309,7 +290,7 @@ def _check_names(data: bytes) -> None:
     _check_pairs(json.loads(data, object_pairs_hook=tuple, parse_int=str), ())
 
 
-def _check_pairs(node: Any, path: _Path) -> None:
+def _check_pairs(node: Any, path: Path) -> None:
     if isinstance(node, tuple):
         if len(dict(node)) < len(node):
             raise UnwritableError(_SAME_NAME, path)

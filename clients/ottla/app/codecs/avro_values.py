@@ -7,6 +7,8 @@ For most types, msgspec or pydantic does all the work. The others need a walk ov
 - A `RootModel` is a record with the field ``root``, but pydantic omits that level.
 - pydantic may write a field under one alias, and read it under another.
 - pydantic does not find an enum's member in a `Literal` by its value.
+- Text for `bytes` is UTF-8 in Avro, but base64 in msgspec. Text for `int | Decimal` is a decimal.
+- A `str` may have been written as bytes or a UUID. Only a refused value needs this walk.
 """
 
 from __future__ import annotations
@@ -14,10 +16,13 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
+from uuid import UUID
 
+from msgspec import MsgspecError
 from msgspec import inspect as nodes
 
 from ottla.app.codecs.avro_schema import avro_name
@@ -36,6 +41,9 @@ _STRICT_MODE_ERRORS: Final = frozenset(
     | {"set_type", "frozen_set_type", "tuple_type"}
 )
 """The errors of pydantic's strict mode for the classes that Avro has no type for."""
+_BYTES: Final = (nodes.BytesType, nodes.ByteArrayType, nodes.MemoryViewType)
+_NUMBERS: Final = (nodes.IntType, nodes.FloatType, nodes.BoolType)
+_NEVER_TEXT: Final = (*_NUMBERS, nodes.NoneType, nodes.CollectionType, nodes.DictType)
 
 
 class NamedRecord(dict[str, Any]):
@@ -67,9 +75,10 @@ class Values:
 
     def from_avro(self, data: Any, has_names: bool) -> Any:
         """Return the typed value. `has_names` is whether each record is a `NamedRecord`."""
-        if has_names or self._needs_walk:
-            data = _from_avro(self._node, data)
-        return _validated(self._validate, data)
+        if not (has_names or self._needs_walk):
+            with suppress(ValueError, MsgspecError):
+                return _validated(self._validate, data)
+        return _validated(self._validate, _from_avro(self._node, data))
 
 
 def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
@@ -167,6 +176,11 @@ def _fallback_validator(
 
 
 def _is_special(members: list[nodes.Type]) -> bool:
+    text = _text_member(members)
+    if isinstance(text, _BYTES) or (
+        isinstance(text, nodes.DecimalType) and any(isinstance(m, _NUMBERS) for m in members)
+    ):
+        return True
     for member in members:
         cls = record_class(member)
         if (
@@ -176,6 +190,24 @@ def _is_special(members: list[nodes.Type]) -> bool:
         ):
             return True
     return False
+
+
+def _text_member(members: list[nodes.Type]) -> nodes.Type | None:
+    """Return the only member that Avro's text or bytes can be for. Otherwise return None."""
+    found = [m for m in members if not (isinstance(m, _NEVER_TEXT) or record_class(m))]
+    return found[0] if len(found) == 1 else None
+
+
+def _resolved_text(member: nodes.Type | None, data: str | bytes | UUID) -> Any:
+    """Convert between text and bytes as Avro's schema resolution does, and build a decimal."""
+    with suppress(UnicodeError, ArithmeticError):  # the validator reports the field
+        if isinstance(member, nodes.StrType):
+            return data.decode() if isinstance(data, bytes) else str(data)
+        if isinstance(member, _BYTES) and not isinstance(data, bytes):
+            return str(data).encode()
+        if isinstance(member, nodes.DecimalType) and isinstance(data, str):
+            return Decimal(data)
+    return data
 
 
 def _from_avro(node: nodes.Type, data: Any) -> Any:
@@ -200,6 +232,8 @@ def _from_avro(node: nodes.Type, data: Any) -> Any:
         for choice in _enum_literals(member):
             if choice.value == data:
                 return choice
+    if isinstance(data, str | bytes | UUID):
+        return _resolved_text(_text_member(members), data)
     return data
 
 

@@ -15,11 +15,11 @@ from typing import Any, get_args
 import msgspec
 from msgspec import inspect as nodes
 
-from ottla.app.codecs.pydantic_input import PydanticInput, parse_number
 from ottla.app.errors import type_name
 from ottla.record.encoding import is_pydantic as is_pydantic
 from ottla.record.encoding import to_json as to_json
 from ottla.record.json_writing import json_writer as json_writer
+from ottla.record.pydantic_input import PydanticInput, parse_number
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,8 +17,6 @@ from collections.abc import Callable, Iterator
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
-from ottla.record.json_writing import fields_of, schema_nodes
-
 _LONG_NUMBER: Final = rb"[0-9][0-9.]{15}|[0-9][eE][-+]?[0-9]{3}"
 _RECORDS: Final = ("model-fields", "typed-dict", "dataclass-args")
 _ARRAYS: Final = ("list", "set", "frozenset", "tuple", "generator", "deque")
@@ -39,6 +37,26 @@ def parse_number(text: str) -> float:
     long = _LongNumber(number)
     long.text = text
     return long
+
+
+def schema_nodes(schema: Any) -> Iterator[dict[str, Any]]:
+    """Yield each node of a pydantic core schema."""
+    if isinstance(schema, dict):
+        is_node = isinstance(schema.get("type"), str)
+        if is_node:
+            yield schema
+        for name, part in schema.items():
+            if not (is_node and name in ("default", "metadata")):
+                yield from schema_nodes(part)
+    elif isinstance(schema, list | tuple):
+        for part in schema:
+            yield from schema_nodes(part)
+
+
+def fields_of(node: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a model, a dataclass or a TypedDict in a core schema, by name."""
+    fields = node["fields"]
+    return fields if isinstance(fields, dict) else {field["name"]: field for field in fields}
 
 
 class _Field(NamedTuple):
