@@ -171,6 +171,10 @@ class Level:
     """Segments and their copies have the time at which their last batch arrived."""
     RESUME_OFFSETS: Final = 32
     """An election that may lose committed records stores an offset above all lost ones."""
+    TOPIC_POLICY: Final = 32
+    """The cluster settings `ottla.topic.policy.*`."""
+    TOPICS_WITHOUT_BACKUP: Final = 32
+    """An archive manifest names the topics whose backup is turned off."""
     KEPT_TOPICS: Final = 32
     """A deletion purges earlier ones if the undeletable topics have too many partitions."""
     LASTING_RETRY_OFFSETS: Final = 32
