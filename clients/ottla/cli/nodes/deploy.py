@@ -22,8 +22,9 @@ import typer
 
 from ottla.cli.options.common import JsonOption, SettingsOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.security.certs import CLIENT_PORT, require_cryptography
+from ottla.cli.security.certs import CLIENT_PORT, old_keys_advice, require_cryptography
 from ottla.cli.terminal.output import note, print_json, say
+from ottla.core.certificates.names import identity
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.system.operating_system import require_posix
@@ -377,17 +378,24 @@ def update(
     allow_data_loss: Annotated[
         bool, typer.Option("--allow-data-loss", help="Allow settings that can remove records.")
     ] = False,
+    new_keys: Annotated[
+        bool, typer.Option("--new-keys", help="Also replace the keys of all nodes.")
+    ] = False,
 ) -> None:
     """Write all folders again, with the present settings.toml and renewed certificates."""
     with _open_cluster_folder(out) as folder, folder.locked() as plan:
         if not allow_data_loss:
             folder.check_retention_not_reduced(plan)
-        if folder.renew(plan):
+        if folder.renew(plan, new_keys=new_keys):
             note(f"The authority was renewed too: copy {out / 'clients/ca.pem'} to all clients.")
         folder.write(plan)
     _show_result(
         folder, plan, f"Updated {out}. {_certificate_expiry_text(plan)}", plan.machines, json_output
     )
+    if new_keys:
+        names = [identity(machine.node_id) for machine in plan.machines]
+        note(old_keys_advice(out / "authority", names))
+        note("Then update and install once more.")
 
 
 @app.command()

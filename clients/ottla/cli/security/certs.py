@@ -7,6 +7,7 @@ those of clients.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -130,6 +131,12 @@ def create(
 
 @app.command()
 def renew(
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[NAME…]", help="Renew only these nodes or clients, whenever they expire."
+        ),
+    ] = None,
     out: OutOption = Path("certs"),
     everyone: Annotated[
         bool, typer.Option("--all", help="Renew the certificates of all nodes and clients.")
@@ -140,13 +147,16 @@ def renew(
             "--within", min=0, max=DAYS_MAX, help="Renew what expires within this many days."
         ),
     ] = 30,
+    new_keys: Annotated[
+        bool, typer.Option("--new-keys", help="Also replace the keys of these nodes and clients.")
+    ] = False,
     days: DaysOption = 365,
     authority_days: AuthorityDaysOption = 3650,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Renew the certificates that expire soon. Names and keys stay the same.
+    """Renew the certificates that expire soon. Keys change only with --new-keys.
 
     Copy the new files to their nodes and clients. Nodes use them without a restart.
 
@@ -155,7 +165,11 @@ def renew(
       ottla certs renew
 
       ottla certs renew --all --days 90
+
+      ottla certs renew alice --new-keys
     """
+    if names and everyone:
+        raise typer.BadParameter("use either names or --all")
     execute = is_executed(dry_run, execute, by_default=True)
     folder = _open_folder(out)
     from ottla.core.certificates.issuing import renew as renew_certificates
@@ -167,17 +181,26 @@ def renew(
         everyone=everyone,
         valid=timedelta(days=days),
         authority_valid=timedelta(days=authority_days),
+        names=names or (),
+        new_keys=new_keys,
         execute=execute,
     )
     if json_output:
         print_json({"renewed" if execute else "would_renew": renewed})
     elif renewed:
-        files = ", ".join(f"{name}.pem" for name in renewed)
+        authorities = (NODE_AUTHORITY, CLIENT_AUTHORITY)
+        with_new_key = [name for name in renewed if new_keys and name not in authorities]
+        files = ", ".join(
+            f"{name}.pem, {name}.key" if name in with_new_key else f"{name}.pem" for name in renewed
+        )
         say(f"{'Renewed' if execute else 'Would renew'} in {folder.path}: {files}")
         if execute and NODE_AUTHORITY in renewed:
             say(f"Copy {NODE_AUTHORITY}.pem to all nodes and clients.")
         if execute and CLIENT_AUTHORITY in renewed:
             say(f"Copy {CLIENT_AUTHORITY}.pem to all nodes.")
+        if execute and with_new_key:
+            say("Copy each key together with its certificate.")
+            say(old_keys_advice(out, with_new_key))
     else:
         say(f"No certificate expires within {within} days; --all renews them anyway.")
 
@@ -187,6 +210,12 @@ def revoke(
     names: Annotated[
         list[str], typer.Argument(metavar="NAME…", help="Nodes or clients, as 'list' shows them.")
     ],
+    old_keys: Annotated[
+        bool,
+        typer.Option(
+            "--old-keys", help="Revoke only the keys that --new-keys has replaced. Keep the files."
+        ),
+    ] = False,
     out: OutOption = Path("certs"),
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
@@ -197,25 +226,29 @@ def revoke(
     Without --execute, it only shows what it would do. Copy revoked.crl to all nodes afterwards.
     They close the connections of these certificates within seconds.
 
-    Example:
+    Examples:
 
       ottla certs revoke alice --execute
+
+      ottla certs revoke alice --old-keys --execute
     """
     execute = is_executed(dry_run, execute, by_default=False)
     folder = _open_folder(out)
-    from ottla.core.certificates.issuing import revoke as revoke_certificates
+    from ottla.core.certificates import issuing
 
+    revoke_certificates = issuing.revoke_old_keys if old_keys else issuing.revoke
+    revoked = ("the old keys of " if old_keys else "") + ", ".join(names)
     revoke_certificates(folder, names, datetime.now(UTC), execute=execute)
     if json_output:
         print_json({"revoked" if execute else "would_revoke": names})
     elif execute:
-        say(f"Revoked: {', '.join(names)}")
+        say(f"Revoked: {revoked}")
         say(
             f"Copy {folder.path / REVOKED} to all nodes, as the file of ssl.crl.location and "
             "internal.ssl.crl.location."
         )
     else:
-        say(f"Would revoke: {', '.join(names)}. This cannot be undone; --execute does it.")
+        say(f"Would revoke: {revoked}. This cannot be undone; --execute does it.")
 
 
 @app.command(name="list")
@@ -258,6 +291,14 @@ def list_(
             ]
             for entry in entries
         ],
+    )
+
+
+def old_keys_advice(folder: Path, names: list[str]) -> str:
+    command = shlex.join(["ottla", "certs", "revoke", *names, "--old-keys", "--out", str(folder)])
+    return (
+        "The old keys work until their certificates expire. When the new keys are in use, revoke "
+        f"the old ones: {command} --execute"
     )
 
 

@@ -5,11 +5,12 @@ certificate of its authority.
 
 Each file appears whole or not at all, and a key is written before its certificate. After a crash, a
 key may therefore lack its certificate. Such a key is reused when a certificate for that name is
-next created. No key is ever replaced.
+next created. A new key replaces the old one in one step with its certificate.
 
 ``revoked.crl`` has the revocation lists. ``serials.txt`` has a line ``NAME SERIAL`` for each
-certificate: a renewal keeps the key, so the earlier certificates still work with that key. A
-revocation must therefore list their serial numbers too.
+certificate: the earlier certificates still work after a renewal, so a revocation must list their
+serial numbers too. Before a key is replaced, each certificate so far also gets a line ``NAME SERIAL
+KEY_ID``. That certificate belongs to an *old key* as soon as the name has a key with another id.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from cryptography.hazmat.primitives.serialization import (
 from ottla.core.certificates.names import REVOKED
 from ottla.core.certificates.signing import Authority, new_key
 from ottla.core.errors import ConfigError
+from ottla.core.system.file_groups import finish_replacement, replace_together
 from ottla.core.system.operating_system import lock_file
 from ottla.core.system.private_files import ignore_in_git, replace_file
 
@@ -105,8 +107,7 @@ class CertificateFolder:
         key = self.key(name)
         if key is None:
             key = new_key()
-            data = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-            self._write(self.file(name, "key"), data, 0o600)
+            self._write(self.file(name, "key"), _key_pem(key), 0o600)
         return key
 
     def authority(self, name: str) -> Authority | None:
@@ -129,29 +130,55 @@ class CertificateFolder:
 
     def store(self, name: str, *chain: x509.Certificate) -> None:
         """Store the certificate of a name, followed by that of its authority."""
-        data = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         # Only the certificates of nodes and clients have a chain, and only they can be revoked.
         if len(chain) > 1:
-            existing_lines = _read_file_if_exists(self.path / _SERIALS_FILE) or b""
-            serials = {*self.serials(name), chain[0].serial_number} - self._recorded_serials(name)
-            lines = "".join(f"{name} {serial:X}\n" for serial in sorted(serials))
-            self._write(self.path / _SERIALS_FILE, existing_lines + lines.encode(), 0o644)
-        self._write(self.file(name, "pem"), data, 0o644)
+            self._record_serials(name, {*self.serials(name), chain[0].serial_number})
+        self._write(self.file(name, "pem"), _chain_pem(chain), 0o644)
+
+    def store_with_key(
+        self, name: str, key: ec.EllipticCurvePrivateKey, *chain: x509.Certificate
+    ) -> None:
+        """Replace the key and the certificate of a node or client, both or neither."""
+        earlier = self.serials(name)
+        self._record_serials(name, earlier, self._key_id(name))
+        self._record_serials(name, {*earlier, chain[0].serial_number})
+        replace_together(
+            {self.file(name, "key"): _key_pem(key), self.file(name, "pem"): _chain_pem(chain)}
+        )
 
     def serials(self, name: str) -> set[int]:
         """Return the serial numbers of the current and the earlier certificates of a name."""
         current = self.certificate(name)
-        return self._recorded_serials(name) | (
-            set() if current is None else {current.serial_number}
-        )
+        recorded = {serial for serial, _ in self._recorded_serials(name)}
+        return recorded if current is None else {*recorded, current.serial_number}
 
-    def _recorded_serials(self, name: str) -> set[int]:
-        """Return the serial numbers that ``serials.txt`` lists for a name."""
-        line_pattern = rb"^%s ([0-9A-F]+)\r?$" % re.escape(name.encode())
-        hex_serials = re.findall(
+    def serials_of_old_keys(self, name: str) -> set[int]:
+        """Return the serial numbers of the certificates whose keys were replaced."""
+        current = ("", self._key_id(name))
+        return {serial for serial, key_id in self._recorded_serials(name) if key_id not in current}
+
+    def _key_id(self, name: str) -> str:
+        certificate = self.certificate(name)
+        assert certificate is not None
+        return x509.SubjectKeyIdentifier.from_public_key(certificate.public_key()).digest.hex()
+
+    def _recorded_serials(self, name: str) -> set[tuple[int, str]]:
+        """Return the serial number and the key id, or "", of a name's lines in ``serials.txt``."""
+        line_pattern = rb"^%s ([0-9A-F]+)(?: ([0-9a-f]+))?\r?$" % re.escape(name.encode())
+        lines = re.findall(
             line_pattern, _read_file_if_exists(self.path / _SERIALS_FILE) or b"", re.MULTILINE
         )
-        return {int(serial, 16) for serial in hex_serials}
+        return {(int(serial, 16), key_id.decode()) for serial, key_id in lines}
+
+    def _record_serials(self, name: str, serials: set[int], key_id: str = "") -> None:
+        existing_lines = _read_file_if_exists(self.path / _SERIALS_FILE) or b""
+        recorded = self._recorded_serials(name)
+        lines = "".join(
+            f"{name} {serial:X} {key_id}".rstrip() + "\n"
+            for serial in sorted(serials)
+            if (serial, key_id) not in recorded
+        )
+        self._write(self.path / _SERIALS_FILE, existing_lines + lines.encode(), 0o644)
 
     def revocation_lists(self) -> list[x509.CertificateRevocationList]:
         file = self.path / REVOKED
@@ -167,7 +194,9 @@ class CertificateFolder:
 
     def remove(self, name: str) -> None:
         """Delete the files of a name. The key is deleted first, so it is never reused."""
-        for file in (self.file(name, "key"), self.file(name, "pem")):
+        files = (self.file(name, "key"), self.file(name, "pem"))
+        finish_replacement(files)
+        for file in files:
             try:
                 file.unlink(missing_ok=True)
             except OSError as error:
@@ -179,6 +208,14 @@ class CertificateFolder:
     def _write(self, file: Path, data: bytes, mode: int) -> None:
         self.ignore_keys_in_git()
         replace_file(file, data, mode)
+
+
+def _key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def _chain_pem(chain: Iterable[x509.Certificate]) -> bytes:
+    return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
 
 
 def _read_file_if_exists(file: Path) -> bytes | None:

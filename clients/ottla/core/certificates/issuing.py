@@ -24,6 +24,7 @@ from ottla.core.certificates.signing import (
     client_certificate,
     names_of,
     new_authority,
+    new_key,
     node_certificate,
     renewed,
     renewed_authority,
@@ -119,15 +120,20 @@ def renew(
     everyone: bool,
     valid: timedelta,
     authority_valid: timedelta,
+    names: Sequence[str] = (),
+    new_keys: bool = False,
     execute: bool = True,
 ) -> list[str]:
     """Renew the certificates that expire within `within`, and return the names of the changed
     files.
 
-    With `everyone`, the certificates of all nodes and clients are renewed. The keys do not change.
-    Without `execute`, nothing is written.
+    With `everyone`, the certificates of all nodes and clients are renewed. With `names`, only those
+    nodes and clients are renewed, whenever they expire. With `new_keys`, each renewed node and
+    client gets a new key. Authorities keep their keys. Without `execute`, nothing is written.
     """
     with folder.locked():
+        if names:
+            _kinds_of(folder, names)
         renewed_names = []
         for kind, authority_name in _AUTHORITY_FILE_NAMES.items():
             authority = folder.authority(authority_name)
@@ -139,11 +145,17 @@ def renew(
                     folder.store(authority_name, authority.certificate)
                 renewed_names.append(authority_name)
             for name, certificate in _issued_certificates(folder, kind).items():
-                if everyone or certificate.not_valid_after_utc <= now + within:
+                is_due = everyone or certificate.not_valid_after_utc <= now + within
+                if not (name in names if names else is_due):
+                    continue
+                if execute and new_keys:
+                    key = new_key()
+                    certificate = renewed(certificate, authority, now, valid, key.public_key())
+                    folder.store_with_key(name, key, certificate, authority.certificate)
+                elif execute:
                     certificate = renewed(certificate, authority, now, valid)
-                    if execute:
-                        folder.store(name, certificate, authority.certificate)
-                    renewed_names.append(name)
+                    folder.store(name, certificate, authority.certificate)
+                renewed_names.append(name)
         if execute and renewed_names:
             _write_revocation_lists(folder, {}, now)
         elif execute:
@@ -160,23 +172,44 @@ def revoke(
     Raises ConfigError if a name has no certificate. Without `execute`, nothing is written.
     """
     with folder.locked():
-        kinds = {
-            certificate.name: certificate.kind
-            for certificate in certificates(folder)
-            if certificate.kind in _AUTHORITY_FILE_NAMES
-        }
         serials: dict[Kind, set[int]] = {}
-        for name in names:
-            if name not in kinds:
-                raise ConfigError(
-                    f"{folder.path} has no certificate of a node or client {name!r}; 'ottla certs "
-                    "list' shows the names"
-                )
-            serials.setdefault(kinds[name], set()).update(folder.serials(name))
+        for name, kind in _kinds_of(folder, names).items():
+            serials.setdefault(kind, set()).update(folder.serials(name))
         if execute:
             _write_revocation_lists(folder, serials, now)
             for name in names:
                 folder.remove(name)
+
+
+def revoke_old_keys(
+    folder: CertificateFolder, names: Sequence[str], now: datetime, *, execute: bool = True
+) -> None:
+    """Revoke the certificates of the keys that `renew` has replaced for these nodes and clients.
+
+    Raises ConfigError if a name has no old key. Without `execute`, nothing is written.
+    """
+    with folder.locked():
+        serials: dict[Kind, set[int]] = {}
+        for name, kind in _kinds_of(folder, names).items():
+            if not (old := folder.serials_of_old_keys(name)):
+                raise ConfigError(
+                    f"{name} has no old key; first run 'ottla certs renew {name} --new-keys'"
+                )
+            serials.setdefault(kind, set()).update(old)
+        if execute:
+            _write_revocation_lists(folder, serials, now)
+
+
+def _kinds_of(folder: CertificateFolder, names: Sequence[str]) -> dict[str, Kind]:
+    """Return the kind of each name. Raises ConfigError if a name is not a node or a client."""
+    kinds = {issued.name: issued.kind for issued in certificates(folder)}
+    for name in names:
+        if kinds.get(name) not in _AUTHORITY_FILE_NAMES:
+            raise ConfigError(
+                f"{folder.path} has no certificate of a node or client {name!r}; 'ottla certs "
+                "list' shows the names"
+            )
+    return {name: kinds[name] for name in names}
 
 
 def _write_revocation_lists(

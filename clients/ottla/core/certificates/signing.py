@@ -93,14 +93,20 @@ def client_certificate(
 
 
 def renewed(
-    certificate: x509.Certificate, authority: Authority, now: datetime, valid: timedelta
+    certificate: x509.Certificate,
+    authority: Authority,
+    now: datetime,
+    valid: timedelta,
+    for_key: ec.EllipticCurvePublicKey | None = None,
 ) -> x509.Certificate:
-    """Reissue a certificate with a new serial number and a new expiry. Its key stays the same."""
-    key = certificate.public_key()
+    """Reissue a certificate with a new serial number and expiry, for its own key or `for_key`."""
+    key = for_key or certificate.public_key()
     assert isinstance(key, ec.EllipticCurvePublicKey)
-    return _issue_certificate(
-        certificate.subject, key, certificate.extensions, authority, now, valid
-    )
+    extensions = [
+        _key_identifier(key) if extension.oid == x509.SubjectKeyIdentifier.oid else extension
+        for extension in certificate.extensions
+    ]
+    return _issue_certificate(certificate.subject, key, extensions, authority, now, valid)
 
 
 def renewed_authority(authority: Authority, now: datetime, valid: timedelta) -> Authority:

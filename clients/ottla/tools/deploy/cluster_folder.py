@@ -234,7 +234,7 @@ class ClusterFolder:
                     "--allow-data-loss'"
                 )
 
-    def renew(self, plan: Plan) -> bool:
+    def renew(self, plan: Plan, *, new_keys: bool = False) -> bool:
         """Renew the certificates of all nodes. Return whether the authority was renewed too."""
         valid = timedelta(days=plan.certificate_days)
         return NODE_AUTHORITY in issuing.renew(
@@ -242,6 +242,7 @@ class ClusterFolder:
             self._now,
             within=valid,
             everyone=True,
+            new_keys=new_keys,
             valid=valid,
             authority_valid=_AUTHORITY_VALIDITY,
         )

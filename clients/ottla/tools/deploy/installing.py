@@ -22,6 +22,7 @@ from typing import Final
 
 from ottla import __version__
 from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.system.file_groups import finish_replacement, replace_together
 from ottla.core.system.operating_system import IS_POSIX, lock_file
 from ottla.core.system.private_files import IGNORE_FILE, ignore_in_git, replace_file
 from ottla.core.text.toml_files import parse_toml
@@ -63,6 +64,7 @@ _STARTED: Final = CONFIG_FOLDER / "started"
 """The file with a checksum of everything that the running node read at its start."""
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
 """The file that lists the data folders that were prepared for the node."""
+_KEY_AND_CERTIFICATE: Final = (CONFIG_FOLDER / "node.key", CONFIG_FOLDER / "node.pem")
 _LOCK_FILE: Final = Path("/run/ottla-deploy.lock")
 _START_SECONDS: Final = 60.0
 """How long the brokers may take to open their ports, unless the caller waits longer."""
@@ -121,6 +123,7 @@ def uninstall(*, execute: bool) -> Manifest | None:
             return installed
         if _UNIT_FILE.exists():
             service.run("systemctl", "disable", "--now", UNIT)
+        finish_replacement(_KEY_AND_CERTIFICATE)
         copied = _install_paths([*installed.checksums, MANIFEST]).values()
         for file in (_DROP_IN, _STARTED, _FOLDERS, *copied):
             file.unlink(missing_ok=True)
@@ -292,6 +295,8 @@ def _write_files(
     os.chown(CONFIG_FOLDER, 0, user.pw_gid)
     CONFIG_FOLDER.chmod(0o750)
     ignore_in_git(CONFIG_FOLDER)  # etckeeper commits /etc
+    # A node cannot start with a new key and the old certificate. The loop sets owners and modes.
+    replace_together({file: folder.files[file.name] for file in _KEY_AND_CERTIFICATE})
     for name, file in _install_paths(folder.files).items():
         _make_folder(file.parent)
         mode, group_id = (0o644, 0) if name == UNIT else (0o640, user.pw_gid)
