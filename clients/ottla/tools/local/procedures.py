@@ -18,6 +18,7 @@ SHARED_MACHINE_OR_RACK_LINK: Final = "docs/operate/recovery.md#replicas-share-a-
 DISK_FULL_LINK: Final = "docs/operate/recovery.md#a-disk-is-full"
 NO_CONTROLLER_LINK: Final = "docs/operate/recovery.md#no-controller-is-active"
 NO_ARCHIVE_LINK: Final = "docs/operate/recovery.md#a-broker-has-no-archive"
+TOPICS_WITHOUT_BACKUP_LINK: Final = "docs/operate/backup.md#choose-the-archive"
 CANNOT_CONNECT_LINK: Final = "docs/operate/troubleshooting.md#a-client-cannot-connect"
 STALLED_MEMBER_LINK: Final = "docs/operate/troubleshooting.md#a-member-that-does-not-fetch"
 HANGING_TRANSACTION_LINK: Final = "docs/develop/clients.md#a-transaction-that-stays-open"
