@@ -31,6 +31,7 @@ from broker.node.reloading import reload_settings, watch_sighup
 from broker.node.systemd import Notify, ServiceManagerReporter, service_manager_notifier
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import loopback_name_warnings
+from broker.server.settings.admission import require_first_user
 from broker.server.settings.check import validate
 from broker.server.settings.folders import refuse_empty_unset_folders, unset_folder_warnings
 from broker.server.settings.loading import load_node_settings
@@ -381,6 +382,7 @@ def _format_metadata_folder(path: str, first_users: FirstUsersLoader | None) -> 
         if settings.addresses.auto_join:
             format_joining_voter(folder, settings.cluster_id, settings.node_id, users)
         else:
+            require_first_user(settings, has_first_user=bool(users))
             voters = settings.addresses.voters()
             format_initial_voter(folder, settings.cluster_id, settings.node_id, voters, users)
     except OSError as error:

@@ -89,7 +89,8 @@ class AddressSettings:
     allow_plaintext: bool = setting(
         "allow.plaintext",
         False,
-        "Allow listeners without TLS that other machines can reach.",
+        "Allow listeners that other machines can reach although they lack TLS, or although they "
+        "lack an authorizer and admit everyone or every user of an identity provider.",
     )
 
     def client_listeners(self) -> list[ListenerAddress]:

@@ -14,6 +14,7 @@ from broker.api.network.settings import ClientListener, ClientTlsSettings
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.sasl.credentials import CredentialLookup
 from broker.api.security.sasl.mechanisms import SaslMechanismFactory
+from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.settings.addresses import AddressSettings
 from broker.tls.certificates import ReloadingPemValue
@@ -33,14 +34,18 @@ class OpenedListeners:
 
 
 def open_listeners(
-    wanted: Sequence[ClientListener], credentials: CredentialLookup, *, ipv6_loopback: bool = False
+    wanted: Sequence[ClientListener],
+    credentials: CredentialLookup,
+    own_super_users: OwnSuperUsers,
+    *,
+    ipv6_loopback: bool = False,
 ) -> OpenedListeners:
     """Read the certificates and choose the mechanisms. Raises ConfigError if a file is unusable.
 
     Listeners with the same TLS settings share one certificate.
     """
     contexts: dict[ClientTlsSettings, ReloadingPemValue[ssl.SSLContext]] = {}
-    mechanisms = SaslMechanismFactory(credentials)
+    mechanisms = SaslMechanismFactory(credentials, own_super_users)
     listeners = []
     for listener in wanted:
         bound = listener.bound

@@ -235,3 +235,16 @@ class ClientListener:
     tls: ClientTlsSettings
     sasl: SaslSettings
     advertised_host: str = ""
+
+    @property
+    def asks_for_certificate(self) -> bool:
+        return self.bound.uses_tls and self.tls.client_auth != "none"
+
+    @property
+    def requires_certificate(self) -> bool:
+        return self.bound.uses_tls and self.tls.client_auth == "required"
+
+    @property
+    def accepts_tokens(self) -> bool:
+        """Whether clients can log in with the tokens of an identity provider."""
+        return self.bound.uses_sasl and "OAUTHBEARER" in self.sasl.mechanisms

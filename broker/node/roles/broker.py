@@ -29,6 +29,7 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
 from broker.api.network.opening import open_listeners, warn_of_unresolved_hosts
 from broker.api.security.sasl.credentials import CredentialLookup
+from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE
 from broker.control.metadata_cache import MetadataCache
 from broker.control.missing_mounts import MissingMounts
@@ -44,6 +45,7 @@ from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker, create_compactor
 from broker.server.settings import NodeSettings
+from broker.server.settings.admission import admits_only_passwords
 from broker.tls.certificates import ReloadingPemValue, is_hostname_mismatch
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -282,6 +284,13 @@ class BrokerRole:
         if not await _wait_unless_stopped(broker.client.unfenced, stop):
             await server.close()
             return
+        # A controller on a node of its own cannot refuse such a cluster: it knows no listeners.
+        if admits_only_passwords(self._parts.settings) and not self._cache.state.scram_credentials:
+            logger.warning(
+                "nobody can log in here: every listener asks for a password, and the cluster has "
+                "no user; create a new cluster with --add-user on its controllers, or follow 'If "
+                "no administrator can log in' in docs/deploy/security.md"
+            )
         self._parts.start(group, server.run())
         self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
@@ -357,6 +366,7 @@ class BrokerRole:
         opened = open_listeners(
             self._parts.settings.client_listeners(),
             CredentialLookup(services.metadata, services.tokens),
+            OwnSuperUsers(services.metadata, self._parts.settings.access.super_principals()),
             ipv6_loopback=self._parts.settings.addresses.ipv6_loopback,
         )
         for certificate in opened.certificates:

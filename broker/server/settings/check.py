@@ -18,7 +18,7 @@ from broker.api.network.socket_buffers import size_warnings
 from broker.api.security.sasl.issuers import check_oauth_settings
 from broker.ports.addresses import ListenerAddress, has_placeholder, is_loopback, is_wildcard
 from broker.rpc.tls import check_node_tls
-from broker.server.settings import NodeSettings
+from broker.server.settings import NodeSettings, admission
 from broker.server.settings.addresses import check_addresses
 from broker.server.settings.effect import no_effect_warnings
 from broker.server.settings.exposure import decide_web_access_policy
@@ -72,6 +72,10 @@ def _checks(
             listeners = settings.client_listeners()
         for listener in listeners:
             yield partial(_validate_client_listener, settings, listener, reads_files)
+        if listeners:
+            yield partial(admission.check_client_auth, settings)
+            yield partial(admission.check_open_listeners, settings)
+            yield partial(admission.shared_name_warnings, settings)
         yield settings.access.warnings
         yield partial(_validate_proxies, settings)
         yield settings.delegation_tokens.warnings
@@ -192,6 +196,7 @@ def _validate_http(settings: NodeSettings, reads_files: bool) -> list[str]:
         )
     if http is not None and settings.identity.is_broker and reads_files:
         warnings += decide_web_access_policy(settings).warnings
+        admission.check_provider_logins_over_http(settings)
     return warnings
 
 
@@ -315,12 +320,11 @@ def _validate_client_listener(
             f"listener {bound.name} uses SASL, but sasl.enabled.mechanisms is empty; name at least "
             "one mechanism"
         )
-    if bound.uses_sasl and "OAUTHBEARER" in listener.sasl.mechanisms:
-        proxies = settings.network.proxies.networks(settings.listener_overrides.get(bound.name, {}))
+    if listener.accepts_tokens:
         warnings += check_oauth_settings(
             listener.sasl.oauth,
             bound.name,
-            is_open=is_beyond_loopback or bool(proxies),
+            is_open=admission.is_listener_reached_by_others(settings, listener),
             reads_files=reads_files,
         )
     if bound.uses_tls:
@@ -332,10 +336,11 @@ def _validate_client_listener(
         if reads_files:
             _require_files("ssl", certificate=tls.certificate, key=tls.key, ca=tls.authority)
             warnings += tls.check(listener.advertised_host)
-        if is_beyond_loopback and not bound.uses_sasl and tls.client_auth != "required":
+        has_login = bound.uses_sasl or listener.requires_certificate
+        if is_beyond_loopback and not has_login and settings.access.has_authorizer:
             warnings.append(
-                f"{where} encrypts, but does not authenticate clients: anyone who reaches it can "
-                "read, write and delete every topic; set ssl.client.auth=required and "
+                f"{where} encrypts, but does not authenticate clients: anyone who reaches it has "
+                "the rights of User:ANONYMOUS; set ssl.client.auth=required and "
                 "ssl.ca.location to admit known ones, or use SASL_SSL"
             )
     elif is_beyond_loopback:

@@ -66,7 +66,7 @@ def decide_web_access_policy(settings: NodeSettings) -> WebAccessPolicy:
     _check_advertised_url(web.advertised_url)
     has_sign_on = bool(web.sign_on.issuer)
     warnings = (*_check_proxies(web), *_check_sign_on(settings))
-    if _accepts_unsigned_tokens(listener) and _is_reached_by_others(settings, http.host):
+    if _accepts_unsigned_tokens(listener) and is_reached_by_others(settings, http.host):
         closed = (
             f"listener {name} has sasl.oauthbearer.allow.unsecured.tokens, and other machines can "
             "reach http.listener: each of them could be any user; remove that setting"
@@ -86,7 +86,7 @@ def decide_web_access_policy(settings: NodeSettings) -> WebAccessPolicy:
             "and authentication; add one, or bind http.listener to 127.0.0.1. A proxy in "
             "http.trusted.proxies can provide the TLS"
         )
-    needs_tls = _requires_certificate(listener)
+    needs_tls = listener.requires_certificate
     needs_login = needs_tls or listener.bound.uses_sasl or has_sign_on
     if not needs_login and web.trusted_proxies:
         warnings += (
@@ -220,7 +220,7 @@ def _choose_client_listener(listeners: list[ClientListener], name: str | None) -
         return max(
             listeners,
             key=lambda listener: (
-                listener.bound.uses_sasl or _requires_certificate(listener),
+                listener.bound.uses_sasl or listener.requires_certificate,
                 listener.bound.uses_tls,
                 _listener_authenticates(listener),
             ),
@@ -232,7 +232,7 @@ def _choose_client_listener(listeners: list[ClientListener], name: str | None) -
     raise ConfigError(f"http.client.listener.name: there is no listener '{name}'; choose {known}")
 
 
-def _is_reached_by_others(settings: NodeSettings, host: str) -> bool:
+def is_reached_by_others(settings: NodeSettings, host: str) -> bool:
     """Whether other machines can reach the HTTP listener on `host`, directly or by a proxy."""
     web = settings.web
     has_proxy = bool(web.allowed_hosts or web.trusted_proxies)
@@ -240,17 +240,8 @@ def _is_reached_by_others(settings: NodeSettings, host: str) -> bool:
 
 
 def _accepts_unsigned_tokens(listener: ClientListener) -> bool:
-    sasl = listener.sasl
-    return (
-        listener.bound.uses_sasl and "OAUTHBEARER" in sasl.mechanisms and sasl.oauth.allow_unsecured
-    )
-
-
-def _requires_certificate(listener: ClientListener) -> bool:
-    return listener.bound.uses_tls and listener.tls.client_auth == "required"
+    return listener.accepts_tokens and listener.sasl.oauth.allow_unsecured
 
 
 def _listener_authenticates(listener: ClientListener) -> bool:
-    return listener.bound.uses_sasl or (
-        listener.bound.uses_tls and listener.tls.client_auth != "none"
-    )
+    return listener.bound.uses_sasl or listener.asks_for_certificate

@@ -12,6 +12,7 @@ from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import ExchangeFactory
 from broker.api.security.sasl.issuers import load_issuer_settings
 from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
+from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.api.security.sasl.token_keys import TokenKeys
 from ottla.core.security.scram import ScramMechanism
 
@@ -26,7 +27,10 @@ class SaslMechanismFactory:
     The listeners of a node share the credentials, the password queue and identical key sets.
     """
 
-    def __init__(self, credentials: CredentialLookup) -> None:
+    def __init__(
+        self, credentials: CredentialLookup, own_super_users: OwnSuperUsers | None = None
+    ) -> None:
+        self._own_super_users = own_super_users
         self._credentials = credentials
         self._key_deriver = KeyDeriver()
         self._keys: dict[OAuthSettings, TokenKeys] = {}
@@ -53,7 +57,9 @@ class SaslMechanismFactory:
                 )
 
                 issuers = [
-                    BearerTokenValidator(issuer, self._token_keys_for(issuer))
+                    BearerTokenValidator(
+                        issuer, self._token_keys_for(issuer), self._own_super_users
+                    )
                     for issuer in load_issuer_settings(oauth)
                 ]
                 return partial(OAuthBearerExchange, *issuers)

@@ -22,6 +22,7 @@ from broker.api.security.sasl.claims import (
 from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
 from broker.api.security.sasl.key_sets import TokenKey
 from broker.api.security.sasl.settings import OAuthSettings
+from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.api.security.sasl.web_tokens import (
     WebToken,
@@ -45,12 +46,20 @@ class BearerTokenValidator:
     scopes, a subject and a time at which it expires. Clocks may differ by `clock_skew_seconds`.
     Tokens without a signature are only for tests, and only accepted if a setting allows them.
 
-    Without `keys`, no signed token is valid.
+    Without `keys`, no signed token is valid. Without a name prefix, no signed token is valid for
+    one of `own_super_users`.
     """
 
-    def __init__(self, settings: OAuthSettings, keys: TokenKeys | None) -> None:
+    def __init__(
+        self,
+        settings: OAuthSettings,
+        keys: TokenKeys | None,
+        own_super_users: OwnSuperUsers | None = None,
+    ) -> None:
         self.settings = settings
         self._keys = keys
+        is_guarded = not settings.name_prefix and not settings.allow_unsecured
+        self._own_super_users = own_super_users if is_guarded else None
 
     async def check(self, text: str) -> VerifiedIdentity:
         """Validate a token, and return the identity that it proves.
@@ -65,7 +74,10 @@ class BearerTokenValidator:
             await self._check_signature(token)
             check_signed_token_claims(token.claims, self.settings, time.time())
         check_scopes(token.claims, self.settings)
-        return identity_from_claims(token.claims, self.settings)
+        identity = identity_from_claims(token.claims, self.settings)
+        if self._own_super_users is not None:
+            self._own_super_users.refuse_token_for(identity.principal)
+        return identity
 
     async def _check_signature(self, token: WebToken) -> None:
         if self._keys is None:

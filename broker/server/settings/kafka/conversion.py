@@ -9,6 +9,7 @@ and a *note* for information.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import re
 from collections.abc import Iterable, Mapping
@@ -16,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from broker.server.settings import NodeSettings
+from broker.server.settings.admission import ignored_client_auth_settings, open_listener_faults
 from broker.server.settings.check import collect_validation_errors
 from broker.server.settings.folders import describe_unexpanded_path
 from broker.server.settings.kafka.draft import ConversionDraft
@@ -250,13 +252,33 @@ def _validate_result(draft: ConversionDraft) -> None:
     for name in required:
         if name not in draft.values and name not in draft.missing:
             draft.refuse(f"{name} is missing; set it")
-    text = "\n".join(
-        format_assignment_line(*item, draft.values) for item in (required | draft.values).items()
-    )
+
+    def load_draft() -> NodeSettings:
+        values = required | draft.values
+        text = "\n".join(format_assignment_line(*item, draft.values) for item in values.items())
+        return load(NodeSettings, text=text).settings
+
     with draft.collect_problems():
-        for fault in collect_validation_errors(load(NodeSettings, text=text).settings):
+        with contextlib.suppress(ConfigError):  # the checks below report it
+            _admit_the_same_clients(draft, load_draft())
+        for fault in collect_validation_errors(load_draft()):
             if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):
                 draft.refuse(fault)
+
+
+def _admit_the_same_clients(draft: ConversionDraft, settings: NodeSettings) -> None:
+    """Add the settings with which a node admits the clients that Kafka admits, and note them."""
+    if not settings.identity.is_broker:
+        return
+    for name in ignored_client_auth_settings(settings):
+        draft.values[name] = "none"
+        draft.notes.append(
+            f"as in Kafka, ssl.client.auth has no effect on SASL_SSL; {name} asks its clients for "
+            "a certificate"
+        )
+    if "allow.plaintext" not in draft.values and (faults := list(open_listener_faults(settings))):
+        draft.values["allow.plaintext"] = "true"
+        draft.notes += faults
 
 
 def _printable_names(names: list[str]) -> str:

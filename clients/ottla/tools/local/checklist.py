@@ -251,7 +251,7 @@ def _check_initialize_flag(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _check_security(facts: ClusterFacts) -> Iterator[Finding]:
     for name, value, effect, remedy in (
-        ("allow.plaintext", "true", "ports may lack TLS", "add certificates, and remove it"),
+        ("allow.plaintext", "true", "ports may lack TLS or a login", "protect them, and remove it"),
         (
             "authorizer.class.name",
             "",

@@ -60,8 +60,8 @@ def test_a_certificate_without_the_advertised_name_is_a_warning(signed: Signed) 
 
 def test_encryption_alone_keeps_nobody_out(signed: Signed) -> None:
     settings = changed(for_clients(signed, "broker.example"), listeners=("SSL://0.0.0.0:9092",))
-    (warning,) = validate(settings)
-    assert "anyone who reaches it can read" in warning
+    (warning,) = validate(changed(settings, allow_plaintext=True))
+    assert "all who reach it can read" in warning
     asking = changed(settings, ssl_client_auth="required", ssl_ca_location=str(signed.authority))
     assert validate(asking) == []
 

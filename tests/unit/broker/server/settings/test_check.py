@@ -166,7 +166,5 @@ def test_a_sasl_listener_with_tls_needs_a_certificate_and_no_warning(tmp_path: P
         settings,
         ssl_certificate_location=files.certificate,
         ssl_key_location=files.key,
-        # A general ssl.client.auth is for SSL listeners, as in Kafka.
-        ssl_client_auth="required",
     )
     assert validate(secure) == []
