@@ -256,7 +256,7 @@ def test_secure_clusters_switch_and_switch_back_by_the_steps_of_the_manual():
         done = east.well("mirror", "reverse", "main", "--from-cluster", str(west.directory))
         assert "Before you switch back" in done.output
         assert "denies Write" in refusal(east, "main")
-        east.well("acl", "remove", *denial)
+        east.well("acl", "remove", *denial, "--deny")
         east.well("mirror", "status", "main", "--wait")
         east.well("mirror", "promote", "main")
         west.well("mirror", "reverse", "main")

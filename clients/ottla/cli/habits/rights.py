@@ -67,7 +67,8 @@ def remove(line: CommandLine) -> None:
             for permission in ("allow", "deny")
             if (hosts := _host_options(line, permission))
         ]
-        for options in filters or [[]]:
+        # Without a filter, both tools also remove the entries that deny.
+        for options in filters or [[("--allow",), ("--deny",)]]:
             commands += [_acl_command(line, "remove", ["any", *grant], options) for grant in grants]
         if is_kafka_acls and any(grant[0] != "any" for grant in grants):
             line.differences.append("Without a principal, kafka-acls removes every operation.")

@@ -87,6 +87,9 @@ def apply(
     allow_lockout: Annotated[
         bool, typer.Option("--allow-lockout", help="Allow changes that can end your own access.")
     ] = False,
+    allow_lifting_denials: Annotated[
+        bool, typer.Option("--allow-lifting-denials", help="Let --prune remove entries that deny.")
+    ] = False,
     reset_passwords: Annotated[
         bool, typer.Option("--reset-passwords", help="Set the passwords that cannot be compared.")
     ] = False,
@@ -137,6 +140,7 @@ def apply(
         Consent.DATA_LOSS: allow_data_loss,
         Consent.REPARTITION: allow_repartition,
         Consent.LOCKOUT: allow_lockout,
+        Consent.LIFTED_DENIAL: allow_lifting_denials,
     }
     consents = {consent for consent in Consent if is_allowed[consent]}
     target, deadline, report_retry = (

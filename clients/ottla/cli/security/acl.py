@@ -232,8 +232,10 @@ def remove(
         bool, typer.Option("--prefix", help="Remove entries that were added with --prefix.")
     ] = False,
     host: HostsOption = None,
-    allowing: AllowOption = False,
-    denying: DenyOption = False,
+    allowing: Annotated[
+        bool, typer.Option("--allow", help="Remove entries that allow. Default without --deny.")
+    ] = False,
+    denying: Annotated[bool, typer.Option("--deny", help="Remove entries that deny.")] = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
@@ -241,18 +243,21 @@ def remove(
 ) -> None:
     """Remove entries, and show them.
 
-    Without --allow or --deny, the command removes both kinds, which can end a ban. Without --host,
-    it removes the entries of all hosts; --host '*' selects those that were added without a host.
+    Entries that deny are removed only with --deny, since that can grant access. Without --host, the
+    command removes the entries of all hosts; --host '*' selects those that have no host.
 
     Examples:
 
-      ottla acl remove User:alice read topic:orders --allow
+      ottla acl remove User:alice read topic:orders
+
+      ottla acl remove User:alice write topic:orders --deny
 
       ottla acl remove User:alice --dry-run
 
       ottla acl remove any any topic:orders
     """
     from ottla.core.security.acl_words import ANY, as_json, command, filters, parse_resource
+    from ottla.core.security.acls import AclPermission
 
     execute = is_executed(dry_run, execute, by_default=True)
     if not resources and (operations != ANY or principal == ANY or prefix):
@@ -262,17 +267,21 @@ def remove(
         acl_filters = filters(principal, operations, parsed_resources, host or [], prefix=prefix)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    permission = _selected_permission(allowing, denying)
-    acl_filters = [replace(selection, permission=permission) for selection in acl_filters]
+    permission = _selected_permission(allowing or not denying, denying)
     with common.admin(bootstrap) as admin:
+        # Read first: the removal may end the caller's own right to read the entries.
+        named = [
+            entry for entry in admin.describe_acls() if any(f.matches(entry) for f in acl_filters)
+        ]
         if execute:
-            matches = admin.delete_acls(acl_filters)
+            matches = admin.delete_acls([replace(f, permission=permission) for f in acl_filters])
         else:
             matches = [
-                entry
-                for entry in admin.describe_acls()
-                if any(f.matches(entry) for f in acl_filters)
+                entry for entry in named if permission in (AclPermission.ANY, entry.permission)
             ]
+    for entry in () if allowing or denying else named:
+        if entry.permission is AclPermission.DENY:
+            note(f"Kept, since only --deny removes it: {visible(command(entry))}")
     if not matches:
         raise ConfigError("no entry matches; 'ottla acl list' shows all")
     if json_output:

@@ -195,6 +195,7 @@ class Consent(Enum):
     DATA_LOSS = "--allow-data-loss"
     REPARTITION = "--allow-repartition"
     LOCKOUT = "--allow-lockout"
+    LIFTED_DENIAL = "--allow-lifting-denials"
 
 
 class Risk(NamedTuple):

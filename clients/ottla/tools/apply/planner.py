@@ -294,6 +294,10 @@ class _Planner:
         for name in sorted(self._declaration.users, key=lambda name: name == state.own_user):
             self._plan_password(name, users[name])
 
+        for acl in removed:
+            if acl.permission is AclPermission.DENY:
+                reason = f"removing '{command(acl)}' can grant access"
+                self._add_risk(Consent.LIFTED_DENIAL, reason)
         rights = state.rights.union(added).difference(removed)
         if state.has_authorizer and (principal := locked_out(state, rights, users)):
             you = "you" if state.own_user else "possibly you"

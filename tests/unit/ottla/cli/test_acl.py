@@ -118,7 +118,7 @@ def test_remove_selects_what_allow_has_added(ottla: CommandLine, kafka: AccessKa
     assert len(kafka.acls) == 5
     done = ottla("acl", "remove", "alice", "consume", "topic:orders", "group:billing", "--json")
     assert [one["operation"] for one in done.json["removed"]] == ["read", "describe", "read"]
-    assert ottla("acl", "remove", "any", "any", "topic:orders").lines == [
+    assert ottla("acl", "remove", "any", "any", "topic:orders", "--deny").lines == [
         "Removed: deny User:bob write topic:orders"
     ]
     assert ottla("acl", "remove", "alice").lines == [
@@ -127,6 +127,18 @@ def test_remove_selects_what_allow_has_added(ottla: CommandLine, kafka: AccessKa
     done = ottla("acl", "remove", "alice")
     assert done.code == 1
     assert "no entry matches" in done.errors
+
+
+def test_remove_lifts_a_denial_only_on_request(ottla: CommandLine, kafka: AccessKafka) -> None:
+    added(ottla, "allow alice consume topic:orders group:billing")
+    added(ottla, "deny alice read topic:orders")
+    revoke = ("acl", "remove", "alice", "consume", "topic:orders", "group:billing")
+    assert "deny" not in " ".join(ottla(*revoke, "--dry-run").lines)
+    assert "only --deny removes it: deny User:alice read topic:orders" in ottla(*revoke).errors
+    assert len(kafka.acls) == 1
+    assert ottla("acl", "remove", "alice").code == 1
+    added(ottla, "allow alice write topic:orders")
+    assert len(ottla("acl", "remove", "alice", "--allow", "--deny").lines) == 2
 
 
 def test_the_deciding_rule_is_named(ottla: CommandLine, settings: dict[str, str]) -> None:

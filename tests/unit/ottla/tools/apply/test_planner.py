@@ -133,6 +133,14 @@ def test_a_lockout_needs_consent(after: str, locks_out: bool, own_user: str | No
     assert consents(plan) == [Consent.LOCKOUT] * locks_out
 
 
+def test_pruning_a_denial_needs_consent() -> None:
+    kept = "allow me all cluster"
+    for entry, needed in {"deny": [Consent.LIFTED_DENIAL], "allow": []}.items():
+        before = f"rights: [{kept}, {entry} eve read topic:a]"
+        plan = planned(before, f"rights: [{kept}]\n...", prune=True, own_user="me")
+        assert consents(plan) == needed
+
+
 def test_rights_without_an_authorizer_are_refused() -> None:
     assert planned(topic(), "rights: [deny a read topic:a]", has_authorizer=False).refusals
 
