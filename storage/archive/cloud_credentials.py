@@ -43,6 +43,7 @@ _AWS_UNSUPPORTED_PROFILE_KEYS: Final = (
     "login_session",
 )
 _AWS_KEYS_REMEDY: Final = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+_AWS_ENDPOINT_REMEDY: Final = "set AWS_ENDPOINT_URL to the server of the archive"
 
 _AZURE_SECRET_VARIABLES: Final = {
     "bearer_token": ("AZURE_STORAGE_TOKEN",),
@@ -98,7 +99,6 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     """
     has_keys = bool(first_nonempty_variable(variables, *_AWS_SESSION_VARIABLES))
     name = first_nonempty_variable(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
-    section = name if name == "default" else f"profile {name}"
     named_file = variables.get("AWS_SHARED_CREDENTIALS_FILE")
     is_named = named_file or first_nonempty_variable(
         variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE"
@@ -107,11 +107,11 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     is_needed = not has_keys and bool(
         is_named or not first_nonempty_variable(variables, *_AWS_WEB_IDENTITY_VARIABLES)
     )
+    config = _read_sections(variables.get("AWS_CONFIG_FILE"), "config", is_needed=is_needed)
     profile = {
-        **_read_profile_section(
-            variables.get("AWS_CONFIG_FILE"), "config", section, is_needed=is_needed
-        ),
-        **_read_profile_section(named_file, "credentials", name, is_needed=is_needed),
+        **config.get(f"profile {name}", {}),
+        **(config.get(name, {}) if name == "default" else {}),
+        **_read_sections(named_file, "credentials", is_needed=is_needed).get(name, {}),
     }
     settings = _read_profile_access_keys(name, profile) if is_needed else {}
     if has_keys:
@@ -122,14 +122,63 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     settings = settings or _aws_identity_settings(variables)
     if not first_nonempty_variable(variables, "AWS_REGION", "AWS_DEFAULT_REGION"):
         settings["region"] = profile.get("region", "")
-    if not first_nonempty_variable(variables, *ENDPOINT_VARIABLES["s3"]):
-        settings["endpoint"] = profile.get("endpoint_url", "")
+    settings["endpoint"] = first_nonempty_variable(
+        variables, *ENDPOINT_VARIABLES["s3"]
+    ) or _profile_endpoint(name, profile, config, variables)
+    if "AWS_ENDPOINT_URL_S3" in variables:  # obstore prefers this variable even if it is empty
+        settings["aws_endpoint_url_s3"] = settings["endpoint"]
     return {key: value for key, value in settings.items() if value}
 
 
-def _read_profile_section(
-    configured_path: str | None, default_file_name: str, name: str, *, is_needed: bool
-) -> dict[str, str]:
+def _profile_endpoint(
+    name: str,
+    profile: Mapping[str, str],
+    config: Mapping[str, Mapping[str, str]],
+    variables: EnvironmentVariables,
+) -> str:
+    """Return the S3 server that a profile names, or "" for Amazon's.
+
+    Precedence: its `services` section, its `endpoint_url`, its blocks `s3` and `s3api`. Raises
+    StoreError if it is unclear which server the operator means.
+    """
+    services: Mapping[str, str] = {}
+    if services_name := profile.get("services"):
+        services = config.get(f"services {services_name}", {})
+        # AWS's tools ignore an `endpoint_url` that is not indented below a service.
+        if not services or "endpoint_url" in services:
+            raise StoreError(
+                f"the AWS profile '{name}' names [services {services_name}], which is missing, or "
+                f"has an endpoint_url that is not indented; correct it, or {_AWS_ENDPOINT_REMEDY}"
+            )
+    endpoint = (
+        _endpoint_in_block(services.get("s3", ""))
+        or profile.get("endpoint_url")
+        or _endpoint_in_block(profile.get("s3", ""))
+        or _endpoint_in_block(profile.get("s3api", ""))
+    )
+    if not endpoint:
+        _refuse_unsupported_variables(
+            variables, "AWS_S3_ENDPOINT", "AWS_S3_ENDPOINT_URL", remedy=_AWS_ENDPOINT_REMEDY
+        )
+    ignore_key = "ignore_configured_endpoint_urls"
+    is_ignored = variables.get(f"AWS_{ignore_key.upper()}") or profile.get(ignore_key, "")
+    if endpoint and is_ignored.lower() == "true":
+        raise StoreError(
+            f"the AWS profile '{name}' names a server, but {ignore_key} is true; remove one of "
+            f"them, or {_AWS_ENDPOINT_REMEDY}"
+        )
+    return endpoint
+
+
+def _endpoint_in_block(block: str) -> str:
+    """Return the `endpoint_url` among the indented lines that follow a line such as `s3 =`."""
+    lines = (line.partition("=") for line in block.splitlines())
+    return {key.strip().lower(): value.strip() for key, _, value in lines}.get("endpoint_url", "")
+
+
+def _read_sections(
+    configured_path: str | None, default_file_name: str, *, is_needed: bool
+) -> dict[str, dict[str, str]]:
     path = os.path.expanduser(configured_path or f"~/.aws/{default_file_name}")
     parser = configparser.RawConfigParser(strict=False)
     try:
@@ -139,7 +188,7 @@ def _read_profile_section(
             raise StoreError(f"cannot read the AWS profiles in {path}: {error.strerror}") from None
     except (configparser.Error, UnicodeDecodeError):  # the error may quote a key
         raise StoreError(f"{path} is not a valid file of AWS profiles") from None
-    return dict(parser[name]) if parser.has_section(name) else {}
+    return {name: dict(parser[name]) for name in parser.sections()}
 
 
 def _read_profile_access_keys(name: str, profile: EnvironmentVariables) -> dict[str, str]:

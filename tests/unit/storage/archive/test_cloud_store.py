@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import threading
 import traceback
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from storage.archive import cloud_clients, cloud_store
+from storage.archive.cloud_credentials import aws_settings
 from storage.archive.store import MissingObject, StoreError
 from storage.archive.stores import open_store
 from tests.support.archive.object_stores import KEY_ID, SECRET, ObjectStore, cloud_environment
@@ -189,6 +191,55 @@ def profiles(server: Server, tmp_path, credentials: str, config: str = "", **cha
 
 def keys(key_id: str) -> str:
     return f"[backup]\naws_access_key_id = {key_id}\naws_secret_access_key = HIDDEN%\n"
+
+
+NO_ENDPOINT = dict.fromkeys(("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT"))
+SERVICES = "services = own\n[services own]\nsts =\n  endpoint_url = {other}\ns3 =\n"
+
+
+@pytest.mark.parametrize(
+    ("profile", "variables"),
+    [
+        ("endpoint_url = {other}\n" + SERVICES + "  endpoint_url = {own}", {}),
+        ("endpoint_url = {own}\n" + SERVICES, {}),
+        ("s3 =\n  addressing_style = path\n  endpoint_url={own}\noutput = json", {}),
+        ("s3api =\n  endpoint_url = {own}", {}),
+        ("endpoint_url = {own}", {"AWS_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": ""}),
+        ("services = missing", {"AWS_ENDPOINT_URL": "{own}"}),
+        ("", {"AWS_ENDPOINT_URL_S3": "{own}", "AWS_ENDPOINT_URL": "{other}"}),
+        ("", {"AWS_ENDPOINT_URL_S3": "", "AWS_ENDPOINT_URL": "{own}"}),
+        ("", {"AWS_ENDPOINT_URL": "{own}", "AWS_ENDPOINT": "{other}"}),
+    ],
+)
+@in_loop
+async def test_requests_reach_the_server_that_takes_precedence(
+    server, tmp_path, profile, variables
+):
+    urls = {"own": f"{server.endpoint}/own", "other": f"{server.endpoint}/other"}
+    variables = NO_ENDPOINT | {name: text.format(**urls) for name, text in variables.items()}
+    config = "[profile backup]\n" + profile.format(**urls)
+    store = profiles(server, tmp_path, keys("id"), config, **variables)
+    # Check this before any request, which would otherwise leave the machine.
+    assert aws_settings(os.environ)["endpoint"] == urls["own"]
+    await store.put(KEY, [b"x"])
+    assert [request.path for request in server.requests] == [f"/own/bucket/prefix/{KEY}"]
+
+
+@pytest.mark.parametrize(
+    ("profile", "variables"),
+    [
+        ("services = missing", {}),
+        ("services = own\n[services own]\ns3 =\nendpoint_url = http://127.0.0.1", {}),
+        ("endpoint_url = http://127.0.0.1\nignore_configured_endpoint_urls = true", {}),
+        ("endpoint_url = http://127.0.0.1", {"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "True"}),
+        ("", {"AWS_S3_ENDPOINT": "http://127.0.0.1"}),
+    ],
+)
+def test_a_server_that_is_in_doubt_is_refused(tmp_path, monkeypatch, profile, variables):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / "config").write_text(f"[profile default]\n{profile}")
+    with pytest.raises(StoreError, match="set AWS_ENDPOINT_URL"):
+        aws_settings({"AWS_CONFIG_FILE": str(tmp_path / "config"), **variables})
 
 
 @in_loop
