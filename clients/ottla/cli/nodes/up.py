@@ -351,21 +351,39 @@ def _undo_start(cluster: LocalCluster, running_before: set[int]) -> None:
 def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     """Start all nodes and wait until every node is a member of the cluster.
 
-    If `tied` is true, the nodes stop when this process ends.
+    If `tied` is true, the nodes stop when this process ends. If the administrator's password was
+    changed, the nodes keep running, and the steps that need a login are left out.
     """
+    from ottla.client.errors import LoginRefusedError
     from ottla.tools.local.leaders import rebalance_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
-    from ottla.tools.local.probes import brokers_seen
+    from ottla.tools.local.probes import brokers_seen_after_login
 
     node_ids = {node.node_id for node in cluster.plan.nodes}
     unready_ids = set(node_ids)
     security: Security | None = None
-    is_full_restart = not cluster.running() and any(map(cluster.is_initialised, node_ids))
+    has_run_before = any(map(cluster.is_initialised, node_ids))
+    is_full_restart = has_run_before and not cluster.running()
+    refusals: list[LoginRefusedError] = []
+
+    def is_member(node_id: int) -> bool:
+        try:
+            address = cluster.plan.address(node_id)
+            return brokers_seen_after_login(address, security=security) >= node_ids
+        except LoginRefusedError as error:
+            from ottla.tools.local.readiness import is_serving
+
+            # A broker that does not serve yet may not know the password yet.
+            http_address = cluster.plan.http_address(node_id)
+            if not has_run_before or (http_address and not is_serving(http_address)):
+                return False
+            refusals.append(error)
+            return True
 
     def is_ready() -> bool:
         for node in cluster.plan.nodes:
             if node.node_id in unready_ids:
-                if brokers_seen(cluster.plan.address(node.node_id), security=security) < node_ids:
+                if not is_member(node.node_id):
                     return False
                 unready_ids.discard(node.node_id)
         return True
@@ -375,8 +393,16 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         cluster.start_all(tied=tied)
         security = cluster.security
         cluster.wait_ready(is_ready, READY_SECONDS_MAX)
-        restored_voter_ids = add_lost_voters(cluster)
-        leaderless = rebalance_leaders(cluster) if is_full_restart else []
+        restored_voter_ids = [] if refusals else add_lost_voters(cluster)
+        leaderless = rebalance_leaders(cluster) if is_full_restart and not refusals else []
+    if refusals:
+        from ottla.tools.local.secure_files import PASSWORD_FILE
+
+        note(
+            f"warning: {refusals[0]}. If you have changed the password, write the new one into "
+            f"{cluster.directory / PASSWORD_FILE}. 'ottla' logs in with that file, and the next "
+            "start copies it into the client settings."
+        )
     for node_id in [] if quiet else restored_voter_ids:
         console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
     if leaderless:
@@ -411,8 +437,9 @@ def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
 
 
 def _print_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
+    from ottla.tools.local.plan import ADMINISTRATOR
     from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated
-    from ottla.tools.local.secure_files import CLIENTS
+    from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE
 
     count = len(cluster.plan.nodes)
     noun = "broker is" if count == 1 else "brokers are"
@@ -425,6 +452,8 @@ def _print_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None
         say(f"  archive            {archive}")
     if cluster.plan.secure:
         say(f"  client settings    {cluster.directory / CLIENTS}")
+        password_file = cluster.directory / PASSWORD_FILE
+        say(f"  log in             as {ADMINISTRATOR}, with the password in {password_file}")
     http = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
     if (url := console_url(cluster)) is not None:
         say(f"  console            {url}")

@@ -39,7 +39,7 @@ _NO_RESPONSE = "it does not answer"
 def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX) -> list[str]:
     """Return the reasons that the node reports, as short sentences, or none if it is ready."""
     try:
-        status, body = _request_readiness(http_address, timeout_seconds)
+        status, body = _request_health(http_address, "ready", timeout_seconds)
     except (OSError, http.client.HTTPException):
         return [_NO_RESPONSE]
     if status == http.client.OK:
@@ -51,10 +51,18 @@ def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX
     return [str(reason) for reason in reasons] or [f"it answers with status {status}"]
 
 
+def is_serving(http_address: str) -> bool:
+    """Return whether a node reports that it serves clients. This needs no login."""
+    try:
+        return _request_health(http_address, "serving", ANSWER_SECONDS_MAX)[0] == http.client.OK
+    except (OSError, http.client.HTTPException):
+        return False
+
+
 def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
     """Return the problems that a node reports on its HTTP port, or None if no node responds."""
     try:
-        _, body = _request_readiness(http_address, ANSWER_SECONDS_MAX)
+        _, body = _request_health(http_address, "ready", ANSWER_SECONDS_MAX)
         listed = json.loads(body).get("problems", ())
         return [ReportedProblem.from_json(node, fields) for fields in listed]
     except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
@@ -98,11 +106,11 @@ def read_node_problems(
         return UncheckedReason.NO_RESPONSE
 
 
-def _request_readiness(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
+def _request_health(http_address: str, route: str, timeout_seconds: float) -> tuple[int, bytes]:
     host, _, port = http_address.rpartition(":")
     connection = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=timeout_seconds)
     try:
-        connection.request("GET", "/health/ready")
+        connection.request("GET", f"/health/{route}")
         response = connection.getresponse()
         return response.status, response.read(_RESPONSE_BYTES_MAX)
     finally:

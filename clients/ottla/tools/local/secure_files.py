@@ -133,6 +133,7 @@ def client_files(bootstrap: str, urls: str, password: str, authority: str) -> di
 
 
 def _java_settings(bootstrap: str, password: str, authority: str) -> dict[str, str]:
+    password = password.replace("\\", "\\\\").replace('"', '\\"')  # the user may have chosen it
     return {
         "bootstrap.servers": bootstrap,
         "security.protocol": "SASL_SSL",
