@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import ssl
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -94,6 +95,26 @@ def _with_sasl(security: SourceSecurity, properties: Mapping[str, str]) -> Sourc
     return replace(security, mechanism=mechanism, user=user, secret=secret)
 
 
+def _means_machine_authorities(location: str) -> bool:
+    """Return whether a value of `ssl.ca.location` is "probe" or the system's own directory.
+
+    That directory has too many certificates to store them in a link.
+    """
+    directories = ("/etc/ssl/certs", ssl.get_default_verify_paths().openssl_capath)
+    return location == "probe" or os.path.realpath(location) in map(os.path.realpath, directories)
+
+
+def _authorities_in_directory(directory: Path) -> str:
+    """Return the certificates that OpenSSL trusts in a directory: those named by their hash."""
+    files = sorted(filter(Path.is_file, directory.glob("[0-9a-f]" * 8 + ".[0-9]*")))
+    if pem := "".join(dict.fromkeys(read_store(str(file)).certificates for file in files)):
+        return pem
+    raise ConfigError(
+        "the directory of ssl.ca.location has no certificate that is named by its hash; run "
+        "'openssl rehash' on it, or name the authority's file"
+    )
+
+
 def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
     """Return the TLS settings in the properties `given`, with certificates and key as PEM.
 
@@ -108,6 +129,10 @@ def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
             if name.endswith(".location"):
                 path = os.path.expanduser(given[name])
                 path = path if os.path.exists(path) else str(folder / path)
+                if name == "ssl.ca.location" and _means_machine_authorities(given[name]):
+                    return ""  # without an authority, the machine's authorities apply
+                if name == "ssl.ca.location" and os.path.isdir(path):
+                    return _authorities_in_directory(Path(path))
                 store = read_store(path, password, key_password)
             else:
                 store = parse_store(given[name].encode(), name, password, key_password)
