@@ -48,6 +48,25 @@ from storage.process.setting_fields import (
 
 Settings = TypeVar("Settings")
 
+_OTHER_VARIABLES: Final = frozenset(
+    {
+        "OTTLA_BOOTSTRAP",
+        "OTTLA_CLUSTER",
+        "OTTLA_CLUSTERS_FILE",
+        "OTTLA_DATA",
+        "OTTLA_DEBUG",
+        "OTTLA_INTERPRETED",
+        "OTTLA_LOG_RECORD_CONTENT",
+        "OTTLA_SCHEMA_REGISTRY",
+        "OTTLA_SERVER_PATH",
+    }
+)
+"""Variables that are no settings, but that users export for Ottla's commands and clients.
+
+Those for a client's login, such as OTTLA_TLS_CA, are still reported. An operator may believe that
+they protect the node.
+"""
+
 
 class MisnamedEnvVariablesError(ConfigError):
     """Variables have names that are close to a setting's name, but are not settings.
@@ -151,6 +170,7 @@ def load(
         variable
         for variable in sorted(environment)
         if variable.startswith("OTTLA_")
+        and variable not in _OTHER_VARIABLES
         and variable not in variables
         and variable not in variables_of_listeners
     )
@@ -400,7 +420,7 @@ def ignored_variable_warnings(
     for variable in sorted(environment):
         if variable in setting_variables or not variable.startswith("OTTLA_"):
             continue
-        if _KUBERNETES_VARIABLE_PATTERN.fullmatch(variable):
+        if variable in _OTHER_VARIABLES or _KUBERNETES_VARIABLE_PATTERN.fullmatch(variable):
             continue
         reason = explain_unsupported(variable.removeprefix("OTTLA_").lower().replace("_", "."))
         if reason is not None:
