@@ -64,7 +64,7 @@ _STARTED: Final = CONFIG_FOLDER / "started"
 """The file with a checksum of everything that the running node read at its start."""
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
 """The file that lists the data folders that were prepared for the node."""
-_KEY_AND_CERTIFICATE: Final = (CONFIG_FOLDER / "node.key", CONFIG_FOLDER / "node.pem")
+_KEY_AND_CERTIFICATE: Final = ("node.key", "node.pem")
 _LOCK_FILE: Final = Path("/run/ottla-deploy.lock")
 _START_SECONDS: Final = 60.0
 """How long the brokers may take to open their ports, unless the caller waits longer."""
@@ -123,7 +123,7 @@ def uninstall(*, execute: bool) -> Manifest | None:
             return installed
         if _UNIT_FILE.exists():
             service.run("systemctl", "disable", "--now", UNIT)
-        finish_replacement(_KEY_AND_CERTIFICATE)
+        finish_replacement([CONFIG_FOLDER / name for name in _KEY_AND_CERTIFICATE])
         copied = _install_paths([*installed.checksums, MANIFEST]).values()
         for file in (_DROP_IN, _STARTED, _FOLDERS, *copied):
             file.unlink(missing_ok=True)
@@ -296,7 +296,7 @@ def _write_files(
     CONFIG_FOLDER.chmod(0o750)
     ignore_in_git(CONFIG_FOLDER)  # etckeeper commits /etc
     # A node cannot start with a new key and the old certificate. The loop sets owners and modes.
-    replace_together({file: folder.files[file.name] for file in _KEY_AND_CERTIFICATE})
+    replace_together({CONFIG_FOLDER / name: folder.files[name] for name in _KEY_AND_CERTIFICATE})
     for name, file in _install_paths(folder.files).items():
         _make_folder(file.parent)
         mode, group_id = (0o644, 0) if name == UNIT else (0o640, user.pw_gid)
