@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from broker.api.network.settings import ClientListener
-from broker.api.security.sasl.claims import is_email_claim
 from broker.server.settings import NodeSettings
 from broker.settings.declared import declared_settings, values
 from storage.process.setting_fields import (
@@ -59,9 +58,8 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
             causes["every record is synced unless ottla.log.write.caching is true"].append(name)
     for name, cause in _ineffective_listener_settings(settings, listeners, by_name):
         causes[cause].append(name)
-    if identity.is_broker:
-        for name, cause in _ineffective_login_settings(settings, listeners):
-            causes[cause].append(name)
+    for name in _unused_client_certificate_settings(settings, listeners):
+        causes["clients are not asked for a certificate; see ssl.client.auth"].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
     size_settings = [name for name in _NEW_TOPIC_DEFAULT_SETTINGS if name in settings.given]
     if size_settings and not (identity.is_controller or identity.is_shared_between_roles):
@@ -111,10 +109,10 @@ def _ineffective_listener_settings(
                 yield own_name, _describe_missing_prerequisite(specs[name], present)
 
 
-def _ineffective_login_settings(
+def _unused_client_certificate_settings(
     settings: NodeSettings, listeners: Sequence[ClientListener]
-) -> Iterator[tuple[str, str]]:
-    """Yield (name, cause) for each setting that restricts a kind of login that is not in use."""
+) -> Iterator[str]:
+    """Yield each setting for client certificates whose TLS listeners ask for no certificate."""
     with_tls = [listener for listener in listeners if listener.bound.uses_tls]
     for name, unset in (("ssl.crl.location", ""), ("ssl.principal.mapping.rules", "DEFAULT")):
         # The listeners that read each spelling of the setting: the general one, or their own.
@@ -126,14 +124,4 @@ def _ineffective_login_settings(
                 readers[prefix + name].append(listener)
         for spelling, its_readers in readers.items():
             if not any(listener.asks_for_certificate for listener in its_readers):
-                yield spelling, "clients are not asked for a certificate; see ssl.client.auth"
-    token_settings = [listener.sasl.oauth for listener in listeners if listener.accepts_tokens]
-    name_claims = [oauth.name_claim for oauth in token_settings]
-    if settings.web.sign_on.issuer:
-        name_claims.append(settings.web.sign_on.user_claim)
-    if (
-        settings.sasl.oauth.requires_verified_email
-        and not any(map(is_email_claim, name_claims))
-        and not any(oauth.issuer_files for oauth in token_settings)  # they name their own claims
-    ):
-        yield "ottla.verified.email.required", "no provider's users are named by the claim email"
+                yield spelling

@@ -75,7 +75,7 @@ def lacks_email_or_phone_verification(claims: Mapping[str, Any], name_claim: str
     """Return whether the user's name is an email address or a phone number, and the claims do not
     state whether the provider has verified it.
     """
-    is_verifiable = is_email_claim(name_claim) or name_claim == "phone_number"
+    is_verifiable = _is_email_claim(name_claim) or name_claim == "phone_number"
     return (is_verifiable or _name_equals_email(claims, name_claim)) and not _verification_flags(
         claims, name_claim
     )
@@ -109,7 +109,7 @@ def _check_email_verified(claims: Mapping[str, Any], name: str, settings: OAuthS
             raise token_error(
                 f"the provider has not verified {sanitize_for_log(name)}: {flag} is false"
             )
-    if not (settings.requires_verified_email and is_email_claim(settings.name_claim)):
+    if not (settings.requires_verified_email and _is_email_claim(settings.name_claim)):
         return
     if not flags:
         raise token_error(
@@ -131,13 +131,13 @@ def _verification_flags(claims: Mapping[str, Any], name_claim: str) -> dict[str,
     """Return the claims that report whether the user's name is verified."""
     paths = [f"{name_claim}_verified"]
     if _name_equals_email(claims, name_claim) or (
-        is_email_claim(name_claim) and "email" not in claims
+        _is_email_claim(name_claim) and "email" not in claims
     ):
         paths += _EMAIL_VERIFIED_CLAIMS
     return {path: value for path in paths if (value := _claim(claims, path)) is not None}
 
 
-def is_email_claim(name_claim: str) -> bool:
+def _is_email_claim(name_claim: str) -> bool:
     """Return whether the claim is `email`, also with a namespace as in
     ``https://example.com/email``.
     """

@@ -127,10 +127,9 @@ def test_a_listener_with_its_own_client_auth_causes_no_warning(node, value):
         ("ssl.crl.location", "/revoked.crl"),
         ("listener.name.sasl_ssl.ssl.crl.location", "/revoked.crl"),
         ("ssl.principal.mapping.rules", "RULE:CN=(.*)/$1/"),
-        ("ottla.verified.email.required", "true"),
     ],
 )
-def test_a_restriction_of_logins_that_are_not_in_use_causes_a_warning(node, name, value):
+def test_a_setting_for_certificates_that_nobody_is_asked_for_causes_a_warning(node, name, value):
     (warning,) = validate(node("SASL_SSL", **{name.replace(".", "_"): value}))
     assert warning.startswith(f"{name}: no effect")
 
