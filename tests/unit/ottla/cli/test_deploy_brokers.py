@@ -270,6 +270,23 @@ def test_a_further_broker_starts_only_with_its_own_disk(host):
     refused_install("node.1001; mount its disk")
 
 
+def test_a_new_key_is_installed_with_its_certificate_and_without_a_restart(
+    deploy, host, monkeypatch
+):
+    def replace_and_check(source, target):
+        replace(source, target)
+        pairs.add(tuple((installing.CONFIG_FOLDER / name).read_bytes() for name in names))
+
+    names, pairs, replace = ("node.key", "node.pem"), set(), os.replace
+    install()
+    old = machine("a.test").files
+    deploy("update --new-keys")
+    monkeypatch.setattr(os, "replace", replace_and_check)
+    assert "needs no restart" in install()
+    new = machine("a.test").files
+    assert pairs == {tuple(files[name] for name in names) for files in (old, new)}
+
+
 def test_a_restart_waits_for_every_broker_also_after_an_interrupted_run(deploy, host):
     def interrupt():
         host.on_restart = lambda: None
