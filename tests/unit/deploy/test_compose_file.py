@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
@@ -20,10 +19,9 @@ from broker.http.readiness import Readiness, health_routes
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
+from tests.support.cluster.compose_nodes import BROKERS, CONTROLLERS, run_certificates
 
 ROOT = Path(__file__).parents[3]
-BROKERS = ("broker-1", "broker-2", "broker-3")
-CONTROLLERS = ("controller-1", "controller-2", "controller-3")
 
 
 @cache
@@ -34,24 +32,6 @@ def services() -> dict[str, Any]:
         "services"
     ]
     return services
-
-
-def run_certificates(root: Path) -> None:
-    """What the service `certificates` does, with its volumes in a folder."""
-    (root / "authority").mkdir(parents=True, exist_ok=True)
-    for name in (*BROKERS, *CONTROLLERS):
-        (root / "nodes" / name).mkdir(parents=True, exist_ok=True)
-    programs = root / "programs"
-    programs.mkdir(exist_ok=True)
-    (programs / "chown").write_text("#!/bin/sh\n")  # the test may not be root
-    (programs / "chown").chmod(0o700)
-    subprocess.run(
-        ["sh", ROOT / "deploy" / "compose" / "certificates.sh", root],
-        env={"PATH": f"{programs}:{Path(sys.executable).parent}:{os.environ['PATH']}"},
-        check=True,
-        capture_output=True,
-        text=True,
-    )
 
 
 @pytest.fixture(scope="module")

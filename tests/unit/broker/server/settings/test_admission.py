@@ -91,7 +91,9 @@ def test_a_providers_login_for_other_machines_needs_an_authorizer(node, host, gi
 
 
 def test_a_providers_login_on_loopback_needs_no_authorizer(node):
-    validate(node("SASL_SSL", host="127.0.0.1", **TOKENS, **SIGN_ON, http_listener="[::1]:1"))
+    settings = node("SASL_SSL", host="127.0.0.1", **TOKENS, **SIGN_ON, http_listener="[::1]:1")
+    (warning,) = validate(settings)
+    assert "set authorizer.class.name" in warning
 
 
 def test_names_that_a_provider_shares_with_certificates_cause_a_warning(node):
