@@ -34,6 +34,7 @@ class Task(Enum):
     """The kinds of background work. Each value begins the message "… keeps failing"."""
 
     COMPACTION = "compaction"
+    ERASURE = "the erasure of deleted records"
     RETENTION = "retention"
     SCRUB = "the scrub"
     UPLOAD = "the upload to the archive"
@@ -50,6 +51,7 @@ _OPERATOR_STEPS: Final = {
             "change of the topic's settings"
         )
     ],
+    Task.ERASURE: [_investigation_step("mend that; the broker retries each hour")],
     Task.RETENTION: [
         _investigation_step("mend that before the disk fills; retention retries by itself")
     ],

@@ -20,8 +20,9 @@ from __future__ import annotations
 
 import os
 from array import array
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import dropwhile
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import chain, dropwhile
 from struct import Struct
 from typing import NamedTuple
 
@@ -31,6 +32,7 @@ from ottla.record.compression import Buffer, RewriteError
 from ottla.record.control import ControlRecordType
 from storage import names
 from storage.compaction.chunks import Chunk, ChunkReader, DigestMismatch
+from storage.compaction.erasure import DeletedBatches
 from storage.compaction.filter import BatchFilter, TransactionFilter, control_type_of
 from storage.compaction.job import (
     CleanedSegment,
@@ -72,14 +74,17 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     if a source segment was deleted meanwhile, or if a rebuilt batch is wrong.
     """
     reader = ChunkReader(vfs, job)
+    aborted = {transaction.last_offset: transaction for transaction in job.aborted}
     try:
+        if job.erase_below_offset is not None:
+            yield from _erase(vfs, job, reader, job.erase_below_offset, aborted)
+            return
         known_keys = _find_latest_offsets(vfs, job, reader)
         # Not even the keys of one batch fit, so the pass ends without progress.
         if known_keys.end_offset <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
         second_reading = _FilterPhase(job, reader, known_keys)
-        aborted = {transaction.last_offset: transaction for transaction in job.aborted}
         bytes_before = bytes_after = 0
         for group in group_source_segments(job, known_keys.end_offset):
             cleaned = _clean_segment_group(vfs, job, group, second_reading, aborted)
@@ -101,6 +106,27 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     except DecodeError as error:
         source, is_foreign = reader.source, isinstance(error, DigestMismatch)
         yield Damaged(str(error), source.base_offset, source.next_offset, is_foreign)
+
+
+def _erase(
+    vfs: Vfs,
+    job: CompactionJob,
+    reader: ChunkReader,
+    start_offset: int,
+    aborted: Mapping[int, AbortedTransaction],
+) -> Iterator[Outcome]:
+    """Write the job's source without the records below `start_offset`, if it has any."""
+    (source,) = job.sources
+    chunks = (chunk.data for chunk in reader.read(job.sources))
+    deleted = DeletedBatches(start_offset)
+    first_kept = next(filter(None, map(deleted.add, chunks)), b"")
+    size = source.size
+    if deleted.record_count:
+        runs = chain(deleted.replacements(), [first_kept], chunks)
+        cleaned = _write_segment(vfs, job, job.sources, runs, aborted)
+        size = cleaned.content.size
+        yield cleaned
+    yield Finished(source.next_offset, source.size, size, deleted.record_count, 0)
 
 
 def group_source_segments(job: CompactionJob, end_offset: int) -> list[list[SourceSegment]]:
@@ -279,24 +305,38 @@ def _clean_segment_group(
     reading: _FilterPhase,
     aborted: Mapping[int, AbortedTransaction],
 ) -> CleanedSegment:
-    """Write the remaining records of some sources as one segment, synced with its indexes.
+    """Write the remaining records of some sources as one segment."""
+    cleaned = _write_segment(vfs, job, group, reading.retained_batch_runs(group), aborted)
+    removed_offset = reading.batches.removed_offset
+    if removed_offset > cleaned.base_offset:
+        return replace(cleaned, removed_offset=removed_offset)
+    return cleaned
+
+
+def _write_segment(
+    vfs: Vfs,
+    job: CompactionJob,
+    group: Sequence[SourceSegment],
+    runs: Iterable[Buffer],
+    aborted: Mapping[int, AbortedTransaction],
+) -> CleanedSegment:
+    """Write `runs` as the segment that replaces `group`, synced with its indexes.
 
     The keys of `aborted` are the offsets of the markers.
     """
     base_offset, next_offset = group[0].base_offset, group[-1].next_offset
     swap.discard(vfs, _path(job, base_offset))
     writer = _SegmentWriter(vfs, job, base_offset, aborted)
-    for run in reading.retained_batch_runs(group):
+    for run in runs:
         writer.write(run)
-    segment, batches = writer.finish(), reading.batches
+    segment = writer.finish()
     segment.seal()
     segment.flush()
     _ensure_synced(vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
-    removed_offset = batches.removed_offset if batches.removed_offset > base_offset else 0
     _, _, content, transactions = segment.entry
     assert content is not None
     assert transactions is not None
-    return CleanedSegment(base_offset, next_offset, content, transactions, removed_offset)
+    return CleanedSegment(base_offset, next_offset, content, transactions)
 
 
 class _SegmentWriter:

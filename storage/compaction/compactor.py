@@ -10,6 +10,11 @@ pause that grows with each failure, and that ends when the topic's settings chan
 damage is left alone until it is repaired. A pass and a repair exclude each other by
 `SegmentRewrites.is_running`.
 
+An *erasure* is a pass that removes the bytes of deleted records from a log's first segment, in a
+topic with any cleanup policy (erasure.py). A log gets at most one in each ERASURE_PAUSE_MS, because
+Kafka Streams deletes records all the time. Only this process remembers the erasures, so a restart
+can repeat a check, but never postpones one by more than ERASURE_CHECK_INTERVAL_MS.
+
 *Deletions* are tombstones and transaction markers. A pass may remove an expired deletion only if
 the other replicas no longer need it; `TombstoneRemovalLimits` describes what they allow. The *clean
 offset* is the offset below which the log has been compacted. An `ArchiveRetentionConstraint` covers
@@ -26,8 +31,10 @@ import time
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Container, Iterable, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol, TypeAlias
+from weakref import WeakKeyDictionary
 
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
@@ -71,6 +78,8 @@ logger = logging.getLogger(__name__)
 
 CLEANER_BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
+ERASURE_CHECK_INTERVAL_MS = 300_000
+ERASURE_PAUSE_MS = 12 * 3_600_000
 _RETRY_MS_MIN = 1_000  # a failure may be transient; the pause doubles each time
 _RETRY_MS_MAX = 3_600_000
 _LOG_CHANGED_MESSAGE = "the log was changed or found damaged meanwhile"
@@ -93,6 +102,7 @@ CompactionJobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcom
 class Logs(Protocol):
     """The part of the log manager that the compactor needs."""
 
+    def logs(self) -> Iterable[Log]: ...
     def compacted_logs(self) -> Iterable[Log]: ...
     def high_watermark(self, log: Log) -> int: ...
     def hold(self, log: Log) -> ArchiveRetentionConstraint: ...
@@ -104,6 +114,15 @@ class _RetryPause(NamedTuple):
     end_ms: int
     backoff: Backoff
     config: LogConfig
+
+
+class _Erasure(NamedTuple):
+    """A log's last erasure. The next one waits `pause_ms` from the wall time `timestamp_ms`."""
+
+    covered: tuple[int, int] | None
+    """The log's `_erasure_state` before the pass, or None if the pass has failed."""
+    timestamp_ms: int
+    pause_ms: int
 
 
 class Compactor:
@@ -129,6 +148,7 @@ class Compactor:
         self._vfs = vfs
         self._clock = clock
         self._workers = {is_internal: WorkerProcess() for is_internal in (True, False)}
+        self._erasure_worker = WorkerProcess()
         self._run_job = run_job
         self._limits = limits
         self._backoff_ms = backoff_ms
@@ -136,6 +156,7 @@ class Compactor:
         self.counts = WorkCounts()
         self._pass_locks = {is_internal: asyncio.Lock() for is_internal in (True, False)}
         self._paused: dict[Log, _RetryPause] = {}
+        self._erasures: WeakKeyDictionary[Log, _Erasure] = WeakKeyDictionary()
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
@@ -145,8 +166,9 @@ class Compactor:
         self._dedupe_buffer_bytes = dedupe_buffer_bytes
 
     async def run(self) -> None:
-        """Compact the logs that are due until cancelled."""
+        """Compact and erase the logs that are due until cancelled."""
         async with asyncio.TaskGroup() as group:
+            group.create_task(self._run_erasures())
             for is_internal in self._pass_locks:
                 group.create_task(self._run(is_internal))
 
@@ -158,6 +180,105 @@ class Compactor:
                     is_internal, duration_ms=_RANKING_LIFETIME_MS
                 ):
                     pass
+
+    async def _run_erasures(self) -> None:
+        while True:
+            await asyncio.sleep(ERASURE_CHECK_INTERVAL_MS / 1000)
+            await self.erase_deleted_records()
+
+    async def erase_deleted_records(self) -> None:
+        """Run an erasure for each log that is due. Compactions may run between them."""
+        due_logs: list[Log] = []
+
+        def consider(log: Log) -> None:
+            if self._is_erasure_due(log):
+                due_logs.append(log)
+
+        await for_each_in_slices([*self._logs.logs()], consider)
+        async with self._erasure_worker:
+            for log in due_logs:
+                # Internal topics have their own lock, so that no long pass delays them.
+                async with self._pass_locks[False]:
+                    if self._is_erasure_due(log) and not budget.is_short:
+                        log.rewrites.is_running = True
+                        try:
+                            await self._erase(log)
+                        finally:
+                            log.rewrites.is_running = False
+
+    def _is_erasure_due(self, log: Log) -> bool:
+        """Whether the first segment may contain deleted records, and an erasure may start.
+
+        Retention removes a segment that has no other records.
+        """
+        segment = log.segment_list.at(0)
+        if not segment.base_offset < log.deleted_below < segment.next_offset:
+            return False
+        last = self._erasures.get(log)
+        if last is not None and (
+            last.covered == _erasure_state(log)
+            or 0 <= self._clock.timestamp_ms() - last.timestamp_ms < last.pause_ms
+        ):
+            return False
+        return _may_rewrite(log) and not log.rewrites.is_running
+
+    async def _erase(self, log: Log) -> None:
+        """Run one erasure. After a failure, the next one waits for _RETRY_MS_MAX."""
+        segment, offset, truncations = log.segments[0], log.deleted_below, log.truncations
+        covered = _erasure_state(log)
+
+        def is_valid() -> bool:
+            return _may_rewrite(log) and log.truncations == truncations
+
+        try:
+            _check_space_for_copy(log, segment)
+            log.seal(segment)
+            # The log start offset must be durable before the records below it go. Otherwise a
+            # crash would leave a log that claims offsets whose records it lacks.
+            log.facts.record_log_start_offset()
+            await asyncio.to_thread(log.flush)
+            log.checkpointer.note()
+            await asyncio.to_thread(log.checkpointer.commit)
+            if log.directory.has_manifests and not log.recorder.is_log_start_durable:
+                raise OSError("the log start offset was not saved")
+            if segment.removed or not is_valid():
+                return
+            plan = CompactionPlan((_segment_facts(log, segment).source,), offset, 0.0, False)
+            job = self._build_job(log, plan, await _aborted_transactions(log, plan))
+            job = replace(job, erase_below_offset=offset, producers={})
+            outcome = await self._apply_outcomes(log, job, [segment], is_valid)
+            if isinstance(outcome, Damaged):
+                log.damage.suspect(outcome.base_offset, outcome.end_offset)
+                raise OSError(outcome.message)
+            await asyncio.to_thread(log.flush_sealed_segments)
+        except (OSError, ProtocolError) as error:
+            # Retention and truncations are no faults, and damage has its own report.
+            if is_valid() and not segment.removed:
+                logger.warning("%s: deleted records were not erased: %s", log.name, error)
+                self._erasures[log] = _Erasure(None, self._clock.timestamp_ms(), _RETRY_MS_MAX)
+                log.directory.failing_work.note_failure(
+                    Task.ERASURE,
+                    log,
+                    error,
+                    now_ms=self._clock.now_ms(),
+                    retry_ms=_RETRY_MS_MAX,
+                    is_wanted=lambda: not segment.removed,
+                )
+            if log.health.usable and not log.writes.has_slow_steps:
+                with contextlib.suppress(OSError):
+                    await asyncio.to_thread(swap.discard, self._vfs, segment.path)
+            return
+        log.directory.failing_work.note_success(Task.ERASURE, log)
+        # A pass that found nothing has copied nothing, so the next one need not wait.
+        pause_ms = ERASURE_PAUSE_MS if outcome.records_before else 0
+        self._erasures[log] = _Erasure(covered, self._clock.timestamp_ms(), pause_ms)
+        if outcome.records_before:
+            logger.info(
+                "%s: erased %d deleted records below offset %d from the disk",
+                log.name,
+                outcome.records_before,
+                offset,
+            )
 
     def idle_ms(self) -> int:
         """Return the time until the next check of the logs, which is shorter if a retry is due."""
@@ -415,7 +536,9 @@ class Compactor:
     ) -> Finished | Damaged:
         """Run the job, swap in each cleaned segment as it arrives, and return the final outcome."""
         bases = [segment.base_offset for segment in segments]
-        run_job = self._run_job or self._workers[_is_internal(log)].run
+        is_erasure = job.erase_below_offset is not None
+        worker = self._erasure_worker if is_erasure else self._workers[_is_internal(log)]
+        run_job = self._run_job or worker.run
         async with aclosing(run_job(job)) as outcomes:
             while isinstance(outcome := await _next_outcome(outcomes, is_valid), CleanedSegment):
                 first = bisect_left(bases, outcome.base_offset)
@@ -546,7 +669,29 @@ def _has_memory_for_pass(is_internal: bool) -> bool:
 
 
 def _may_compact(log: Log) -> bool:
-    return log.config.compacts and log.health.usable and not log.damage.ranges
+    return log.config.compacts and _may_rewrite(log)
+
+
+def _may_rewrite(log: Log) -> bool:
+    return log.health.usable and not log.damage.ranges
+
+
+def _erasure_state(log: Log) -> tuple[int, int]:
+    """Return a value that changes with each deletion, and with each repair, whose copy may contain
+    deleted records.
+    """
+    return log.deleted_below, log.rewrites.count
+
+
+def _check_space_for_copy(log: Log, segment: Segment) -> None:
+    """Raise OSError unless the segment's kept part fits into half of the space above the reserve.
+
+    The size is estimated from the offsets. A copy that fills the disk would stop the appends.
+    """
+    free_space, offset_count = log.directory.free_space, segment.next_offset - segment.base_offset
+    size = segment.size * (segment.next_offset - log.deleted_below) // offset_count
+    if 2 * size > free_space.free - free_space.reserve:
+        raise OSError(f"the disk has too little space for a copy of {size} bytes")
 
 
 def _segments_without_first_timestamp(log: Log) -> list[Segment]:

@@ -360,16 +360,7 @@ class BatchFilter:
             return None
         if not header.record_count:
             return batch
-        return empty_batch(
-            header.base_offset,
-            header.last_offset,
-            header.leader_epoch,
-            attributes=header.attributes & ~(COMPRESSION_MASK | DELETE_HORIZON_BIT),
-            max_timestamp=header.max_timestamp,
-            producer_id=header.producer_id,
-            producer_epoch=header.producer_epoch,
-            base_sequence=header.base_sequence,
-        )
+        return emptied_batch(header)
 
     def _rebuild_batch(
         self,
@@ -378,39 +369,62 @@ class BatchFilter:
         spans: Sequence[RecordSpan],
         new_horizon_ms: int | None,
     ) -> Buffer:
-        """Return the batch with only these records, in the same compression."""
         self.records_after += len(spans)
-        base_timestamp, attributes = header.base_timestamp, header.attributes
-        max_timestamp = header.max_timestamp
-        if not header.log_append_time:
-            max_timestamp = base_timestamp + max(span[3] for span in spans)
-        if new_horizon_ms is None:
-            records = b"".join([data[span[0] : span[1]] for span in spans])
-        else:
-            records = _with_base_timestamp(data, spans, base_timestamp, new_horizon_ms)
-            base_timestamp = new_horizon_ms
-            attributes |= DELETE_HORIZON_BIT
-        if header.compression is not Compression.NONE:
-            records = compress(records, header.compression)
-        rebuilt = pack_batch(
-            records,
-            base_offset=header.base_offset,
-            leader_epoch=header.leader_epoch,
-            attributes=attributes,
-            last_offset_delta=header.last_offset_delta,
-            base_timestamp=base_timestamp,
-            max_timestamp=max_timestamp,
-            producer_id=header.producer_id,
-            producer_epoch=header.producer_epoch,
-            base_sequence=header.base_sequence,
-            record_count=len(spans),
+        return rebuild_batch(header, data, spans, new_horizon_ms)
+
+
+def emptied_batch(header: BatchHeader) -> Buffer:
+    """Return the batch without records. It keeps its offsets and its producer's sequences."""
+    return empty_batch(
+        header.base_offset,
+        header.last_offset,
+        header.leader_epoch,
+        attributes=header.attributes & ~(COMPRESSION_MASK | DELETE_HORIZON_BIT),
+        max_timestamp=header.max_timestamp,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+    )
+
+
+def rebuild_batch(
+    header: BatchHeader, data: bytes, spans: Sequence[RecordSpan], new_horizon_ms: int | None = None
+) -> Buffer:
+    """Return the batch with only these records, in the same compression.
+
+    Raises RewriteError if the result does not have exactly these records.
+    """
+    base_timestamp, attributes = header.base_timestamp, header.attributes
+    max_timestamp = header.max_timestamp
+    if not header.log_append_time:
+        max_timestamp = base_timestamp + max(span[3] for span in spans)
+    if new_horizon_ms is None:
+        records = b"".join([data[span[0] : span[1]] for span in spans])
+    else:
+        records = _with_base_timestamp(data, spans, base_timestamp, new_horizon_ms)
+        base_timestamp = new_horizon_ms
+        attributes |= DELETE_HORIZON_BIT
+    if header.compression is not Compression.NONE:
+        records = compress(records, header.compression)
+    rebuilt = pack_batch(
+        records,
+        base_offset=header.base_offset,
+        leader_epoch=header.leader_epoch,
+        attributes=attributes,
+        last_offset_delta=header.last_offset_delta,
+        base_timestamp=base_timestamp,
+        max_timestamp=max_timestamp,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+        record_count=len(spans),
+    )
+    if not _matches_original(rebuilt, header, data, spans):
+        raise RewriteError(
+            f"the compacted batch at offset {header.base_offset} differs from the original; "
+            "check the machine's memory, and report this as a bug"
         )
-        if not _matches_original(rebuilt, header, data, spans):
-            raise RewriteError(
-                f"the compacted batch at offset {header.base_offset} differs from the original; "
-                "check the machine's memory, and report this as a bug"
-            )
-        return rebuilt
+    return rebuilt
 
 
 def decompress_records(packed: Buffer, attributes: int) -> bytes:

@@ -73,6 +73,10 @@ class CompactionJob:
     """The disk space in which more than `keys_max` keys may be sorted."""
     has_blocks: bool = False
     """Whether the cleaned segments get the checksums of blocks."""
+    erase_below_offset: int | None = None
+    """If set, the pass compacts nothing. It erases the records below this offset from its only
+    source (erasure.py), which may reach beyond the last stable offset.
+    """
 
     def encode(self) -> str:
         return json.dumps(asdict(self))

@@ -1,8 +1,9 @@
 """Compares the replicas of a partition batch by batch, up to the smaller log end.
 
 Followers store batches unchanged. Two replicas therefore have the same bytes wherever both have
-data, even if their segments differ. Two kinds of differences are no fault:
+data, even if their segments differ. Three kinds of differences are no fault:
 
+- Each replica erases deleted records on its own, so their batches are not compared.
 - Each replica compacts its log on its own. `last_values` then compares the last record of each key.
 - The end of the logs above the high watermark may differ. A replica truncates it when it follows
   the leader again.
@@ -190,6 +191,7 @@ def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> Replica
             segments = [segment_base_offsets(vfs, folder) for folder in folders]
             first_offsets = [base_offsets[0] for base_offsets in segments if base_offsets]
             start = max(first.first_offset, other.first_offset, *first_offsets)
+            start = max(start, first.deleted_below, other.deleted_below)
             comparison = _compare_once(vfs, name, (first, other), start)
             if (
                 not comparison.differs

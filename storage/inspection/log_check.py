@@ -74,6 +74,7 @@ class LogCheck:
         manifest = ManifestFile(self._vfs, log.path).read()
         if manifest is not None and not (topic_id and log.topic):  # a copy, or a folder set aside
             topic_id, partition = manifest.topic_id, manifest.partition
+        self._report.deleted_below = 0 if manifest is None else manifest.start_offset
         stop = directory.stop or StopState.UNCLEAN
         if stop is StopState.PROCESS_CRASH and (
             stored.is_unclean or marker_files.has_unclean_marker(file_names)
@@ -108,6 +109,7 @@ class LogCheck:
             # A start ignores the snapshots above the recovery point.
             point = checkpoint.recovery_point
             snapshots = {o: s for o, s in self._stored.snapshots.items() if o <= point}
+        report.deleted_below = max(report.deleted_below, report.log_start_offset or 0)
         bases = self._check_files()
         readable_bases = [base_offset for base_offset, is_read in bases.items() if is_read]
         report.segments = len(verdicts.survey.files)
@@ -189,7 +191,7 @@ class LogCheck:
         """Compare the checkpoint with the log."""
         report, checkpoint = self._report, self._checkpoint
         end = report.log_end_offset
-        self._scan.history.check_snapshots(end, compacted=report.compacted)
+        self._scan.history.check_snapshots(end, compacted=report.compacted or report.is_erased)
         self._check_log_end_offset(has_segments=has_segments)
         if checkpoint is None:
             if self._stored is not None and not self._directory.in_use:

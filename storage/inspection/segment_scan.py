@@ -249,7 +249,11 @@ class LogSegmentsChecker:
         report, header = self._report, batch.header
         report.batches += 1
         report.records += max(0, header.record_count)
-        report.thinned += header.record_count <= header.last_offset_delta
+        if header.record_count <= header.last_offset_delta:
+            if header.base_offset < report.deleted_below:
+                report.is_erased = True
+            else:
+                report.thinned += 1
         faults = list(header_faults(header, self._next_offset, self.history.last_epoch))
         if not batch.crc_ok:
             faults.append("its CRC is wrong")
@@ -289,7 +293,7 @@ class LogSegmentsChecker:
         indexes: SegmentIndexChecker,
     ) -> None:
         """Apply a batch to the history, and compare an abort marker with the transaction index."""
-        compacted = self._report.compacted
+        compacted = self._report.compacted or self._report.is_erased
         try:
             marker, aborted = self.history.note(header, data, compacted=compacted)
         except DecodeError as error:

@@ -95,7 +95,7 @@ async def _remove_expired_tokens(broker: Broker) -> None:
 
 
 async def age_logs(node: ControlledNode) -> tuple[bool, bool]:
-    """Apply retention, producer expiry and compaction. This works even if other nodes are down.
+    """Apply retention, producer expiry, erasure and compaction, even if other nodes are down.
 
     Returns whether a log was compacted, and whether expired tombstones wait for other replicas.
     """
@@ -110,6 +110,8 @@ async def _age_logs(broker: RunningBroker, timestamp_ms: int) -> tuple[bool, boo
     # notice the result.
     logs = [log for log in broker.logs.logs() if log.topic not in INTERNAL_TOPICS]
     await broker.logs.housekeeping.apply_retention()
+    if broker.compactor is not None:
+        await broker.compactor.erase_deleted_records()
     compacted = {log for log in logs if log.config.compacts}
     has_compacted = False
     if compacted and broker.compactor is not None:

@@ -43,6 +43,9 @@ class CommittedLogs:
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
 
+    def logs(self) -> list[Log]:
+        return self._disk.manager.logs()
+
     def compacted_logs(self) -> list[Log]:
         return self._disk.manager.compacted_logs()
 
