@@ -184,27 +184,6 @@ def extent_truncated_at(extent: Extent, batches: bytes, offset: int) -> Extent |
     return part
 
 
-def trim_extent_start(extent: Extent, batches: bytes, start_offset: int) -> bytes:
-    """Move the start of an extent to `start_offset`, and return the `batches` that it keeps.
-
-    The caller stores these batches, and sets the location.
-    """
-    if extent.base_offset >= start_offset:
-        return batches
-    kept = [
-        (position, header)
-        for position, header in paced(iter_headers(batches))
-        if header.next_offset > start_offset
-    ]
-    if not kept:  # the start lies in a gap at its end, and an extent needs a batch
-        return batches
-    first_position, _ = kept[0]
-    batches = batches[first_position:]
-    extent.base_offset, extent.records_bytes = start_offset, len(batches)
-    extent.max_timestamp = max(header.max_timestamp for _, header in kept)
-    return batches
-
-
 def _new_buffer(size: int) -> mmap.mmap:
     """Return a page-aligned buffer. Only the memory pages that are written use memory."""
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE)

@@ -13,16 +13,20 @@ a page.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from broker.archive.manifests.extent_address import ExtentAddress
+from ottla.core.errors import DecodeError
+from ottla.record.batch import HEADER_SIZE, iter_headers, read_header
+from ottla.record.compression import RewriteError
 from storage.archive.manifests import read_bytes_at_location, read_page
-from storage.archive.packing import ObjectPacker, store_page, trim_extent_start
+from storage.archive.packing import ObjectPacker, store_page
 from storage.archive.store import DamagedObject, Store, StoreError
-from storage.generated.archive_pb2 import Extent, Manifest
-from storage.process.slicing import Work, for_each_in_slices
+from storage.compaction.erasure import without_records_below
+from storage.generated.archive_pb2 import Extent, Manifest, Partition
+from storage.process.slicing import for_each_in_slices
 
 
 class Repacker:
@@ -60,10 +64,8 @@ class Repacker:
                 if entry.is_page:
                     pages[_address_of(entry)] = {extent.location.key for extent in extents}
                 for extent in extents:
-                    is_kept, location = (
-                        extent.base_offset >= partition.start_offset,
-                        extent.location,
-                    )
+                    location = extent.location
+                    is_kept = not await self._has_deleted_records(partition, extent)
                     needed_sizes[location.key][location.position] = location.size if is_kept else 0
             await asyncio.sleep(0)
         partly_deleted_keys = {
@@ -88,6 +90,21 @@ class Repacker:
             finished_pages,
             None,
         )
+
+    async def _has_deleted_records(self, partition: Partition, extent: Extent) -> bool:
+        """Return whether the extent has records below the partition's start offset.
+
+        An upload that begins at that offset includes the whole batch that contains it.
+        """
+        start_offset, location = partition.start_offset, extent.location
+        if extent.base_offset != start_offset or not start_offset:
+            return extent.base_offset < start_offset
+        with contextlib.suppress(DamagedObject, DecodeError):  # a sweep reports lost objects
+            header = read_header(
+                await self._store.get(location.key, location.position, HEADER_SIZE)
+            )
+            return header.record_count > header.next_offset - start_offset
+        return False
 
     async def repack(
         self, committed: Manifest, new_key: Callable[[], str], has_time: Callable[[], bool]
@@ -120,7 +137,8 @@ class Repacker:
                 await record_packer.end_object()
             await record_packer.finish()
             await page_packer.finish()
-        except StoreError as error:  # the backup continues, and the next survey tries again
+        except (StoreError, RewriteError) as error:
+            # The backup continues, and the next survey tries again.
             self.error, manifest, is_changed = str(error), committed, False
         finally:
             record_packer.close()
@@ -154,7 +172,10 @@ class Repacker:
             for extent in kept_extents:
                 if extent.location.key in self._partly_deleted_keys:
                     data = await read_bytes_at_location(self._store, extent.location)
-                    data = await Work(partial(trim_extent_start, extent, data, start_offset))
+                    if start_offset and extent.base_offset <= start_offset:
+                        data = await asyncio.to_thread(
+                            _trim_extent_start, extent, data, start_offset
+                        )
                     extent.location.CopyFrom(await record_packer.add(data))
             if is_moved and entry.is_page:
                 entry.CopyFrom(await store_page(kept_extents, page_packer))
@@ -168,6 +189,26 @@ class Repacker:
 
     async def _read_extents(self, entry: Extent) -> Sequence[Extent]:
         return (await read_page(self._store, entry)).extents if entry.is_page else [entry]
+
+
+def _trim_extent_start(extent: Extent, batches: bytes, start_offset: int) -> bytes:
+    """Move the start of an extent to `start_offset`, and return the `batches` that it keeps.
+
+    The first batch loses its records below that offset. The caller stores the batches, and sets the
+    location. Blocks. Raises RewriteError.
+    """
+    kept = [
+        (position, header)
+        for position, header in iter_headers(batches)
+        if header.next_offset > start_offset
+    ]
+    if not kept:  # the start lies in a gap at its end, and an extent needs a batch
+        return batches
+    first_position, _ = kept[0]
+    batches = without_records_below(batches[first_position:], start_offset)
+    extent.base_offset, extent.records_bytes = start_offset, len(batches)
+    extent.max_timestamp = max(header.max_timestamp for _, header in iter_headers(batches))
+    return batches
 
 
 def _address_of(entry: Extent) -> ExtentAddress:

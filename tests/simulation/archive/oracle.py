@@ -15,6 +15,7 @@ from ottla.protocol.messages.delete_records_request import DeleteRecordsRequest
 from ottla.record.batch import read_header
 from ottla.record.control import ControlRecordType
 from storage.archive import layout
+from storage.compaction.erasure import without_records_below
 from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page, Partition, Topic
 from storage.producers.markers import read_marker
 from tests.simulation.records import Key, PartitionLedger
@@ -242,9 +243,10 @@ class ArchiveOracle:
         batches, data = self._batches[key], self._bytes(extent.location)
         deleted = max(first, bisect_right(ledger.bases, self.deleted_to[key]) - 1)
         # Records may be missing if they were deleted during the upload.
-        if not data.endswith(b"".join(batches[deleted:last])) or (
-            deleted == first and data != b"".join(batches[first:last])
-        ):
+        kept = b"".join(batches[deleted:last])
+        # Repacking may have removed the deleted records of the first batch.
+        forms = (kept, kept and without_records_below(kept, extent.base_offset))
+        if not data.endswith(forms) or (deleted == first and data not in forms):
             raise _Wrong(
                 f"{ledger.name}: the extent {extent.base_offset} to {extent.end_offset} differs "
                 "from the committed log"
