@@ -593,6 +593,25 @@ groups:
           remedy: "Add consumers (up to the number of partitions) or make them faster; 'ottla group describe'."
           procedure: "docs/operate/troubleshooting.md#why-does-a-group-lag"
 
+      - alert: OttlaGroupStalls
+        # A group that reads old records again is catching up if their age falls. The step at its
+        # start looks like growth for 10 minutes, so `for` must be longer. A new coordinator may
+        # not know the age for 15 minutes: the last value then counts, as long as records wait.
+        expr: >-
+          (
+            max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds)
+            or max by (job, namespace, cluster, group, topic) (last_over_time(ottla_group_oldest_unread_seconds[20m]))
+              and max by (job, namespace, cluster, group, topic) (max_over_time(ottla_group_lag_records[2m])) > 0
+          ) > 300
+          unless max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds)
+            < max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds offset 10m)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A record of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for group {{ $labels.group }}"
+          remedy: "Its consumers are down, hang or are too slow; 'ottla group describe' shows the cause. Delete the group if it is not used."
+          procedure: "docs/operate/troubleshooting.md#records-wait-for-a-group"
+
       - alert: OttlaShareGroupLags
         # Each broker reports the lag in some of the partitions.
         expr: >-

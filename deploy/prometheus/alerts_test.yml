@@ -222,6 +222,36 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: '{group="g", topic="t"}', value: 1}]
 
+  - name: a stopped group with few records alerts, also after a failover, but a replay does not
+    interval: 1m
+    input_series:
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="stopped",topic="t"}', values: "0+60x70"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="idle",topic="t"}', values: "0x70"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="replay",topic="t"}', values: "0x10 864000-600x58"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="resumed",topic="t"}', values: "0+60x25 0x44"}
+      # The new coordinator has no replica, and learns the age after 15 minutes.
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="moved",topic="t"}', values: "0+60x25 stale"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="b",group="moved",topic="t"}', values: "_x41 900+60x29"}
+      - {series: 'ottla_group_lag_records{instance="a",group="moved",topic="t"}', values: "3x25 stale"}
+      - {series: 'ottla_group_lag_records{instance="b",group="moved",topic="t"}', values: "_x27 3x43"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="deleted",topic="t"}', values: "0+60x25 stale"}
+      - {series: 'ottla_group_lag_records{instance="a",group="deleted",topic="t"}', values: "3x25 stale"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing", alertname="OttlaGroupStalls"})', eval_time: 20m, exp_samples: []}
+      - expr: 'count by (group) (count_over_time(ALERTS{alertstate="firing", alertname="OttlaGroupStalls"}[70m]))'
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{group="stopped"}', value: 1}
+          - {labels: '{group="resumed"}', value: 1}
+          - {labels: '{group="moved"}', value: 1}
+          - {labels: '{group="deleted"}', value: 1}
+      - expr: 'count by (group) (ALERTS{alertstate="firing", alertname="OttlaGroupStalls"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{group="stopped"}', value: 1}, {labels: '{group="moved"}', value: 1}]
+      - expr: 'count by (group) (ALERTS{alertstate="firing", alertname="OttlaGroupStalls"})'
+        eval_time: 43m
+        exp_samples: [{labels: '{group="stopped"}', value: 1}, {labels: '{group="moved"}', value: 1}]
+
   - name: only a broker that stays busy and slow is saturated
     interval: 1m
     input_series:

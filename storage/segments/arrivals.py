@@ -10,6 +10,7 @@ of the file raises that time. A flush of the finished file sets it back (`Segmen
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final
 
@@ -20,7 +21,8 @@ _FIRST_SAMPLE_INTERVAL_MS: Final = 1_000
 class Arrivals:
     """The last arrival in one segment, and samples of earlier arrivals.
 
-    The samples let a full disk drop the expired part of a segment. They exist only in memory.
+    The samples let a full disk drop the expired part of a segment, and show how long a group's
+    records have waited. They exist only in memory.
     """
 
     __slots__ = ("_interval_ms", "_samples", "last_ms", "noted_ms", "saved_ms")
@@ -58,6 +60,12 @@ class Arrivals:
                 range(2, len(samples) - 2, 2), key=lambda at: samples[at + 3] - samples[at - 1]
             )
             del samples[index : index + 2]
+
+    def arrived_by_ms(self, offset: int) -> int:
+        """Return a wall time by which the batch with `offset` had arrived."""
+        samples = self._samples or ()
+        position = 2 * bisect_right(samples[::2], offset)
+        return samples[position + 1] if position < len(samples) else self.last_ms
 
     def end_offset_before(self, timestamp_ms: int) -> int:
         """Return an offset below which all batches arrived before `timestamp_ms`, or 0."""

@@ -288,7 +288,9 @@ def a_group_lags(scene: Scene) -> None:
         {("orders", partition): 0 for partition in range(PARTITIONS)},
         client_config=cluster.client_config,
     )
-    with prometheus.fires("OttlaGroupLags", "OttlaShareGroupLags", "OttlaShareGroupStalls"):
+    with prometheus.fires(
+        "OttlaGroupLags", "OttlaGroupStalls", "OttlaShareGroupLags", "OttlaShareGroupStalls"
+    ):
         with Admin(cluster.bootstrap, security=cluster.security) as admin:
             admin.set_share_offsets("dead", {("orders", index): 0 for index in range(PARTITIONS)})
         produce(cluster, 11_000)

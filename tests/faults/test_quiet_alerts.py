@@ -178,6 +178,8 @@ def groups_are_idle(
             for _ in range(2):
                 produce(producer, "orders", 0, 11_000)
                 let_pass(prometheus, minutes=0.5)
+    # The group catches up before it counts as stopped.
+    commit_offsets(cluster.bootstrap, "stopped", {("orders", 0): RECORDS + 22_000})
 
 
 def a_broker_is_filled(cluster: Cluster, prometheus: Prometheus) -> None:

@@ -13,6 +13,13 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
+from broker.coordinators.groups.lag_age import (
+    ArrivalSource,
+    GrowthHistory,
+    OldestUnread,
+    Wait,
+    first_unread_offset,
+)
 from broker.coordinators.groups.positions import GroupTopic
 from broker.replication.remote_ends import OffsetReport
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
@@ -42,6 +49,8 @@ class PairLag(NamedTuple):
 
     It is negative if an offset is beyond the end, or if a partition has no commit.
     """
+    wait: Wait | None = None
+    """Covers the partitions with a commit. None if there is none, or the pass measures no waits."""
 
 
 @dataclass(slots=True)
@@ -49,6 +58,8 @@ class _TopicLogs:
     """The logs of a topic in one pass, and how they differ from those in the previous pass."""
 
     reports: dict[int, OffsetReport | None] = field(default_factory=dict)
+    histories: dict[int, GrowthHistory] = field(default_factory=dict)
+    """Shared by all passes, for as long as each of them reads the topic."""
     is_changed: bool = False
     growth: dict[int, int] = field(default_factory=dict)
     """How far the high watermark has moved, for each partition that the previous pass has read."""
@@ -87,9 +98,15 @@ class LagCache:
 
 
 class LagPass:
-    """Computes the lags for one report. Passes may overlap, and a pass may be abandoned."""
+    """Computes the lags for one report. Passes may overlap, and a pass may be abandoned.
 
-    def __init__(self, cache: LagCache, read_log: ReadLog) -> None:
+    With `arrivals`, the pass also measures waits. All passes of a cache must agree in that.
+    """
+
+    def __init__(
+        self, cache: LagCache, read_log: ReadLog, arrivals: ArrivalSource | None = None
+    ) -> None:
+        self._arrivals = arrivals
         self._cache = cache
         self._read_log = read_log
         self._previous = cache.results
@@ -102,10 +119,11 @@ class LagPass:
             logs = yield from self._read_logs_again(pair.topic.name, topic_key)
         key = pair.group_id, topic_key
         entry = self._previous.lags.get(key)
+        wait = None if entry is None else entry[1].wait
         if entry is None or not pair.has_same_offsets(entry[0]):
-            entry = pair, (yield from self._compute(pair, logs))
+            entry = pair, (yield from self._compute(pair, logs, wait))
         elif logs.is_changed:
-            entry = pair, _grown(entry[1], logs) or (yield from self._compute(pair, logs))
+            entry = pair, _grown(entry[1], logs) or (yield from self._compute(pair, logs, wait))
         self._results.lags[key] = entry
         return entry[1]
 
@@ -122,15 +140,27 @@ class LagPass:
         logs = self._results.logs[key] = _TopicLogs()
         if (previous := self._previous.logs.get(key)) is not None:
             logs.growth = dict.fromkeys(previous.reports, 0)
+            logs.histories = previous.histories
             for number, (index, old) in enumerate(previous.reports.items(), 1):
-                new = logs.reports[index] = self._read_log(topic, index)
+                new = self._read_into(logs, topic, index)
                 if new != old:
                     logs.note_change(index, old, new)
                 if number % PARTITIONS_PER_PAUSE == 0:
                     yield None
         return logs
 
-    def _compute(self, pair: GroupTopic, logs: _TopicLogs) -> Generator[None, None, PairLag]:
+    def _read_into(self, logs: _TopicLogs, topic: str, index: int) -> OffsetReport | None:
+        report = logs.reports[index] = self._read_log(topic, index)
+        if report is not None and self._arrivals is not None:
+            if (history := logs.histories.get(index)) is None:
+                logs.histories[index] = GrowthHistory(report[1], self._arrivals.now_ms())
+            else:
+                history.note(report[1], self._arrivals.now_ms())
+        return report
+
+    def _compute(
+        self, pair: GroupTopic, logs: _TopicLogs, old_wait: Wait | None
+    ) -> Generator[None, None, PairLag]:
         offsets, reports = pair.offsets(), logs.reports
         lag = offset_lag = unknown_count = 0
         distance_min, has_commit = _UNREACHABLE_DISTANCE - 1, False
@@ -138,7 +168,7 @@ class LagPass:
             if number % PARTITIONS_PER_PAUSE == 0:
                 yield None
             if index not in reports:
-                reports[index] = self._read_log(pair.topic.name, index)
+                self._read_into(logs, pair.topic.name, index)
             has_commit |= offset is not None
             if (report := reports[index]) is None:
                 unknown_count += 1
@@ -152,9 +182,60 @@ class LagPass:
                 offset_lag += max(0, end - offset)
                 distance_min = min(distance_min, end - offset, end - start)
         indexes = tuple(index for index, _ in offsets)
+        wait = None
+        if has_commit and self._arrivals is not None:
+            wait = yield from _measure_wait(
+                pair.topic.name, offsets, logs, self._arrivals, old_wait and old_wait.oldest
+            )
         return PairLag(
-            lag, offset_lag if has_commit else None, unknown_count, indexes, distance_min
+            lag, offset_lag if has_commit else None, unknown_count, indexes, distance_min, wait
         )
+
+
+def _measure_wait(
+    topic: str,
+    offsets: list[tuple[int, int | None]],
+    logs: _TopicLogs,
+    arrivals: ArrivalSource,
+    previous: OldestUnread | None,
+) -> Generator[None, None, Wait]:
+    """Find a group's oldest unread record. `previous` is the result of the previous pass.
+
+    A partition without a commit is left out, since its consumer may have begun at the end.
+    """
+    oldest, is_complete = None, True
+
+    def local_arrival_ms(index: int, offset: int) -> int | None:
+        age_ms = arrivals.local_age_ms(topic, index, offset)
+        return None if age_ms is None else arrivals.now_ms() - age_ms
+
+    for number, (index, committed_offset) in enumerate(offsets, 1):
+        if number % PARTITIONS_PER_PAUSE == 0:
+            yield None
+        if committed_offset is None:
+            continue
+        if (report := logs.reports[index]) is None:
+            is_complete = False
+            continue
+        if (offset := first_unread_offset(committed_offset, report)) is None:
+            continue
+        history = logs.histories[index]
+        if (arrived_ms := history.seen_ms(offset)) is None:
+            continue
+        if offset < history.first_offset:
+            if (local_ms := local_arrival_ms(index, offset)) is None:
+                is_complete = False
+            else:
+                arrived_ms = min(arrived_ms, local_ms)
+        if previous is not None and previous.partition == index and previous.offset == offset:
+            # Both sources lose precision with time, but a record never becomes younger.
+            arrived_ms = min(arrived_ms, previous.arrived_by_ms)
+        if oldest is None or arrived_ms < oldest.arrived_by_ms:
+            oldest = OldestUnread(arrived_ms, index, offset)
+    # The history is only as precise as the scrapes are frequent.
+    if oldest and (local_ms := local_arrival_ms(oldest.partition, oldest.offset)) is not None:
+        oldest = oldest._replace(arrived_by_ms=min(oldest.arrived_by_ms, local_ms))
+    return Wait(oldest, is_complete)
 
 
 def _key_of(pair: GroupTopic) -> _TopicKey:
@@ -164,6 +245,10 @@ def _key_of(pair: GroupTopic) -> _TopicKey:
 def _grown(old: PairLag, logs: _TopicLogs) -> PairLag | None:
     """Add the growth of the logs to a lag. Returns None if the offsets must be read again."""
     if old.offset_lag is None or old.distance_min < logs.required_distance:
+        return None
+    if (
+        old.wait is not None and old.wait.oldest is None
+    ):  # the growth may be its first unread record
         return None
     growth = logs.total_growth
     if len(old.indexes) < len(logs.growth):

@@ -152,6 +152,19 @@ def start_offset_and_watermark(
     )
 
 
+def local_age_ms(replicas: ReplicaManager, topic: str, index: int, offset: int) -> int | None:
+    """Return how long ago a record has arrived, at least, or None if no local replica knows it.
+
+    A record that is only in the archive counts as old as the first local records.
+    """
+    replica = _local_in_sync_replica(replicas, topic, index)
+    if replica is None or (log := replica.consumer_view.log) is None:
+        return None
+    if not (segment := log.segment_at(offset)).size:
+        return None
+    return max(0, log.clock.timestamp_ms() - segment.arrivals.arrived_by_ms(offset))
+
+
 def _local_in_sync_replica(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
     partition = replicas.maybe_partition(topic, index)
     if partition is None or partition.machine.role is Role.OFFLINE:

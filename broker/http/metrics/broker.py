@@ -117,7 +117,7 @@ def broker_families(
         broker.replicas,
         broker.remote_ends,
         left_out,
-        timestamp_ms,
+        clock,
         history.lag_cache,
     )
     yield from transaction_families(broker.transactions, clock)

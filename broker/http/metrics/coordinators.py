@@ -15,8 +15,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
+from broker.coordinators.groups.lag_age import ArrivalSource
 from broker.coordinators.groups.lag_cache import LagCache, LagPass
-from broker.coordinators.groups.positions import group_topics, read_log
+from broker.coordinators.groups.positions import group_topics, local_age_ms, read_log
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
@@ -91,7 +92,7 @@ def group_families(
     replicas: ReplicaManager,
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
-    timestamp_ms: int,
+    clock: Clock,
     lag_cache: LagCache,
 ) -> Iterator[Family | None]:
     group_counts: Counter[tuple[str, str]] = Counter()
@@ -131,7 +132,7 @@ def group_families(
         ),
         [([kind], counts["offset_commits", kind]) for kind in ("plain", "transactional")],
     )
-    yield from _lag_families(groups, replicas, remote, left_out, timestamp_ms, lag_cache)
+    yield from _lag_families(groups, replicas, remote, left_out, clock, lag_cache)
 
 
 def _lag_families(
@@ -139,7 +140,7 @@ def _lag_families(
     replicas: ReplicaManager,
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
-    timestamp_ms: int,
+    clock: Clock,
     lag_cache: LagCache,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
@@ -158,12 +159,14 @@ def _lag_families(
     offset_lags: list[tuple[str, int]] = []
     partition_lags: list[tuple[str, int]] = []
     partitions_left_out = 0
-    lag_pass = LagPass(lag_cache, partial(read_log, replicas, remote))
+    ages: list[tuple[str, float]] = []
+    arrivals = ArrivalSource(clock.now_ms, partial(local_age_ms, replicas))
+    lag_pass = LagPass(lag_cache, partial(read_log, replicas, remote), arrivals)
     # The idle pairs beyond the cap are not visited, so their number comes from the stores.
     unvisited_pair_count = sum(machine.offsets.pair_count for machine in groups.runtime.machines())
     active_pairs_left_out = idle_pairs_left_out = 0
     lacks_active_partitions = False
-    for pair in group_topics(groups, timestamp_ms):
+    for pair in group_topics(groups, clock.timestamp_ms()):
         if pair is None:
             yield None
             continue
@@ -184,6 +187,8 @@ def _lag_families(
         pair_labels = ("group", group_id), ("topic", topic)
         labels = label_text(*pair_labels)
         lags.append((labels, found.lag, found.unknown_count))
+        if found.wait is not None and (age_ms := found.wait.age_ms(clock.now_ms())) is not None:
+            ages.append((labels, age_ms / 1000))
         if found.offset_lag is None:
             continue
         offset_lags.append((labels, found.offset_lag))
@@ -217,6 +222,14 @@ def _lag_families(
             "How many offsets a group is behind in a topic. Deleted offsets do not count.",
         ),
         [(label, lag) for label, lag, _ in lags],
+    )
+    yield HighCardinalityFamily(
+        GaugeMetricFamily(
+            "ottla_group_oldest_unread_seconds",
+            "How long ago the oldest unread record of a group in a topic has arrived, at least. 0 "
+            "if no record waits. No series if it is unknown.",
+        ),
+        ages,
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(

@@ -28,6 +28,14 @@ _PANELS: Final = (
         if_empty=_NO_MATCH,
     ),
     Panel(
+        "Oldest unread record",
+        [highest(f"ottla_group_oldest_unread_seconds{{{_CHOSEN}}}", _GROUP_AND_TOPIC)],
+        "How long ago it has arrived. A gap means unknown. Normal: seconds, or falling. If it "
+        "keeps rising, the group has stopped or is too slow: run 'ottla group describe'.",
+        "s",
+        "No such consumer group has committed an offset",
+    ),
+    Panel(
         "Partitions that the lag leaves out",
         [highest(f"ottla_group_lag_unknown_partitions{{{_CHOSEN}}}", _GROUP_AND_TOPIC)],
         "Their end offset is not known yet, so the real lag may be higher. Normal: 0. If it stays "

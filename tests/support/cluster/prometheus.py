@@ -40,6 +40,11 @@ _FASTER: Final = (
     ("oldest_open_seconds) > 960", "oldest_open_seconds) > 2"),
     ("transaction_silent_seconds) > 960", "transaction_silent_seconds) > 2"),
     ("group_lag_records offset 10m", "group_lag_records offset 3s"),
+    # Of the groups that leave records unread for seconds, only one counts as stopped.
+    (
+        "          ) > 300\n",
+        '          ) > 2 and on (group) ottla_group_lag_records{group="slow"}\n',
+    ),
     ("share_lag_records offset 10m", "share_lag_records offset 3s"),
     ("process_start_time_seconds < 600", "process_start_time_seconds < 2"),
     # A broker that has stood still counts as saturated. A real load would starve the test.

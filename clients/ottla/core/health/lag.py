@@ -13,6 +13,8 @@ from typing import Final, Protocol
 
 EXACT_OFFSETS: Final = 1_000
 """The largest lag (inclusive) in which markers and aborted records do not count."""
+LONG_WAIT_MS: Final = 15 * 60_000
+"""If a record is unread for this long, its group may have stopped."""
 _REMEMBERED_OFFSETS_MIN: Final = 4 * EXACT_OFFSETS
 """The minimum number of recent offsets that `SkippedOffsets` remembers.
 

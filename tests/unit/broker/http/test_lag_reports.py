@@ -76,11 +76,19 @@ class Coordinator:
 
     def scrape(self, cache: LagCache) -> dict[tuple[str, ...], float]:
         broker = self.broker
-        return values(
+        clock: Any = SimpleNamespace(timestamp_ms=lambda: 0, now_ms=lambda: 0)
+        found = values(
             coordinators.group_families(
-                broker.groups, broker.replicas, broker.remote_ends, OmittedSeriesCounts(), 0, cache
+                broker.groups,
+                broker.replicas,
+                broker.remote_ends,
+                OmittedSeriesCounts(),
+                clock,
+                cache,
             )
         )
+        # Only the age depends on earlier scrapes.
+        return {k: v for k, v in found.items() if k[0] != "ottla_group_oldest_unread_seconds"}
 
 
 @pytest.mark.parametrize("report", [Coordinator.pulse, Coordinator.scrape])

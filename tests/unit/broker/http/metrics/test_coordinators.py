@@ -21,6 +21,7 @@ from tests.support.coordinators.transaction_driver import TransactionDriver
 
 TOPIC_ID, OTHER_ID = bytes([1] * 16), bytes([2] * 16)
 NOW_MS = 10**12
+CLOCK: Any = SimpleNamespace(timestamp_ms=lambda: NOW_MS, now_ms=lambda: 0)
 
 
 class Remote:
@@ -78,7 +79,7 @@ def replicas(
             return None
         role = Role.OFFLINE if (topic, index) in offline else Role.FOLLOWER
         return SimpleNamespace(
-            consumer_view=SimpleNamespace(start_offset=start, skipped_offsets=0),
+            consumer_view=SimpleNamespace(start_offset=start, skipped_offsets=0, log=None),
             high_watermark=ends[topic, index],
             machine=SimpleNamespace(role=role, node_id=1),
             is_leader=False,
@@ -97,7 +98,7 @@ def page(
             here,
             cast(Any, remote or Remote()),
             left_out or OmittedSeriesCounts(),
-            NOW_MS,
+            CLOCK,
             LagCache(),
         )
     )
@@ -299,7 +300,7 @@ def test_others_have_turns_while_many_groups_are_counted(monkeypatch: pytest.Mon
             replicas({("orders", 0): 3}),
             cast(Any, Remote()),
             OmittedSeriesCounts(),
-            NOW_MS,
+            CLOCK,
             LagCache(),
         )
     )
