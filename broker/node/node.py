@@ -180,7 +180,7 @@ class Node:
         address = parts.settings.addresses.http()
         if address is not None:
             routes = {
-                **health_routes(parts.readiness),
+                **health_routes(parts.readiness, parts.monitoring_access.may_health_name_topics),
                 "/health/ok-to-stop": parts.ok_to_stop.respond,
                 "/metrics": parts.metrics.respond,
             }

@@ -278,10 +278,20 @@ class WebSettings:
         "http.metrics.token",
         None,
         "The bearer token that a request for /metrics has to show. Without a value: everyone who "
-        "can connect reads the metrics.",
+        "can connect reads the metrics, or nobody if the node has an authorizer and other machines "
+        "can connect.",
         secret=True,
         role=ANY_ROLE,
     )
+
+    @property
+    def has_proxy(self) -> bool:
+        """Whether the settings name a proxy. A published container's allowed hosts are none."""
+        return bool(self.trusted_proxies or (self.allowed_hosts and not self.published_on_loopback))
+
+    def exposes_metrics(self, *, is_loopback: bool) -> bool:
+        """Whether other machines can reach /metrics. `is_loopback` describes http.listener."""
+        return self.has_proxy or not (is_loopback or self.published_on_loopback)
 
     def proxy_networks(self) -> tuple[Network, ...]:
         """Return the networks of http.trusted.proxies. Raises ConfigError for an invalid entry."""

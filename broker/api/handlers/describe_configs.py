@@ -61,7 +61,7 @@ from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import default_min_isr
 from ottla.core.health.host import HOST_SETTING
-from ottla.core.health.left_out_series import LEFT_OUT_SETTING
+from ottla.core.health.left_out_series import LACKS_TOKEN_SETTING, LEFT_OUT_SETTING
 from ottla.core.health.load import LOAD_SETTING
 from ottla.core.health.problems import PROBLEMS_SETTING, encode_problems
 from ottla.core.security.accounts import USERS
@@ -380,6 +380,8 @@ def _describe(
         if names is not None and LEFT_OUT_SETTING in names and services.left_out_series is not None:
             kinds = ",".join(services.left_out_series())
             entries.append(node_status_entry(LEFT_OUT_SETTING, kinds))
+        if names is not None and LACKS_TOKEN_SETTING in names and services.lacks_metrics_token:
+            entries.append(node_status_entry(LACKS_TOKEN_SETTING, "true"))
         return entries
     state = services.metadata.state
     if kind == TOPIC and name not in state.topic_ids:

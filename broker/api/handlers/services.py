@@ -142,6 +142,8 @@ class BrokerServices:
     """Returns how close the broker is to its CPU limit."""
     left_out_series: Callable[[], Sequence[str]] | None = None
     """Returns the kinds of series of which the metrics leave out an active one."""
+    lacks_metrics_token: bool = False
+    """Whether `/metrics` refuses everyone, because it needs a token and the node has none."""
     registry_address: Callable[[], dict[str, str]] = dict
     """Returns the address of the schema registry, as the entries that
     ottla/protocol/extensions/registry_address.py defines.

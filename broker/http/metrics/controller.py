@@ -47,7 +47,7 @@ class _PartitionCounts:
 
 
 def controller_families(
-    quorum: RaftMetadataLog, service: ControllerService
+    quorum: RaftMetadataLog, service: ControllerService, *, names_topics: bool = True
 ) -> Iterator[Family | None]:
     epoch = service.active.controller_epoch
     yield GaugeMetricFamily(
@@ -100,6 +100,8 @@ def controller_families(
     )
     state = service.image.state
     counts = yield from _count_partitions(state)
+    if not names_topics:
+        counts.topic_partitions, counts.offline_partitions = [], []
     yield from _metadata_families(state, counts)
     if epoch is not None:
         yield from _cluster_families(state, counts, epoch)

@@ -6,12 +6,12 @@ The parts of a node register themselves here at startup. page.py renders their m
 from __future__ import annotations
 
 import asyncio
-import hmac
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.http.metrics.activity import ScrapeHistory
+from broker.http.monitoring_access import MonitoringAccess
 from broker.http.routes import HttpRequest, HttpResponse
 from broker.ports.fair_share import FairShareBudget
 
@@ -46,12 +46,11 @@ class MetricsRoute:
     The other modules of this package, and prometheus_client, are loaded with the first request. A
     node without monitoring needs neither the time nor the memory for them.
 
-    A component can be added at any time, also after the first request. With a `token`, a request
-    has to send that token as a bearer token (RFC 6750).
+    A component can be added at any time, also after the first request.
     """
 
-    def __init__(self, token: str | None = None) -> None:
-        self._token = None if token is None else token.strip().encode()
+    def __init__(self, access: MonitoringAccess | None = None) -> None:
+        self._access = access or MonitoringAccess()
         self._scrapes = FairShareBudget(SCRAPES_PER_ADDRESS_MAX)
         self._collectors: list[Collector] = []
         self._disks: list[Callable[[], Iterable[Headroom]]] = []
@@ -61,7 +60,9 @@ class MetricsRoute:
 
     async def respond(self, request: HttpRequest) -> HttpResponse:
         """Respond to a scrape, after checking its token and the limit on concurrent scrapes."""
-        if not self._has_valid_bearer_token(request):
+        if self._access.lacks_token:
+            return HttpResponse(401, b"this node has an authorizer: set http.metrics.token on it\n")
+        if not self._access.may_scrape(request):
             return HttpResponse(401, b"send http.metrics.token as 'Authorization: Bearer TOKEN'\n")
         if not self._scrapes.allows(request.host):
             return HttpResponse(503, b"too many scrapes wait already; try again later\n")
@@ -73,13 +74,6 @@ class MetricsRoute:
             return await self._page.respond(request)
         finally:
             self._scrapes.add(request.host, -1)
-
-    def _has_valid_bearer_token(self, request: HttpRequest) -> bool:
-        if self._token is None:
-            return True
-        scheme, _, sent_token = request.headers.get("authorization", "").partition(" ")
-        is_equal = hmac.compare_digest(sent_token.strip().encode(), self._token)
-        return scheme.lower() == "bearer" and is_equal and bool(self._token)
 
     def add_node(self, node_id: int, readiness: Readiness, lag: LoopLagMonitor) -> None:
         def collect() -> Iterable[Family | None]:
@@ -107,6 +101,7 @@ class MetricsRoute:
     ) -> None:
         history = ScrapeHistory(clock)
         broker.services.left_out_series = history.active_kinds_left_out
+        broker.services.lacks_metrics_token = self._access.lacks_token
 
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.broker import broker_families
@@ -137,15 +132,18 @@ class MetricsRoute:
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.load import load_families
 
-            return load_families(report(), has_token=self._token is not None, is_open=is_open)
+            return load_families(report(), has_token=self._access.has_token, is_open=is_open)
 
         self._collectors.append(collect)
 
     def add_controller(self, quorum: RaftMetadataLog, service: ControllerService) -> None:
+        self._access.cluster_has_acls = lambda: bool(service.image.state.acls)
+
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.controller import controller_families
 
-            return controller_families(quorum, service)
+            names_topics = self._access.may_metrics_name_topics()
+            return controller_families(quorum, service, names_topics=names_topics)
 
         self._collectors.append(collect)
 

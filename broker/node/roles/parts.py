@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.http.metrics.route import MetricsRoute
+from broker.http.monitoring_access import MonitoringAccess
 from broker.http.readiness import Readiness
 from broker.http.site.lazy import LazySite
 from broker.node.memory import MemoryMonitor
@@ -57,7 +58,8 @@ class SharedNodeComponents:
         self.lag = LoopLagMonitor()
         self.readiness = Readiness()
         self.ok_to_stop = OkToStopCheck(settings.node_id, self.readiness)
-        self.metrics = MetricsRoute(settings.web.metrics_token)
+        self.monitoring_access = MonitoringAccess.of(settings)
+        self.metrics = MetricsRoute(self.monitoring_access)
         self.web = LazySite(settings)
         self.certificates: list[ReloadingPemValue[Any]] = []
         self.on_broker_running: Callable[[RunningBroker], None] = lambda broker: None

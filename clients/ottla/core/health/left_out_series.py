@@ -1,4 +1,4 @@
-"""How a broker reports to `ottla doctor` that its metrics leave out something active."""
+"""How a broker reports to `ottla doctor` that its metrics leave out something, or are closed."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from typing import Final
 
 LEFT_OUT_SETTING: Final = "ottla.metrics.left.out"
 """A DescribeConfigs that asks for this name receives kinds of series, separated by commas."""
+LACKS_TOKEN_SETTING: Final = "ottla.metrics.lack.token"
+"""A DescribeConfigs that asks for this name receives "true" if `/metrics` refuses everyone."""
 SERIES_BY_KIND: Final = {
     "topics": "the traffic of topics",
     "partitions": "the offsets and sizes of partitions",

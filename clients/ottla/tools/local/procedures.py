@@ -11,6 +11,8 @@ from typing import Final
 NODE_DOWN_LINK: Final = "docs/operate/recovery.md#a-node-is-down"
 NODE_NOT_READY_LINK: Final = "docs/operate/recovery.md#a-node-is-not-ready"
 METRICS_LEFT_OUT_LINK: Final = "docs/reference/limits.md#active-series-are-left-out"
+METRICS_CLOSED_LINK: Final = "docs/operate/monitoring.md#the-metrics-need-a-token"
+RECORDS_WAIT_LINK: Final = "docs/operate/troubleshooting.md#records-wait-for-a-group"
 OVERLOADED_LINK: Final = "docs/operate/recovery.md#a-broker-is-overloaded"
 NO_LEADER_LINK: Final = "docs/operate/recovery.md#a-partition-has-no-leader"
 NOT_IN_SYNC_LINK: Final = "docs/operate/recovery.md#replicas-are-not-in-sync"

@@ -99,6 +99,8 @@ class ClusterFacts:
     has_quotas: bool | None = None
     stalled_members: Sequence[Finding] = ()
     """The members of groups that do not fetch their partitions."""
+    waiting_records: Sequence[Finding] = ()
+    """The groups that have left a record unread for long."""
     unread: Sequence[str] = ()
     """The parts of the cluster that the production checklist needs but that could not be read, such
     as "broker 2".
@@ -127,6 +129,8 @@ class ClusterFacts:
     """The partitions with an open transaction that no coordinator will end."""
     left_out_series: Mapping[int, Sequence[str]] = field(default_factory=dict)
     """By broker id, the kinds of series of which the broker's metrics leave out an active one."""
+    brokers_without_token: Sequence[int] = ()
+    """The brokers whose metrics refuse everyone, because they need a token and have none."""
 
     @property
     def active_controller_id(self) -> int | None:

@@ -80,7 +80,10 @@ def test_a_listeners_own_setting_cannot_open_it_unnoticed(node):
         ("0.0.0.0", TOKENS),
         ("127.0.0.1", TOKENS | OPEN_HTTP),
         ("127.0.0.1", SIGN_ON | OPEN_HTTP),
-        ("127.0.0.1", SIGN_ON | {"http_listener": "[::1]:1", "http_trusted_proxies": "::1"}),
+        (
+            "127.0.0.1",
+            SIGN_ON | OPEN_HTTP | {"http_listener": "[::1]:1", "http_trusted_proxies": "::1"},
+        ),
     ],
 )
 def test_a_providers_login_for_other_machines_needs_an_authorizer(node, host, given):
