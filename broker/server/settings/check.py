@@ -189,7 +189,13 @@ def _validate_http(settings: NodeSettings, reads_files: bool) -> list[str]:
             "http.metrics.token needs at least 16 ASCII characters, without spaces; make one with "
             "'openssl rand -hex 32'"
         )
-    if http is not None and not is_loopback(http.host) and token is None:
+    is_exposed = http and settings.web.exposes_metrics(is_loopback=is_loopback(http.host))
+    if is_exposed and settings.access.has_authorizer and token is None:
+        warnings.append(
+            f"/metrics on {http} responds with 401, because the node has an authorizer and other "
+            "machines can reach it; set http.metrics.token"
+        )
+    elif http is not None and not is_loopback(http.host) and token is None:
         warnings.append(
             f"http.listener on {http} is open to anyone who reaches it: names of topics and "
             "groups, and how much is written and read, can be seen there; set http.metrics.token"

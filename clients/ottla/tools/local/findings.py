@@ -52,6 +52,8 @@ class FindingKind(StrEnum):
     UNSEEN = "unseen"
     OVERLOADED = "overloaded"
     METRICS_LEFT_OUT = "metrics_left_out"
+    METRICS_CLOSED = "metrics_closed"
+    RECORDS_WAIT = "records_wait"
     STALLED_MEMBER = "stalled_member"
     TRANSACTION_HANGS = "transaction_hangs"
     LETTERS_EXPIRE = "letters_expire"
@@ -96,6 +98,8 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.UNSEEN: procedures.UNCHECKED_PART_LINK,
     FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,
     FindingKind.METRICS_LEFT_OUT: procedures.METRICS_LEFT_OUT_LINK,
+    FindingKind.METRICS_CLOSED: procedures.METRICS_CLOSED_LINK,
+    FindingKind.RECORDS_WAIT: procedures.RECORDS_WAIT_LINK,
     FindingKind.STALLED_MEMBER: procedures.STALLED_MEMBER_LINK,
     FindingKind.LETTERS_EXPIRE: procedures.LETTERS_EXPIRE_LINK,
     FindingKind.TRANSACTION_HANGS: procedures.HANGING_TRANSACTION_LINK,

@@ -47,6 +47,7 @@ from ottla.client.inspection.survey import (
     with_known_moves,
     with_moves,
 )
+from ottla.client.inspection.waiting_records import waiting_records
 from ottla.client.model import BrokerDescription, ClusterDescription, OffsetSpec, TopicDescription
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
@@ -55,7 +56,7 @@ from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
-from ottla.core.health.left_out_series import LEFT_OUT_SETTING
+from ottla.core.health.left_out_series import LACKS_TOKEN_SETTING, LEFT_OUT_SETTING
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
 from ottla.core.health.steps import Action, manual_step, printable
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
@@ -97,9 +98,7 @@ QUORUM_SECONDS_MAX = 2.0
 QUORUM_ATTEMPTS_MAX = 2
 _CLUSTER_WIDE_SOURCE = "cluster (dynamic)"
 GROUPS_MAX = 1_000
-"""`ottla doctor` checks at most this many stable groups for members that do not fetch their
-partitions.
-"""
+"""`ottla doctor` checks at most this many groups, the stable ones first."""
 
 
 def active_controller(address: str, security: Security | None = None) -> int | None:
@@ -374,8 +373,7 @@ def observe_for_doctor(
         members = (probe for probe in facts.addresses if probe.broker_id in facts.places)
         if with_groups and all(probe.error is None for probe in members):
             facts = replace(
-                facts,
-                stalled_members=_stalled_members(admin),
+                _with_groups(facts, admin),
                 hanging_transactions=_partitions_with_hanging_transactions(admin, facts),
             )
     facts = _with_problems(facts, local, http_addresses, security)
@@ -478,20 +476,27 @@ def _with_fenced_brokers(
     return replace(facts, fenced_brokers=fenced, problems=problems, unseen=unseen)
 
 
-def _stalled_members(admin: Admin) -> list[Finding]:
-    """Return a hint for each member of a stable group that does not fetch its partitions."""
-    try:
-        stable = [group for group in admin.list_groups() if group.state == "Stable"]
-        positions = positions_of_all(admin, stable[:GROUPS_MAX])
+def _with_groups(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
+    """Add hints for members that do not fetch their partitions, and for records that wait long."""
+    with contextlib.suppress(OttlaError):
+        listed = sorted(admin.list_groups(), key=lambda group: group.state != "Stable")
+        positions = positions_of_all(admin, listed[:GROUPS_MAX])
         lags = lags_of(admin, positions, may_read=lambda topic: False)
-        groups = zip((position.group for position in positions), lags, strict=True)
+        groups = [replace(group, rows=rows) for group, rows in zip(positions, lags, strict=True)]
         step = manual_step(Action.CHANGE_CLIENTS, REMEDY)
-        return [
+        stalled = [
             Finding.with_steps(FindingKind.STALLED_MEMBER, str(member), step)
-            for member in stalled_members(admin.cluster, groups)
+            for member in stalled_members(admin.cluster, ((g.group, g.rows) for g in groups))
         ]
-    except OttlaError:
-        return []
+        facts = replace(facts, stalled_members=stalled)
+        text = "start or repair its consumers, or delete the group if it is not used"
+        step = manual_step(Action.CHANGE_CLIENTS, text)
+        waiting = [
+            Finding.with_steps(FindingKind.RECORDS_WAIT, printable(str(record)), step)
+            for record in waiting_records(admin, groups, int(time.time() * 1_000))
+        ]
+        facts = replace(facts, waiting_records=waiting)
+    return facts
 
 
 def _partitions_with_hanging_transactions(
@@ -577,6 +582,7 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
     throttled: list[int | None] = []
     run_time_defaults: set[str] = set()
     left_out_series: dict[int, list[str]] = {}
+    without_token = []
     for broker_id, address in _responding_brokers(facts).items():
         if broker_id in facts.fenced_brokers:
             continue  # A fenced broker is a finding already, and a client sends no request to it.
@@ -594,6 +600,8 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
                 loads[broker_id] = load
             if kinds := _read_report_setting(admin, broker_id, LEFT_OUT_SETTING):
                 left_out_series[broker_id] = kinds.split(",")
+            if _read_report_setting(admin, broker_id, LACKS_TOKEN_SETTING):
+                without_token.append(broker_id)
             if host := HostReport.decode(_read_report_setting(admin, broker_id, HOST_SETTING)):
                 hosts[broker_id] = host
         if broker_id not in hosts:
@@ -603,6 +611,7 @@ def _with_broker_reports(facts: ClusterFacts, security: Security | None) -> Clus
         has_archive={i: bool(s[URL_SETTING]) for i, s in settings.items() if URL_SETTING in s},
         loads=loads,
         left_out_series=left_out_series,
+        brokers_without_token=without_token,
         settings=settings,
         hosts=hosts,
         run_time_defaults=frozenset(run_time_defaults),

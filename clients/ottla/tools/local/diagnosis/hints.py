@@ -50,6 +50,8 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     client and not in the cluster.
     """
     yield from facts.stalled_members
+    yield from facts.waiting_records
+    yield from _missing_token_hints(facts)
     yield from load_hints(facts)
     yield from _left_out_series_hints(facts)
     yield from _leftover_throttle_findings(facts)
@@ -174,6 +176,17 @@ def _overload_steps(broker_id: int, load: BrokerLoad) -> list[Step]:
     text = "raise linger.ms of producers, or limit a client with a quota of request_percentage"
     add = manual_step(Action.ADD_BROKER, "add a broker and fill it")
     return [manual_step(Action.CHANGE_CLIENTS, text), add.only_if("if that is not enough")]
+
+
+def _missing_token_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    if ids := sorted(facts.brokers_without_token):
+        text = "set http.metrics.token on all nodes, restart them, and give Prometheus the token"
+        yield Finding.with_steps(
+            FindingKind.METRICS_CLOSED,
+            f"/metrics of broker{'s' * (len(ids) > 1)} {', '.join(map(str, ids))} responds with "
+            "401: with an authorizer, metrics that other machines can reach need a token",
+            manual_step(Action.CHANGE_SETTINGS, text, node_ids=ids),
+        )
 
 
 def _left_out_series_hints(facts: ClusterFacts) -> Iterator[Finding]:
