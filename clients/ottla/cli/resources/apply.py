@@ -88,7 +88,7 @@ def apply(
         bool, typer.Option("--allow-lockout", help="Allow changes that can end your own access.")
     ] = False,
     allow_lifting_denials: Annotated[
-        bool, typer.Option("--allow-lifting-denials", help="Let --prune remove entries that deny.")
+        bool, typer.Option("--allow-lifting-denials", help="Allow changes that lift a denial.")
     ] = False,
     reset_passwords: Annotated[
         bool, typer.Option("--reset-passwords", help="Set the passwords that cannot be compared.")

@@ -287,9 +287,14 @@ class _Planner:
             if joined := user.groups - state.users.get(name, User()).groups:
                 self._add_steps(steps.ChangeGroups(name, join=joined))
         self._add_steps(*(steps.AddRight(acl) for acl in added if not _is_non_cluster_deny(acl)))
+        denied = {acl.principal for acl in state.rights if acl.permission is AclPermission.DENY}
         for name, user in state.users.items():
             if left_groups := user.groups - users[name].groups:
                 self._add_steps(steps.ChangeGroups(name, leave=left_groups))
+            for group in sorted(left_groups):
+                if f"Group:{group}" in denied:
+                    reason = f"the group {group} has denials, so {name} can gain access by leaving"
+                    self._add_risk(Consent.LIFTED_DENIAL, reason)
         self._add_steps(*map(steps.RemoveRight, sorted(removed, key=_is_non_cluster_deny)))
         for name in sorted(self._declaration.users, key=lambda name: name == state.own_user):
             self._plan_password(name, users[name])

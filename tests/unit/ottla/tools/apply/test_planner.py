@@ -133,6 +133,14 @@ def test_a_lockout_needs_consent(after: str, locks_out: bool, own_user: str | No
     assert consents(plan) == [Consent.LOCKOUT] * locks_out
 
 
+def test_leaving_a_group_with_a_denial_needs_consent() -> None:
+    for entry, needed in {"deny": [Consent.LIFTED_DENIAL], "allow": []}.items():
+        rights = f"rights: [allow me all cluster, {entry} Group:banned read topic:a]"
+        before = f"users: {{eve: {{groups: [banned, shop]}}}}\n{rights}"
+        plan = planned(before, f"users: {{eve: {{groups: [shop]}}}}\n{rights}", own_user="me")
+        assert consents(plan) == needed
+
+
 def test_pruning_a_denial_needs_consent() -> None:
     kept = "allow me all cluster"
     for entry, needed in {"deny": [Consent.LIFTED_DENIAL], "allow": []}.items():
