@@ -247,7 +247,8 @@ class Maintenance:
 
     async def prune(self, *, is_hurried: bool = False) -> PruneResult:
         """Delete the objects that are due. With `is_hurried`, also delete the objects whose
-        deletion an operator could still cancel.
+        deletion an operator could still cancel, and upload the compacted logs anew. Later restore
+        points then lack the records that compaction has removed.
 
         This call commits manifests, which can trigger a background sweep. The result includes the
         objects that such a sweep deletes.
@@ -255,7 +256,9 @@ class Maintenance:
         coordinator, before = self._coordinator, self._pruned_total
         async with self._lock:
             await self._complete_due_retirements(is_hurried=is_hurried)
-        await self._find_objects_to_repack(await coordinator.advance(is_hurried=is_hurried))
+        manifest = await coordinator.advance(is_hurried=is_hurried, is_erasing=is_hurried)
+        upload_error = coordinator.erasure_error if is_hurried else None
+        await self._find_objects_to_repack(manifest)
         while coordinator.repacker.has_work:
             await coordinator.advance(repacks=True)
         # A sweep keeps the objects of the most recent manifests, so commit enough new ones.
@@ -265,7 +268,7 @@ class Maintenance:
         pruned = PruneResult(
             self._pruned_total.objects - before.objects, self._pruned_total.size - before.size
         )
-        if (error := coordinator.repacker.error) is not None:
+        if (error := coordinator.repacker.error or upload_error) is not None:
             raise ArchiveError(f"{pruned.objects} objects are deleted, but others stay: {error}")
         return pruned
 

@@ -110,13 +110,21 @@ def is_caught_up(partition: Partition, position: LeaderOffsets) -> bool:
 
 
 def next_upload_range(
-    partition: Partition, position: LeaderOffsets, *, compacts: bool, timestamp_ms: int
+    partition: Partition,
+    position: LeaderOffsets,
+    *,
+    compacts: bool,
+    timestamp_ms: int,
+    is_erasing: bool = False,
 ) -> Range | None:
     """Return the range that the leader has to upload, or None if there is nothing to upload.
 
-    The caller sets the range's topic id and index.
+    The caller sets the range's topic id and index. With `is_erasing`, a compacted log is uploaded
+    whole if the archive can have any record that compaction has removed.
     """
-    is_whole = compacts and _is_whole_log_upload_due(partition, position, timestamp_ms)
+    is_whole = compacts and _is_whole_log_upload_due(
+        partition, position, timestamp_ms, is_erasing=is_erasing
+    )
     if is_caught_up(partition, position) and not is_whole:
         return None
     upload_range = Range(
@@ -137,7 +145,7 @@ def next_upload_range(
 
 
 def _is_whole_log_upload_due(
-    partition: Partition, position: LeaderOffsets, timestamp_ms: int
+    partition: Partition, position: LeaderOffsets, timestamp_ms: int, *, is_erasing: bool
 ) -> bool:
     """Return whether a compacted log should be uploaded whole, so that the archive also drops the
     records that compaction has removed.
@@ -147,6 +155,8 @@ def _is_whole_log_upload_due(
     if partition.start_offset < position.start_offset and position.unexplained_missing_offset_count:
         return False  # the archive has records that the leader has lost
     size = sum(extent.records_bytes for extent in partition.extents)
+    if is_erasing:  # new records can hide that the log has shrunk
+        return size != position.size or position.high_watermark > partition.end_offset
     if timestamp_ms - partition.rewritten_timestamp_ms > DAY_MS:
         return size > position.size  # so that a deleted key leaves the archive too
     return size > 2 * position.size + REWRITE_SLACK_BYTES

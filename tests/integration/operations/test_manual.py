@@ -42,6 +42,8 @@ pytestmark = pytest.mark.default_leases
 README = ROOT / "README.md"
 CONCEPTS = ROOT / "docs/start/concepts.md"
 BACKUP = ROOT / "docs/operate/backup.md"
+ERASURE = ROOT / "docs/operate/erasure.md"
+"""archive/test_erasure.py runs its commands."""
 OTHER_TOOLS = ROOT / "docs/start/other-tools.md"
 """Its commands are run, but no help names them."""
 SERVICES = ROOT / "docs/develop/fastapi-and-django.md"
@@ -99,7 +101,7 @@ def runnable(file: Path) -> list[str]:
 WITH_COMMANDS = [
     page
     for page in PAGES[:-3]
-    if runnable(page) and page not in (README, CONCEPTS, BACKUP, SERVICES)
+    if runnable(page) and page not in (README, CONCEPTS, BACKUP, ERASURE, SERVICES)
 ]
 
 

@@ -233,7 +233,8 @@ def prune(
     """Delete the objects that no restore point and no topic needs.
 
     The cluster also does this by itself, from time to time. The command also frees what this
-    cluster keeps for one that you have retired. --now needs --execute.
+    cluster keeps for one that you have retired. --now needs --execute, and also uploads the
+    compacted topics anew, so that later restore points lack their deleted keys.
     """
     executed = is_executed(dry_run, execute, by_default=not now)
     with common.admin(bootstrap) as admin:

@@ -227,6 +227,23 @@ def test_a_compacted_log_is_uploaded_anew_when_it_has_shrunk() -> None:
     assert [is_whole(size, 2 * DAY_MS) for size in (9_000_000, 11_000_000)] == [True, False]
 
 
+def test_an_erasure_uploads_a_compacted_log_anew_unless_the_archive_equals_it() -> None:
+    partition = extents(0)
+    partition.extents[0].records_bytes = 1_000
+
+    def is_whole(size: int, high_watermark: int) -> bool:
+        position = LeaderOffsets(1, 0, 0, high_watermark, size)
+        wanted = planning.next_upload_range(
+            partition, position, compacts=True, timestamp_ms=0, is_erasing=True
+        )
+        return wanted is not None and wanted.is_whole
+
+    assert not is_whole(1_000, 10)
+    assert is_whole(999, 10)
+    assert is_whole(1_000, 11)
+    assert is_whole(2_000, 11)
+
+
 def test_a_new_leader_compares_its_log_even_if_it_ends_where_the_archive_does() -> None:
     partition, position = extents(0), LeaderOffsets(1, 4, 0, 10, 0)
     partition.epochs.add(leader_epoch=3)
