@@ -128,6 +128,8 @@ class ArchiveCoordinator:
         """
         self.error: ArchiveError | ProtocolError | None = None
         """Why the last attempt committed nothing."""
+        self.erasure_error: str | None = None
+        """Why the last manifest with `is_erasing` has not replaced a compacted log, or None."""
         self.failing_since_ms: int | None = None
         """The time since which each attempt has met an obstacle or an error."""
         self.succeeded_ms = clock.now_ms()
@@ -325,6 +327,7 @@ class ArchiveCoordinator:
         repacks: bool = False,
         is_last: bool = False,
         is_hurried: bool = False,
+        is_erasing: bool = False,
     ) -> Manifest:
         """Commit the next manifest and return it. If it is a complete restore point, it gets
         `name`.
@@ -337,7 +340,7 @@ class ArchiveCoordinator:
 
         With `repacks`, spend some time on repacking first (repacking.py). `is_last` means that the
         cluster may stop, so even a partial point is worth keeping. `is_hurried` ends the delays of
-        all deletions.
+        all deletions. `is_erasing` uploads the compacted logs whole (draft.py).
         """
         if is_routine:
             self._uploads.hurry.clear()
@@ -355,7 +358,7 @@ class ArchiveCoordinator:
             if repacks and self.repacker.has_work:
                 committed = await self._repack(committed)
             # The draft is a copy of the committed manifest that becomes the next manifest.
-            draft = ManifestDraft(committed, self._store)
+            draft = ManifestDraft(committed, self._store, is_erasing=is_erasing)
             draft.manifest.previous_key = previous_key
             if name:
                 check_point_name(draft.manifest, name)
@@ -373,6 +376,8 @@ class ArchiveCoordinator:
             draft.manifest.topic_defaults.CopyFrom(defaults)
             uploads = await draft.begin(state, topics, cut, self._cluster.log_config)
             await self._uploads.upload_all(draft, uploads, cut, is_routine=is_routine)
+            if is_erasing:
+                self.erasure_error = await Work(partial(draft.erasure_error, uploads, cut))
             self.lag, upload_obstacle = await Work(partial(draft.finish, cut, self._clock))
             obstacle = cut.obstacle or upload_obstacle or _internal_restore_obstacle(state)
             manifest, history_id = draft.manifest, committed.cluster_id or self._cluster.cluster_id

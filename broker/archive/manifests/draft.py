@@ -65,9 +65,13 @@ class ManifestShortfall(NamedTuple):
 
 
 class ManifestDraft:
-    """A changed copy of the committed manifest. Call `begin`, then `add`, then `finish`."""
+    """A changed copy of the committed manifest. Call `begin`, then `add`, then `finish`.
 
-    def __init__(self, committed: Manifest, store: Store) -> None:
+    With `is_erasing`, compacted logs are uploaded whole, so that the manifest has no record that
+    their leaders have removed.
+    """
+
+    def __init__(self, committed: Manifest, store: Store, *, is_erasing: bool = False) -> None:
         self.manifest = planning.next_manifest(committed)
         if committed.HasField("cluster_settings"):
             self.manifest.cluster_settings.CopyFrom(committed.cluster_settings)
@@ -75,6 +79,7 @@ class ManifestDraft:
         """Why a partition was not uploaded, or None."""
         self.has_progressed = False
         self._store = store
+        self._is_erasing = is_erasing
         self._committed = committed
         self._previous_topics = {topic.topic_id: topic for topic in committed.topics}
         self._configs: dict[bytes, LogConfig] = {}
@@ -184,7 +189,11 @@ class ManifestDraft:
             if not (previous.is_tiered and config.is_tiered and partition.extents):
                 self._raise_archived_start_offset(partition, position)
             next_range = planning.next_upload_range(
-                partition, position, compacts=config.compacts, timestamp_ms=cut.timestamp_ms
+                partition,
+                position,
+                compacts=config.compacts,
+                timestamp_ms=cut.timestamp_ms,
+                is_erasing=self._is_erasing,
             )
             if next_range is not None:
                 next_range.topic_id, next_range.index = topic.topic_id, index
@@ -290,6 +299,27 @@ class ManifestDraft:
         points[-1].name = points[-1].name or f"before-{event}-{points[-1].generation}"
         points[-1].keeps_tiered = True
         return f"the restore point '{points[-1].name}'"
+
+    def erasure_error(self, uploads: Sequence[PendingUpload], cut: Cut) -> str | None:
+        """Return why a compacted log was not uploaded whole, or None if all were."""
+        names = [
+            upload.name
+            for upload in paced(uploads)
+            if upload.range.is_whole
+            and upload.partition.extents
+            and upload.partition.rewritten_timestamp_ms != self._timestamp_ms
+        ]
+        names += [
+            f"{topic.name}-{index}"
+            for topic in self.manifest.topics
+            if topic.is_compacted and topic.is_backed_up
+            for index, partition in enumerate(paced(topic.partitions))
+            if partition.extents and (topic.topic_id, index) not in cut.positions
+        ]
+        if not names:
+            return None
+        reason = self.error or cut.obstacle or "the upload was not complete"
+        return f"no new copy was made of {named('partition', names)} ({reason}); try again"
 
     def finish(self, cut: Cut, clock: Clock) -> ManifestShortfall:
         """Apply retention, and return what the manifest still lacks."""
