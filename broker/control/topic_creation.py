@@ -58,18 +58,25 @@ class AutoTopicCreator:
         self._running: dict[str, asyncio.Future[None]] = {}
 
     async def create(
-        self, controller: ControllerClient, names: Iterable[str], client: str = "a client"
+        self,
+        controller: ControllerClient,
+        names: Iterable[str],
+        client: str = "a client",
+        factor_min: int = 1,
     ) -> dict[str, ErrorCode]:
         """Create topics with default settings; return the error codes of those that failed.
 
         The codes are INVALID_TOPIC_EXCEPTION, INVALID_REPLICATION_FACTOR (fewer brokers than
         replicas) and others from the controller, or LEADER_NOT_AVAILABLE if it does not respond in
         time. For a topic that another request is creating, the call only waits and returns no code.
-        `client` is the name of the client in the log.
+        `client` is the name of the client in the log. `factor_min` is the topic policy's minimum.
         """
+        count, factor = self.size
+        if factor != -1:  # the controller raises its own default
+            factor = max(factor, factor_min)
         topics = (
             self.declared.get(name)
-            or NewTopic(name, *self.size, configs=automatic_topic_settings(name))
+            or NewTopic(name, count, factor, configs=automatic_topic_settings(name))
             for name in names
         )
         errors = await self.create_topics(controller, topics, client)

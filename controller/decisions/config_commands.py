@@ -38,6 +38,7 @@ from controller.metadata.state import (
     ConfigsChanged,
     Record,
 )
+from controller.metadata.topic_policy import replication_factor_min
 from controller.partitions import cordons
 from controller.partitions.demotion import is_demoted, preferred_leader
 from controller.partitions.elections import ElectionBrokers, ElectionRules, elect
@@ -45,6 +46,7 @@ from ottla.core.configs.broker_configs import (
     CORDONED_LOG_DIRS,
     DEMOTED,
     DRAINED,
+    POLICY_FACTOR_MIN,
     RUN_TIME_BROKER_CONFIGS,
     broker_configs_fault,
 )
@@ -111,6 +113,8 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
             raise ProtocolError(
                 resource.fault_code, f"{name} is set for one broker: use 'ottla broker {verb}'"
             )
+    if key == (BROKER, ALL_BROKERS) and POLICY_FACTOR_MIN.name in after:
+        _check_policy_fits_brokers(state, int(after[POLICY_FACTOR_MIN.name]))
     if command.resource_type == BROKER and CORDONED_LOG_DIRS.name in after:
         if command.resource_name == ALL_BROKERS:
             fault = f"{CORDONED_LOG_DIRS.name} is set for one broker, not as the default of all"
@@ -138,6 +142,16 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
     elif command.resource_type == BROKER and is_demoted(after) != is_demoted(before):
         records += _elections_after_demotion(state, int(command.resource_name))
     return Decision(pb.Result(), records)
+
+
+def _check_policy_fits_brokers(state: ClusterState, factor_min: int) -> None:
+    """Raise INVALID_REQUEST if the least replication factor rises above the number of brokers."""
+    if factor_min > max(len(state.brokers), replication_factor_min(state)):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"{POLICY_FACTOR_MIN.name}={factor_min} would refuse every new topic, since "
+            f"{len(state.brokers)} broker(s) are registered: start more, or set a lower value",
+        )
 
 
 def validate_config_change(kind: str, key: str, value: str, operation: ConfigOperation) -> None:

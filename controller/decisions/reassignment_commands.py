@@ -33,6 +33,7 @@ from controller.metadata.state import (
     PartitionMetadata,
     ReplicaDirectory,
 )
+from controller.metadata.topic_policy import check_replica_count
 from controller.partitions.cordons import cordoned_broker_fault
 from controller.partitions.elections import (
     ElectionBrokers,
@@ -50,7 +51,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
     changes nothing. An atomic command fails as a whole with the first error of a partition.
 
     A partition can fail with UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT,
-    INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS or INVALID_REQUEST.
+    INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS, POLICY_VIOLATION or INVALID_REQUEST.
     """
     result = pb.Result()
     electorate = ElectionBrokers.of(state)
@@ -76,6 +77,9 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
                     raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
                 if not command.replication_factor_may_change:
                     _check_replication_factor(before, target)
+                # During a move, the policy allows both repeating it and returning to its start.
+                count_before = min(len(before.original_replicas), len(before.target_replicas))
+                check_replica_count(state, len(target), count_before)
             elif before.is_reassigning:
                 target = before.original_replicas
             else:

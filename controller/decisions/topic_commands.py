@@ -27,6 +27,7 @@ from controller.metadata.state import (
     TopicMetadata,
     partition_records,
 )
+from controller.metadata.topic_policy import replication_factor_min
 from controller.partitions.cordons import cordoned_broker_fault, cordoned_brokers
 from controller.partitions.demotion import demoted_brokers, drained_brokers, possible_leaders
 from controller.partitions.placement import (
@@ -195,7 +196,7 @@ def _new_topic_assignment(
 ) -> _Assignment:
     """Return the replicas of a new topic: its explicit assignment, or a computed placement.
 
-    A count or factor of -1 means the default.
+    A count or factor of -1 means the default. The topic policy can raise the default factor.
     """
     if wanted.assignments:
         if wanted.partition_count != -1 or wanted.replication_factor != -1:
@@ -218,6 +219,8 @@ def _new_topic_assignment(
     factor = wanted.replication_factor
     if factor == -1:
         factor = command.default_replication_factor
+        if factor > 0:  # an invalid default is refused below
+            factor = max(factor, replication_factor_min(state))
     if not 1 <= factor <= REPLICATION_FACTOR_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,

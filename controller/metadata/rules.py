@@ -44,6 +44,7 @@ from ottla.core.configs.broker_configs import (
     DRAINED,
     HEALING_CONFIGS,
     THROTTLE_RATE_CONFIGS,
+    TOPIC_POLICY_CONFIGS,
 )
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.group_configs import (
@@ -86,6 +87,7 @@ _LEVEL_BY_RUN_TIME_SETTING: Final[Mapping[str, int]] = {
     CORDONED_LOG_DIRS.name: Level.CORDONED_DIRECTORIES,
     **{config.name: Level.HEALING for config in (DRAINED, *HEALING_CONFIGS)},
     **{config.name: Level.ASSIGNMENT_INTERVALS for config in ASSIGNMENT_INTERVAL_CONFIGS.values()},
+    **{config.name: Level.TOPIC_POLICY for config in TOPIC_POLICY_CONFIGS},
 }
 """The level that each broker setting needs, for the run-time settings that were added after the
 first release.

@@ -22,6 +22,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_message, set_aside_folder_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState
+from controller.metadata.topic_policy import check_replica_count
 from controller.mover.delays import describe_records_at_risk
 from controller.mover.disks import DiskReports
 from controller.mover.space import ClusterDiskSpace, all_free_space
@@ -73,6 +74,8 @@ def _goal_of(state: ClusterState, requested: moves.Goal) -> Goal:
                 f"topic '{requested.topic}' cannot have {factor} replicas "
                 f"on {len(state.brokers)} brokers",
             )
+        partitions = state.topics[topic_id].partitions
+        check_replica_count(state, factor, max(len(p.target_replicas) for p in partitions))
         return Goal(kind, topic_id=topic_id, replication_factor=factor)
     goal = Goal(kind, requested.broker_id)
     is_known = goal.broker_id in state.brokers or goal.key in state.goals

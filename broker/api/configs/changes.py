@@ -3,8 +3,8 @@
 Each resource has its own result. Either all of its changes are applied, or none. The controller
 validates the changes, since only the controller processes concurrent requests in one order. This
 module makes the checks that need no state. It also checks a group's settings against the bounds in
-this broker's settings file (group_bounds.py). Log levels are not cluster metadata, so they change
-only in this process.
+this broker's settings file (group_bounds.py), and a topic's against the topic policy
+(topic_policy.py). Log levels are not cluster metadata, so they change only in this process.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from storage.process.slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.configs.group_bounds import GroupBounds
+    from broker.api.configs.topic_policy import TopicPolicy
     from broker.control.client import ControllerClient
 
 EntryT = TypeVar("EntryT")
@@ -59,6 +60,7 @@ async def alter_resources(
     *,
     broker: Broker,
     check_access: Callable[[int, str], None],
+    policy: TopicPolicy,
     replace_all: bool,
     validate_only: bool,
 ) -> list[AlterResourceResult]:
@@ -91,15 +93,19 @@ async def alter_resources(
             if kind == GROUP:
                 stored = broker.metadata.state.configs.get((GROUP, name), {})
                 bounds.check(changes, {} if replace_all else stored)
+            permitted, replaces = changes, replace_all
             if kind == TOPIC:
+                permitted, replaces = policy.permitted_changes(
+                    name, changes, replace_all=replace_all
+                )
                 changed = {change.key: change.value for change in changes}
                 check_tiering(broker, name, changed, replace_all=replace_all)
             if resource.resource_type != BROKER_LOGGER_TYPE:
                 change = controller.configs.alter(
                     kind,
                     name,
-                    changes,
-                    replace_all=replace_all,
+                    permitted,
+                    replace_all=replaces,
                     validate_only=validate_only,
                     timeout_ms=CONTROLLER_TIMEOUT_MS,
                 )

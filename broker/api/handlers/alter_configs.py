@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from broker.api.configs.changes import AlterResourceResult, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
+from broker.api.configs.topic_policy import TopicPolicy
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
@@ -41,6 +42,7 @@ async def handle(
         check_access=partial(
             check_access, services.authorizer, context.session, Operation.ALTER_CONFIGS
         ),
+        policy=TopicPolicy(services, context.session),
         replace_all=True,
         validate_only=request.validate_only,
     )

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.configs.entries import SOURCE_TOPIC, BrokerConfigView
 from broker.api.configs.tiering import check_tiering
+from broker.api.configs.topic_policy import TopicPolicy
 from broker.api.handlers.deleted_topics import authorize_undelete_request
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
@@ -68,6 +69,7 @@ async def handle(
         context.quota_client(),
         is_strict=context.api_version >= _STRICT_QUOTA_VERSION,
     )
+    policy = TopicPolicy(services, context.session)
     requested: dict[str, NewTopic] = {}
     topics = []
     for topic in paced(request.topics):
@@ -79,6 +81,8 @@ async def handle(
             check_tiering(services, topic.name, new_topic.configs, replace_all=True)
             if UNDELETE in new_topic.configs:
                 new_topic = authorize_undelete_request(services, context.session, new_topic)
+            else:
+                policy.check_new_topic(new_topic)
             quota.charge(topic.name, _partition_count(new_topic, services.settings.controller))
             topics.append(new_topic)
             requested[topic.name] = new_topic

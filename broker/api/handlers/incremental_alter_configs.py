@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from broker.api.configs.changes import AlterResourceResult, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
+from broker.api.configs.topic_policy import TopicPolicy
 from broker.api.handlers.calls.old_form import embedded_call, serve_call_via_alter_configs
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
@@ -49,6 +50,7 @@ async def handle(
         check_access=partial(
             check_access, services.authorizer, context.session, Operation.ALTER_CONFIGS
         ),
+        policy=TopicPolicy(services, context.session),
         replace_all=False,
         validate_only=request.validate_only,
     )

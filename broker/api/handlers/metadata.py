@@ -62,6 +62,7 @@ from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
 from broker.api.security.permissions import PermissionChecker
 from broker.control.topic_creation import CONCURRENT_CREATIONS_MAX
 from controller.metadata.state import INTERNAL_TOPICS
+from controller.metadata.topic_policy import replication_factor_min
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
 from ottla.protocol.api import ApiKey
@@ -353,7 +354,10 @@ async def _create_topics_and_respond(
         internal = sorted(INTERNAL_TOPICS.intersection(names_to_create))
         if ordinary:
             codes |= await services.topic_creation.create(
-                services.controller, ordinary, context.client()
+                services.controller,
+                ordinary,
+                context.client(),
+                replication_factor_min(services.metadata.state),
             )
         await asyncio.gather(*(_create_internal_topic(services, name) for name in internal))
         # As in Kafka, an internal topic that could not be created is unknown.

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from broker.api.configs.topic_policy import TopicPolicy
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -199,6 +200,7 @@ async def _create_missing_topics(
     if refused:
         return f"Unauthorized to CREATE on topics {abbreviated_list(refused)}."
     quota = MutationQuota(services.quotas, context.quota_client(), is_strict=True)
+    policy = TopicPolicy(services, context.session)
     failure = None
     topics: list[NewTopic] = []
     partitions = 0
@@ -206,13 +208,19 @@ async def _create_missing_topics(
         partitions += topic.partition_count
         if topics and partitions > CREATED_PARTITIONS_MAX:
             break
+        factor, configs = topic.replication_factor or -1, dict(topic.configs)
+        new_topic = NewTopic(topic.name, topic.partition_count, factor, configs=configs)
+        try:
+            policy.check_new_topic(new_topic)
+        except ProtocolError as error:
+            failure = f"{topic.name} was not created: {error.message}"
+            break
         try:
             quota.charge(topic.name, topic.partition_count)
         except ProtocolError as error:
             failure = error.message
             break
-        factor, configs = topic.replication_factor or -1, dict(topic.configs)
-        topics.append(NewTopic(topic.name, topic.partition_count, factor, configs=configs))
+        topics.append(new_topic)
     errors = await services.topic_creation.create_topics(
         services.controller, topics, context.client()
     )

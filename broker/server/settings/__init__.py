@@ -43,6 +43,7 @@ from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
 from broker.shares.state.settings import ShareStateSettings
 from controller.metadata.rules import replicates_by_default
 from controller.metadata.state import ClusterState
+from controller.metadata.topic_policy import replication_factor_min
 from controller.settings import ControllerSettings
 from storage.config import StorageSettings
 from storage.process.setting_fields import (
@@ -117,6 +118,15 @@ class NodeSettings:
 
     def default_replication_factor(self, state: ClusterState) -> int:
         """Return this broker's default for the replication factor of new topics.
+
+        The topic policy raises it, but not above the number of brokers. Otherwise the policy could
+        stop the cluster from creating its own topics after a broker is removed.
+        """
+        policy_factor = min(replication_factor_min(state), len(state.brokers))
+        return max(self._default_factor_without_policy(state), policy_factor)
+
+    def _default_factor_without_policy(self, state: ClusterState) -> int:
+        """Return default.replication.factor.
 
         If none is set, it follows the planned size of the cluster, since brokers may start one
         after another. offsets.topic.replication.factor states that size: a cluster with fewer

@@ -202,6 +202,23 @@ _HEALING_FILE_CONFIGS: Final = (
 )
 """The healing settings that may also appear in a node's settings file."""
 HEALING_CONFIGS: Final = (*_HEALING_FILE_CONFIGS, HEALING_PAUSED)
+POLICY_FACTOR_MIN: Final = int_config(
+    "ottla.topic.policy.min.replication.factor",
+    1,
+    "The least replication factor of a new topic, and after a reassignment that removes replicas.",
+    minimum=1,
+)
+POLICY_ADMIN_SETTINGS: Final = list_config(
+    "ottla.topic.policy.admin.settings",
+    "",
+    "The topic settings that only a user with AlterConfigs on the cluster may change.",
+    "a list of names of topic settings",
+    lambda names: next(
+        (f"'{shown(name)}' is not a topic setting" for name in names if name not in TOPIC_CONFIGS),
+        None,
+    ),
+)
+TOPIC_POLICY_CONFIGS: Final = (POLICY_FACTOR_MIN, POLICY_ADMIN_SETTINGS)
 
 TOPIC_DEFAULTS: Final[Mapping[str, ConfigSpec]] = {
     config.broker_setting: dataclasses.replace(config, name=config.broker_setting)
@@ -302,14 +319,16 @@ RUN_TIME_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     **DEFAULT_ONLY_BROKER_CONFIGS,
     # Only admin commands set these. They cannot appear in a node's settings file.
     **{config.name: config for config in (DEMOTED, DRAINED, CORDONED_LOG_DIRS, HEALING_PAUSED)},
+    **{config.name: config for config in TOPIC_POLICY_CONFIGS},
 }
 """All settings that can be changed at run time."""
 
 CLUSTER_WIDE_ONLY: Final = frozenset(
     {"min.insync.replicas", "unclean.leader.election.enable"}
     | {config.name for config in HEALING_CONFIGS if config is not HEALING_RATE}
+    | {config.name for config in TOPIC_POLICY_CONFIGS}
 )
-"""Settings that the controller applies. They have one value for all brokers."""
+"""Settings that have one value for all brokers. The controller applies most of them."""
 
 
 def cordoned_paths(value: str, paths: Iterable[str]) -> set[str]:

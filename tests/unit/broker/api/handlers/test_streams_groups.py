@@ -149,6 +149,16 @@ async def test_the_status_explains_a_failed_creation_and_only_created_topics_are
 
 
 @in_loop
+async def test_the_status_explains_that_the_topic_policy_refuses_an_internal_topic() -> None:
+    async with started() as broker:
+        policy = {"ottla.topic.policy.min.replication.factor": "3"}
+        broker.services.metadata.state.configs["broker", ""] = policy
+        [status] = (await broker.call(heartbeat, JOIN)).status
+        assert "log was not created: a replication factor of 2 is below" in status.status_detail
+        assert not broker.created
+
+
+@in_loop
 async def test_the_group_asks_for_the_description_until_it_is_stored() -> None:
     async with started() as broker:
         broker.cluster.create_topic("log", bytes([2] * 16))
