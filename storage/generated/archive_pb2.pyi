@@ -589,6 +589,7 @@ class Manifest(_message.Message):
     TERMS_FIELD_NUMBER: _builtins.int
     TOPIC_DEFAULTS_FIELD_NUMBER: _builtins.int
     IS_FINAL_FIELD_NUMBER: _builtins.int
+    TOPICS_WITHOUT_BACKUP_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """The id of the history: the cluster's id, with a suffix if another history has that one."""
     generation: _builtins.int
@@ -628,6 +629,10 @@ class Manifest(_message.Message):
     def topic_defaults(self) -> Global___TopicDefaults:
         """Absent if they are unknown: 0.3.0 wrote the manifest, or it is converted from Kafka."""
 
+    @_builtins.property
+    def topics_without_backup(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the topics whose backup is turned off. Written from metadata.version 32 on."""
+
     def __init__(
         self,
         *,
@@ -646,10 +651,11 @@ class Manifest(_message.Message):
         terms: _abc.Iterable[Global___Term] | None = ...,
         topic_defaults: Global___TopicDefaults | None = ...,
         is_final: _builtins.bool = ...,
+        topics_without_backup: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cluster_settings", b"cluster_settings", "deletions", b"deletions", "topic_defaults", b"topic_defaults"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_settings", b"cluster_settings", "deletions", b"deletions", "expiry_timestamp_ms", b"expiry_timestamp_ms", "format", b"format", "generation", b"generation", "is_final", b"is_final", "next_producer_id", b"next_producer_id", "points", b"points", "previous_key", b"previous_key", "retired_cluster_ids", b"retired_cluster_ids", "terms", b"terms", "timestamp_ms", b"timestamp_ms", "topic_defaults", b"topic_defaults", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_settings", b"cluster_settings", "deletions", b"deletions", "expiry_timestamp_ms", b"expiry_timestamp_ms", "format", b"format", "generation", b"generation", "is_final", b"is_final", "next_producer_id", b"next_producer_id", "points", b"points", "previous_key", b"previous_key", "retired_cluster_ids", b"retired_cluster_ids", "terms", b"terms", "timestamp_ms", b"timestamp_ms", "topic_defaults", b"topic_defaults", "topics", b"topics", "topics_without_backup", b"topics_without_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -111,6 +111,12 @@ class ManifestDraft:
                 if previous.is_tiered and _may_be_undeleted(state, previous.topic_id):
                     self.manifest.topics.append(previous)
                     self.manifest.topics[-1].is_backed_up = False
+            if finalized_level(state) >= Level.TOPICS_WITHOUT_BACKUP:
+                self.manifest.topics_without_backup.extend(
+                    topic.name
+                    for topic in paced([*state.topics.values()])
+                    if not selection.wants_backup(state, topic.name, log_config(topic))
+                )
             return uploads
 
         return await Work(list_topics)

@@ -33,6 +33,7 @@ from controller.metadata.state import (
     Record,
     ScramCredentialChanged,
 )
+from ottla.core.configs.broker_configs import POLICY_FACTOR_MIN
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
@@ -107,6 +108,14 @@ def decode(key: str, data: bytes) -> ClusterState:
     return state
 
 
+async def read(store: Store, manifest: Manifest) -> ClusterState:
+    """Return a restore point's settings, or an empty state if it has none. Raises ArchiveError."""
+    if not (location := manifest.cluster_settings).key:
+        return ClusterState()
+    data = await read_bytes_at_location(store, location)
+    return await asyncio.to_thread(decode, location.key, data)
+
+
 async def read_topic_defaults(store: Store, manifest: Manifest) -> dict[str, str]:
     """Return the defaults of a restore point's topics.
 
@@ -114,11 +123,9 @@ async def read_topic_defaults(store: Store, manifest: Manifest) -> dict[str, str
     """
     if manifest.HasField("topic_defaults"):
         return {**BUILT_IN_DEFAULTS, **manifest.topic_defaults.values}
-    if (location := manifest.cluster_settings).key:
-        with contextlib.suppress(DamagedObject):
-            data = await read_bytes_at_location(store, location)
-            old = await asyncio.to_thread(decode, location.key, data)
-            return topic_defaults(old.configs.get((BROKER, ALL_BROKERS), {}))
+    with contextlib.suppress(DamagedObject):
+        old = await read(store, manifest)
+        return topic_defaults(old.configs.get((BROKER, ALL_BROKERS), {}))
     return {}
 
 
@@ -172,7 +179,25 @@ def missing_settings(
     for acl in paced(old.acls):
         if acl not in state.acls:
             new.replay(AclAdded(acl))
+    _note_restored_access(new, notes)
     return new
+
+
+def _note_restored_access(new: ClusterState, notes: OperatorNotes) -> None:
+    """Warn that the restore undoes what was revoked after the point, and name who is concerned."""
+    if not (new.scram_credentials or new.accounts or new.acls):
+        return
+    notes.add(
+        "Users and rights return as they were at the restore point, also if they were revoked "
+        "since. Repeat every later removal, block, denial and change of a password before clients "
+        "connect: see 'ottla user list' and 'ottla acl list'."
+    )
+    for user, _ in paced(new.scram_credentials):
+        notes.add("These users return with the passwords that they had then: {}.", user)
+    principals = {acl.principal for acl in paced(new.acls)}
+    principals.update(name for name, account in paced(new.accounts.items()) if account.groups)
+    for principal in paced(sorted_with_pauses([*principals])):
+        notes.add("The rights or groups of these principals return: {}.", principal)
 
 
 def _fit_to_cluster(
@@ -183,6 +208,9 @@ def _fit_to_cluster(
     if int(fitted.get(MIN_INSYNC_REPLICAS, 1)) > max(broker_count, 1):
         fitted[MIN_INSYNC_REPLICAS] = str(broker_count)
         notes.add(f"The default of {MIN_INSYNC_REPLICAS} is lowered to {broker_count}.")
+    if int(fitted.get(POLICY_FACTOR_MIN.name, 1)) > max(broker_count, 1):
+        fitted[POLICY_FACTOR_MIN.name] = str(max(broker_count, 1))
+        notes.add(f"{POLICY_FACTOR_MIN.name} is lowered to {fitted[POLICY_FACTOR_MIN.name]}.")
     if fitted.get(_CONNECTIONS_PER_IP_SETTING) == "0":
         del fitted[_CONNECTIONS_PER_IP_SETTING]
         notes.add(

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS, restored_topic_settings
 from broker.control.requests import TopicToRestore
@@ -20,13 +21,25 @@ from ottla.core.configs.topic_configs import (
     is_tiered,
 )
 from ottla.core.identifiers import Uuid
-from storage.generated.archive_pb2 import Topic
+from storage.generated.archive_pb2 import Manifest, Topic
+from storage.process.slicing import paced
 
 LEADER_EPOCH_MARGIN: Final = 1_000
 """How far a restore raises the leader epoch. Clients that outlive the old cluster may have seen
 later epochs than the restore point has.
 """
 _TIERING_SETTING_PREFIXES: Final = ("local.retention.", "remote.log.")
+
+
+def note_topics_without_backup(manifest: Manifest, notes: OperatorNotes) -> None:
+    """Name the topics that the cluster had at the restore point, and did not back up.
+
+    Below metadata.version 32, a manifest lists such a topic only if it is tiered.
+    """
+    tiered = (topic.name for topic in paced(manifest.topics) if not topic.is_backed_up)
+    for name in paced([*manifest.topics_without_backup, *tiered]):
+        if name != TRANSACTION_STATE_TOPIC:
+            notes.add("Left out, since their backup was turned off: {}.", name)
 
 
 def plan_topic(
@@ -40,11 +53,14 @@ def plan_topic(
     defaults: Mapping[str, str],
     notes: OperatorNotes,
     old_defaults: Mapping[str, str] = BUILT_IN_DEFAULTS,
+    factor_min: int = 1,
 ) -> TopicToRestore:
     """Plan one restored topic, fitted to this cluster.
 
     `defaults` are the settings that topics of this cluster have unless they set their own.
     `old_defaults` are the defaults of the source's cluster, as far as they are known.
+    `factor_min` is the topic policy's least replication factor. It only adds a note, because a
+    policy must not prevent a recovery.
     """
     configs = dict(source.settings)
     if name not in INTERNAL_TOPICS:  # their coordinators set what they need
@@ -68,6 +84,8 @@ def plan_topic(
     factor = max(1, min(source.replication_factor, broker_count))
     if factor < source.replication_factor:
         notes.add(f"The replication factor is lowered to {factor}: {{}}.", name)
+    if factor < factor_min:
+        notes.add(f"The topic policy asks for {factor_min} replicas. These have fewer: {{}}.", name)
     if int(configs.get(MIN_INSYNC_REPLICAS, 1)) > factor and factor < source.replication_factor:
         configs[MIN_INSYNC_REPLICAS] = str(factor)
         notes.add(f"{MIN_INSYNC_REPLICAS} is lowered to {factor}: {{}}.", name)

@@ -50,7 +50,7 @@ from broker.archive.restore.empty_topics import delete_topics_if_all_empty
 from broker.archive.restore.outcomes import Coordinators, TransactionOutcomeRestorer
 from broker.archive.restore.releasing import preview_retention
 from broker.archive.restore.reservations import RestoreReservations
-from broker.archive.restore.restore_plan import plan_topic
+from broker.archive.restore.restore_plan import note_topics_without_backup, plan_topic
 from broker.archive.restore.seeding import RestoredLogBuilder, records_bytes
 from broker.archive.view import CommittedManifestCache
 from broker.control.client import ControllerClient
@@ -70,6 +70,7 @@ from controller.metadata.state import (
     TopicMetadata,
     TopicRestore,
 )
+from controller.metadata.topic_policy import replication_factor_min
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -79,7 +80,6 @@ from ottla.core.levels import Level
 from ottla.core.security.acls import Acl
 from ottla.core.security.authorization import AccessRules
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
-from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, MissingObject
 from storage.generated.archive_pb2 import Topic
 from storage.process.slicing import Work, paced
@@ -309,13 +309,14 @@ class Restorer:
             if not topic.is_backed_up:
                 notes.add("{} was not backed up, so its last transactions may not be whole.", name)
             return {name: topic}
+        note_topics_without_backup(source.manifest, notes)
         selected: dict[str, Topic] = {}
         for topic in paced(sorted(source.manifest.topics, key=lambda t: t.name in INTERNAL_TOPICS)):
             if topic.name == TRANSACTION_STATE_TOPIC:
                 continue  # outcomes.py restores this topic
             if not topic.is_backed_up:
-                notes.add("Left out, since their backup was turned off: {}.", topic.name)
-            elif topic.name == self._host.audit_topic:
+                continue
+            if topic.name == self._host.audit_topic:
                 notes.add(
                     "The audit topic is left out; restore it with --topic {} --as.", topic.name
                 )
@@ -376,11 +377,7 @@ class Restorer:
         self, source: RestoreSource, request: RestoreRequest, notes: OperatorNotes
     ) -> ClusterState:
         """Return the point's users, ACLs, quotas and settings that this cluster lacks."""
-        if not source.manifest.HasField("cluster_settings"):
-            return ClusterState()
-        location = source.manifest.cluster_settings
-        data = await read_bytes_at_location(self._store, location)
-        old_settings = await asyncio.to_thread(cluster_settings.decode, location.key, data)
+        old_settings = await cluster_settings.read(self._store, source.manifest)
         state = self._metadata.state.copy()
         find_missing = partial(cluster_settings.missing_settings, operator=request.principal)
         new_settings = await Work(
@@ -414,6 +411,7 @@ class Restorer:
         for values in cluster_wide:
             defaults.update(topic_defaults(values))
         broker_count = _active_broker_count(state)
+        factor_min = max(map(replication_factor_min, (state, settings)))
         return [
             plan_topic(
                 topic,
@@ -424,6 +422,7 @@ class Restorer:
                 broker_count=broker_count,
                 defaults=defaults,
                 old_defaults=old_defaults,
+                factor_min=factor_min,
                 notes=notes,
             )
             for name, topic in paced(topics.items())

@@ -93,6 +93,17 @@ def files(archive: Path) -> set[Path]:
     return {path for path in archive.rglob("*") if path.is_file()}
 
 
+def test_both_kinds_of_plan_name_the_topics_without_a_backup_and_the_users_that_return(
+    cluster: Cluster, archive: Path
+) -> None:
+    request = RestoreRequest(point_name=POINT, is_dry_run=True)
+    with Admin(cluster.bootstrap) as admin:
+        for plan in (admin.restore(request), offline.plan(str(archive), request, 1)):
+            assert "Left out, since their backup was turned off: scratch." in plan.notes
+            assert "These users return with the passwords that they had then: alice." in plan.notes
+            assert "also if they were revoked since" in " ".join(plan.notes)
+
+
 @pytest.mark.parametrize("is_download", [True, False])
 def test_a_whole_cluster_returns_and_its_clients_continue(
     cluster: Cluster, archive: Path, is_download: bool

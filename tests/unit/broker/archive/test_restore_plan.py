@@ -103,7 +103,7 @@ def test_restored_settings_replace_nothing_and_fit_the_brokers() -> None:
     assert cluster_settings.missing_settings(old, own, 2, notes) == state_of(
         user("alice", b"a", SHA_512), ConfigsChanged(BROKER, "", {"min.insync.replicas": "2"})
     )
-    assert len(notes.sentences()) == 4
+    assert len(notes.sentences()) == 6
 
 
 def test_rights_that_would_lock_the_operator_out_are_refused() -> None:
@@ -250,3 +250,40 @@ def test_a_name_that_several_topics_had_needs_a_point_or_a_time(
 
 def test_a_topic_that_was_deleted_and_undeleted_counts_once() -> None:
     assert chosen(archive_of_one_name("aa aa", {2}), topic="t") == ("own", 5)
+
+
+def test_the_plan_names_the_users_and_rights_that_return() -> None:
+    old = state_of(user("ann", b"a"), user("bob", b"b"), AclAdded(may_alter("User:eve")))
+    notes = OperatorNotes()
+    cluster_settings.missing_settings(old, state_of(user("ann", b"a")), 1, notes)
+    warning, users, rights = notes.sentences()
+    assert "also if they were revoked since" in warning
+    assert (users.endswith(": bob."), rights.endswith(": User:eve.")) == (True, True)
+    notes = OperatorNotes()
+    cluster_settings.missing_settings(old, old, 1, notes)
+    assert notes.sentences() == ()
+
+
+def test_a_restored_policy_asks_for_no_more_replicas_than_there_are_brokers() -> None:
+    name, notes = "ottla.topic.policy.min.replication.factor", OperatorNotes()
+    old = state_of(ConfigsChanged(BROKER, "", {name: "3"}))
+    new = cluster_settings.missing_settings(old, ClusterState(), 2, notes)
+    assert new.configs[BROKER, ""] == {name: "2"}
+    assert notes.sentences() == (f"{name} is lowered to 2.",)
+
+
+def test_a_topic_with_fewer_replicas_than_the_policy_asks_for_is_restored_and_named() -> None:
+    notes = OperatorNotes()
+    topic = plan_topic(
+        Topic(name="t", replication_factor=1),
+        name="t",
+        topic_id=b"t" * 16,
+        manifest_key="key",
+        is_download=True,
+        broker_count=3,
+        defaults={},
+        notes=notes,
+        factor_min=3,
+    )
+    assert topic.replication_factor == 1
+    assert "The topic policy asks for 3 replicas. These have fewer: t." in notes.sentences()
