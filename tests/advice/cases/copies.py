@@ -24,6 +24,12 @@ def back_up(site):
     return archive
 
 
+@case("topics_without_backup", **ALONE)
+def the_backup_of_a_topic_is_turned_off(site):
+    back_up(site)
+    site.ottla("config", "set", "ottla.backup.enable=false", "--topic", TOPIC)
+
+
 @case("archive_behind", **ALONE)
 def the_archive_accepts_no_writes(site):
     archive = back_up(site)

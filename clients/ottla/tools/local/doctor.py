@@ -24,7 +24,12 @@ from ottla.tools.local.diagnosis.facts import (
     NodeFacts,
     machine_of,
 )
-from ottla.tools.local.diagnosis.hints import backup_hints, load_hints, urgent_hints
+from ottla.tools.local.diagnosis.hints import (
+    backup_hints,
+    load_hints,
+    topics_without_backup_hints,
+    urgent_hints,
+)
 from ottla.tools.local.diagnosis.nodes import (
     fenced_broker_findings,
     reported_problem_findings,
@@ -120,7 +125,7 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
     ]
     return Diagnosis(
         [*defer_stale_broker_start_steps(facts, findings)],
-        [*urgent_hints(facts), *backup_hints(facts)],
+        [*urgent_hints(facts), *backup_hints(facts), *topics_without_backup_hints(facts)],
     )
 
 

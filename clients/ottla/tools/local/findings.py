@@ -48,6 +48,7 @@ class FindingKind(StrEnum):
     SHARED_RACK = "shared_rack"
     ARCHIVE_INCOMPLETE = "archive_incomplete"
     NO_BACKUP = "no_backup"
+    TOPICS_WITHOUT_BACKUP = "topics_without_backup"
     LITTLE_SPACE = "little_space"
     UNSEEN = "unseen"
     OVERLOADED = "overloaded"
@@ -94,6 +95,7 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.SHARED_RACK: procedures.SHARED_MACHINE_OR_RACK_LINK,
     FindingKind.ARCHIVE_INCOMPLETE: procedures.NO_ARCHIVE_LINK,
     FindingKind.NO_BACKUP: procedures.NO_ARCHIVE_LINK,
+    FindingKind.TOPICS_WITHOUT_BACKUP: procedures.TOPICS_WITHOUT_BACKUP_LINK,
     FindingKind.LITTLE_SPACE: procedures.DISK_FULL_LINK,
     FindingKind.UNSEEN: procedures.UNCHECKED_PART_LINK,
     FindingKind.OVERLOADED: procedures.OVERLOADED_LINK,

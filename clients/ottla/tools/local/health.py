@@ -52,6 +52,7 @@ from ottla.client.model import BrokerDescription, ClusterDescription, OffsetSpec
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
 from ottla.client.transactions import STATE_TOPIC, has_hidden_owner
+from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
@@ -534,7 +535,9 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         targets = {(move.topic, move.index): move.target for move in current}
     with _record_failure_as_unchecked("the settings of topics", unseen):
         settings = topic_settings(
-            admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS, *LETTER_SETTINGS]
+            admin,
+            [topic.name for topic in topics],
+            [MIN_ISR, UNCLEAN, BACKUP_ENABLE, *LISTS, *LETTER_SETTINGS],
         )
         missing = {topic.name for topic in topics} - settings.keys()
         if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:

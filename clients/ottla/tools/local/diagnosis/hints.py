@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.dead_letter_topics import UNLIMITED_RETENTION, source_topic
 from ottla.core.health.left_out_series import SERIES_BY_KIND
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
@@ -38,6 +39,7 @@ Below it, the broker has almost no load, however long it waits for a core.
 _LAG_MS_HIGH = 10
 _THROTTLES_SHOWN_MAX = 10
 _LETTER_TOPICS_SHOWN_MAX = 10
+_ALWAYS_BACKED_UP = ("__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
 _ACCEPTS_SHARE_LETTERS = "errors.deadletterqueue.group.enable"
 LETTER_SETTINGS = (*UNLIMITED_RETENTION, "cleanup.policy", _ACCEPTS_SHARE_LETTERS)
 """The topic settings that the hints about dead letters need."""
@@ -201,6 +203,25 @@ def _left_out_series_hints(facts: ClusterFacts) -> Iterator[Finding]:
                 Action.ADD_BROKER, "add a broker and fill it, because each has its own limits"
             ),
         )
+
+
+def topics_without_backup_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Name the topics that a cluster with an archive does not back up.
+
+    That can be an operator's choice, so it is not an item of the production checklist.
+    """
+    names = sorted(
+        topic
+        for topic, settings in facts.topic_settings.items()
+        if settings.get(BACKUP_ENABLE) == "false" and topic not in _ALWAYS_BACKED_UP
+    )
+    if names and any(facts.has_archive.values()):
+        steps = [
+            command_step("run {}", "config", "set", f"{BACKUP_ENABLE}=true", "--topic", name)
+            for name in names[:NAMES_MAX]
+        ]
+        problem = f"a restore would lack {named('topic', names)}, since {BACKUP_ENABLE} is false"
+        yield Finding.with_steps(FindingKind.TOPICS_WITHOUT_BACKUP, problem, *steps)
 
 
 def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:

@@ -336,3 +336,14 @@ def test_a_throttle_that_no_reassignment_uses_is_a_hint() -> None:
     assert owners("", moving) == ["broker 2"]
     assert owners("0:1,1:2", moving) == owners("*", moving) == owners("0:1", None) == []
     assert owners("0:1", {}, unread=["some topics"]) == ["topic t"]
+
+
+def test_topics_without_a_backup_are_a_hint_if_the_cluster_has_an_archive() -> None:
+    values = {"orders": "true", "scratch": "false", "_schemas": "false"}
+    settings = {topic: {"ottla.backup.enable": value} for topic, value in values.items()}
+    diagnosis = diagnose(ClusterFacts(has_archive={1: True}, topic_settings=settings))
+    (hint,) = diagnosis.hints
+    assert diagnosis.healthy
+    assert "a restore would lack 1 topic (scratch), since ottla.backup.enable" in hint.problem
+    (hint,) = diagnose(ClusterFacts(has_archive={1: False}, topic_settings=settings)).hints
+    assert hint.problem == "the cluster has no backup"
