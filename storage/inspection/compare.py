@@ -191,7 +191,7 @@ def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> Replica
             segments = [segment_base_offsets(vfs, folder) for folder in folders]
             first_offsets = [base_offsets[0] for base_offsets in segments if base_offsets]
             start = max(first.first_offset, other.first_offset, *first_offsets)
-            start = max(start, first.deleted_below, other.deleted_below)
+            start = max(start, first.recorded_start_offset, other.recorded_start_offset)
             comparison = _compare_once(vfs, name, (first, other), start)
             if (
                 not comparison.differs

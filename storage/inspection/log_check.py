@@ -74,7 +74,7 @@ class LogCheck:
         manifest = ManifestFile(self._vfs, log.path).read()
         if manifest is not None and not (topic_id and log.topic):  # a copy, or a folder set aside
             topic_id, partition = manifest.topic_id, manifest.partition
-        self._report.deleted_below = 0 if manifest is None else manifest.start_offset
+        self._report.recorded_start_offset = 0 if manifest is None else manifest.start_offset
         stop = directory.stop or StopState.UNCLEAN
         if stop is StopState.PROCESS_CRASH and (
             stored.is_unclean or marker_files.has_unclean_marker(file_names)
@@ -109,7 +109,9 @@ class LogCheck:
             # A start ignores the snapshots above the recovery point.
             point = checkpoint.recovery_point
             snapshots = {o: s for o, s in self._stored.snapshots.items() if o <= point}
-        report.deleted_below = max(report.deleted_below, report.log_start_offset or 0)
+        report.recorded_start_offset = max(
+            report.recorded_start_offset, report.log_start_offset or 0
+        )
         bases = self._check_files()
         readable_bases = [base_offset for base_offset, is_read in bases.items() if is_read]
         report.segments = len(verdicts.survey.files)

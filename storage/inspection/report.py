@@ -160,10 +160,10 @@ class LogReport:
     first_offset: int = 0
     log_end_offset: int = 0
     log_start_offset: int | None = None
-    deleted_below: int = 0
+    recorded_start_offset: int = 0
     """The log start offset of the manifest or the checkpoints, whichever is higher."""
     is_erased: bool = False
-    """Whether batches below `deleted_below` have lost their records (compaction/erasure.py)."""
+    """Whether batches below `recorded_start_offset` have lost their records."""
     recovery_point: int | None = None
     high_watermark: int | None = None
     gaps: int = 0  # places where offsets are missing between two batches

@@ -250,7 +250,7 @@ class LogSegmentsChecker:
         report.batches += 1
         report.records += max(0, header.record_count)
         if header.record_count <= header.last_offset_delta:
-            if header.base_offset < report.deleted_below:
+            if header.base_offset < report.recorded_start_offset:
                 report.is_erased = True
             else:
                 report.thinned += 1
