@@ -99,8 +99,6 @@ class MetadataDelta:
     """The changes of access control entries, in their order. A snapshot also fills this list."""
     tokens: set[str] = field(default_factory=set)
     """The ids of delegation tokens that are new, renewed or removed. Empty after a snapshot."""
-    removed_token_owners: set[str] = field(default_factory=set)
-    """The owners of removed delegation tokens. A snapshot also fills this set."""
     accounts: set[str] = field(default_factory=set)
     """The principals whose groups or cut-off changed.
 
@@ -298,10 +296,6 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
     def note_account(principal: str) -> None:
         _add_account_to_delta(delta, after.account(principal), before)
 
-    def note_old_token(token: DelegationToken) -> None:
-        if token.token_id not in after.delegation_tokens:
-            delta.removed_token_owners.add(token.owner)
-
     def note_old_password(key: tuple[str, ScramMechanism]) -> None:
         if after.scram_credentials.get(key) != before.scram_credentials[key]:
             delta.users_with_changed_password.add(key[0])
@@ -309,7 +303,6 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
     yield from steps_for_each(before.scram_credentials, note_old_password, RECORDS_PER_STEP)
     yield from steps_for_each(after.accounts, note_account, RECORDS_PER_STEP)
     yield from steps_for_each(before.accounts, note_account, RECORDS_PER_STEP)
-    yield from steps_for_each(before.delegation_tokens.values(), note_old_token, RECORDS_PER_STEP)
     yield from steps_for_each(after.topics.values(), note_new_topic, OBJECTS_PER_STEP)
     yield from steps_for_each(before.topics.values(), note_old_topic, OBJECTS_PER_STEP)
     yield from steps_for_each(after.acls, note_new_acl, RECORDS_PER_STEP)
@@ -369,11 +362,8 @@ def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterSt
             delta.quotas = True
         case AclAdded() | AclRemoved():
             delta.acls.append(record)
-        case DelegationToken():
+        case DelegationToken() | DelegationTokenRemoved():
             delta.tokens.add(record.token_id)
-        case DelegationTokenRemoved(token_id):
-            delta.tokens.add(token_id)
-            delta.removed_token_owners.add(before.delegation_tokens[token_id].owner)
         case ScramCredentialChanged(user, mechanism) | ScramCredentialRemoved(user, mechanism):
             if (user, mechanism) in before.scram_credentials:
                 delta.users_with_changed_password.add(user)

@@ -123,7 +123,7 @@ class ScramUserAdmin:
     """Changes the SCRAM credentials of users on behalf of this broker's clients.
 
     `alter` returns once every live broker has applied the change, or at the timeout. From then on,
-    the old credential authenticates nobody.
+    the old credential authenticates nobody, unless it is kept.
     """
 
     def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
@@ -131,13 +131,21 @@ class ScramUserAdmin:
         self._cache = cache
 
     async def alter(
-        self, wanted: ScramCredentialChanges, timeout_ms: int
+        self,
+        wanted: ScramCredentialChanges,
+        timeout_ms: int,
+        *,
+        ends_old_logins: bool = False,
+        old_expiry_timestamp_ms: int = 0,
     ) -> dict[str, tuple[ErrorCode, str | None]]:
         """Change credentials, and return (code, message) for each user.
 
         The changes of one user succeed together, or none does. May raise REQUEST_TIMED_OUT.
+        The keyword arguments need `Level.PASSWORD_IDS` (controller/decisions/user_commands.py).
         """
-        alteration = pb.AlterScramCredentials()
+        alteration = pb.AlterScramCredentials(
+            ends_old_logins=ends_old_logins, old_expiry_timestamp_ms=old_expiry_timestamp_ms
+        )
         for user, mechanism, credential in paced(wanted):
             if credential is None:
                 alteration.deletions.add(user=user, mechanism=mechanism)

@@ -3,17 +3,28 @@
 All changes of a user in one command succeed together, or none does, as in Kafka. A command may
 change each credential of a user once. Kafka's controller accepts only one change of a user, and so
 rejects a new password for both mechanisms in one request.
+
+A login lasts while a credential of its user has the `password_id` with which it began:
+
+    a new credential                       a new id
+    a change by Kafka's request            the same id, so that logins continue as in Kafka
+    a change with `ends_old_logins`        a new id
+    and with `old_expiry_timestamp_ms`     a new id, and the old one lasts until that time
+
+Below `Level.PASSWORD_IDS`, every id is 0, and only a removal ends logins.
 """
 
 from __future__ import annotations
 
+import hashlib
+from dataclasses import replace
 from typing import Final, TypeAlias
 
 from controller.decisions.bounds import check_item_count
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import scram_credential_from_message
-from controller.metadata.rules import check_level_for_access_control
+from controller.metadata.rules import check_level_for_access_control, finalized_level
 from controller.metadata.state import (
     ClusterState,
     Record,
@@ -21,7 +32,8 @@ from controller.metadata.state import (
     ScramCredentialRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.security.scram import ScramMechanism
+from ottla.core.levels import Level
+from ottla.core.security.scram import OldPassword, ScramCredential, ScramMechanism
 
 CREDENTIALS_MAX: Final = 100_000
 """Limit for the credentials of a cluster. Every controller and every broker stores all of them."""
@@ -54,6 +66,8 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     for user, user_items in by_user.items():
         try:
             changes = _credential_changes(state, user, user_items)
+            if finalized_level(state) >= Level.PASSWORD_IDS:
+                changes = _with_password_ids(state, user, changes, command)
             count = _credential_count_after(state, user, changes, count)
             records += changes.values()
         except ProtocolError as error:
@@ -104,6 +118,46 @@ def _credential_changes(
                 f"'{user}' has no {mechanism.sasl_name} credential",
             )
     return changes
+
+
+def _with_password_ids(
+    state: ClusterState, user: str, changes: _UserRecords, command: pb.AlterScramCredentials
+) -> _UserRecords:
+    """Return the changes of `user` with what decides which logins continue."""
+    result: _UserRecords = {}
+    for mechanism in ScramMechanism:
+        before, change = state.scram_credentials.get((user, mechanism)), changes.get(mechanism)
+        if isinstance(change, ScramCredentialChanged):
+            credential = _successor(before, change.credential, command)
+            result[mechanism] = replace(change, credential=credential)
+        elif before is not None and (change is not None or command.ends_old_logins):
+            if command.old_expiry_timestamp_ms:
+                raise _cannot_keep_old_password()
+            result[mechanism] = ScramCredentialRemoved(user, mechanism)
+    return result
+
+
+def _successor(
+    before: ScramCredential | None, new: ScramCredential, command: pb.AlterScramCredentials
+) -> ScramCredential:
+    """Return the credential to store when `new` replaces `before`."""
+    if before is not None and not command.ends_old_logins:
+        return replace(new, password_id=before.password_id)
+    new = replace(new, password_id=int.from_bytes(hashlib.sha256(new.stored_key).digest()[:8]))
+    if not command.old_expiry_timestamp_ms:
+        return new
+    if before is None or (before.salt, before.iterations) != (new.salt, new.iterations):
+        raise _cannot_keep_old_password()
+    if before == new:  # a repeated command must not displace the old password
+        return before
+    return replace(new, old=OldPassword(replace(before, old=None), command.old_expiry_timestamp_ms))
+
+
+def _cannot_keep_old_password() -> ProtocolError:
+    return _unacceptable_credential(
+        "the old password cannot be kept, because it has other mechanisms, iterations or salts; "
+        "if somebody has just changed it, try again"
+    )
 
 
 def _check_credential(wanted: pb.ScramCredentialRecord) -> None:

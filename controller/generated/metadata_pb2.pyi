@@ -1186,6 +1186,8 @@ class ScramCredentialRecord(_message.Message):
     STORED_KEY_FIELD_NUMBER: _builtins.int
     SERVER_KEY_FIELD_NUMBER: _builtins.int
     ITERATIONS_FIELD_NUMBER: _builtins.int
+    PASSWORD_ID_FIELD_NUMBER: _builtins.int
+    OLD_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     mechanism: _builtins.int
     """1: SCRAM-SHA-256, 2: SCRAM-SHA-512, as in Kafka."""
@@ -1193,6 +1195,12 @@ class ScramCredentialRecord(_message.Message):
     stored_key: _builtins.bytes
     server_key: _builtins.bytes
     iterations: _builtins.int
+    password_id: _builtins.int
+    """Logins end when no password of their user has this id. Only the controller sets the fields from
+    here on; a command does not have them.
+    """
+    @_builtins.property
+    def old(self) -> Global___OldPassword: ...
     def __init__(
         self,
         *,
@@ -1202,14 +1210,47 @@ class ScramCredentialRecord(_message.Message):
         stored_key: _builtins.bytes = ...,
         server_key: _builtins.bytes = ...,
         iterations: _builtins.int = ...,
+        password_id: _builtins.int = ...,
+        old: Global___OldPassword | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["old", b"old"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["iterations", b"iterations", "mechanism", b"mechanism", "salt", b"salt", "server_key", b"server_key", "stored_key", b"stored_key", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["iterations", b"iterations", "mechanism", b"mechanism", "old", b"old", "password_id", b"password_id", "salt", b"salt", "server_key", b"server_key", "stored_key", b"stored_key", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ScramCredentialRecord: _TypeAlias = ScramCredentialRecord  # noqa: Y015
+
+@_typing.final
+class OldPassword(_message.Message):
+    """A replaced password that works for a limited time. It has the salt and the iterations of the new one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STORED_KEY_FIELD_NUMBER: _builtins.int
+    SERVER_KEY_FIELD_NUMBER: _builtins.int
+    PASSWORD_ID_FIELD_NUMBER: _builtins.int
+    EXPIRY_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    stored_key: _builtins.bytes
+    server_key: _builtins.bytes
+    password_id: _builtins.int
+    expiry_timestamp_ms: _builtins.int
+    """In wall time, exclusive."""
+    def __init__(
+        self,
+        *,
+        stored_key: _builtins.bytes = ...,
+        server_key: _builtins.bytes = ...,
+        password_id: _builtins.int = ...,
+        expiry_timestamp_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expiry_timestamp_ms", b"expiry_timestamp_ms", "password_id", b"password_id", "server_key", b"server_key", "stored_key", b"stored_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OldPassword: _TypeAlias = OldPassword  # noqa: Y015
 
 @_typing.final
 class RemoveScramCredentialRecord(_message.Message):
@@ -3067,6 +3108,14 @@ class AlterScramCredentials(_message.Message):
 
     UPSERTIONS_FIELD_NUMBER: _builtins.int
     DELETIONS_FIELD_NUMBER: _builtins.int
+    ENDS_OLD_LOGINS_FIELD_NUMBER: _builtins.int
+    OLD_EXPIRY_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    ends_old_logins: _builtins.bool
+    """The upsertions are the whole password of their users: other mechanisms are removed, and the
+    logins with the old password end. Without it, those logins continue, as in Kafka.
+    """
+    old_expiry_timestamp_ms: _builtins.int
+    """With ends_old_logins: the old password works until this wall time. 0 ends it at once."""
     @_builtins.property
     def upsertions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]: ...
     @_builtins.property
@@ -3076,10 +3125,12 @@ class AlterScramCredentials(_message.Message):
         *,
         upsertions: _abc.Iterable[Global___ScramCredentialRecord] | None = ...,
         deletions: _abc.Iterable[Global___RemoveScramCredentialRecord] | None = ...,
+        ends_old_logins: _builtins.bool = ...,
+        old_expiry_timestamp_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deletions", b"deletions", "upsertions", b"upsertions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deletions", b"deletions", "ends_old_logins", b"ends_old_logins", "old_expiry_timestamp_ms", b"old_expiry_timestamp_ms", "upsertions", b"upsertions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

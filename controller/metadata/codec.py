@@ -73,7 +73,7 @@ from ottla.core.security.acls import (
     PatternType,
     ResourceType,
 )
-from ottla.core.security.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import OldPassword, ScramCredential, ScramMechanism
 from storage.errors import NewerFormat
 from storage.process.slicing import Steps, run_steps_without_pausing, steps_for_each
 
@@ -303,6 +303,34 @@ def scram_credential_from_message(message: pb.ScramCredentialRecord) -> ScramCre
     return ScramCredential(message.salt, message.stored_key, message.server_key, message.iterations)
 
 
+def _stored_credential_message(record: ScramCredentialChanged) -> pb.ScramCredentialRecord:
+    """Return a credential's message with the fields that only the controller sets."""
+    message = scram_credential_message(record.user, record.mechanism, record.credential)
+    message.password_id = record.credential.password_id
+    if (old := record.credential.old) is not None:
+        message.old.stored_key = old.credential.stored_key
+        message.old.server_key = old.credential.server_key
+        message.old.password_id = old.credential.password_id
+        message.old.expiry_timestamp_ms = old.expiry_timestamp_ms
+    return message
+
+
+def _stored_credential_from_message(message: pb.ScramCredentialRecord) -> ScramCredential:
+    def credential(
+        keys: pb.ScramCredentialRecord | pb.OldPassword, old: OldPassword | None = None
+    ) -> ScramCredential:
+        salt, iterations = message.salt, message.iterations
+        return ScramCredential(
+            salt, keys.stored_key, keys.server_key, iterations, keys.password_id, old
+        )
+
+    if not message.HasField("old"):
+        return credential(message)
+    return credential(
+        message, OldPassword(credential(message.old), message.old.expiry_timestamp_ms)
+    )
+
+
 def token_message(token: DelegationToken) -> pb.DelegationTokenRecord:
     return pb.DelegationTokenRecord(
         token_id=token.token_id,
@@ -423,8 +451,8 @@ def record_message(record: Record) -> pb.Record:
             return pb.Record(
                 quota=pb.QuotaRecord(entity=quota_entity_message(entity), values=values)
             )
-        case ScramCredentialChanged(user, mechanism, credential):
-            return pb.Record(scram_credential=scram_credential_message(user, mechanism, credential))
+        case ScramCredentialChanged():
+            return pb.Record(scram_credential=_stored_credential_message(record))
         case ScramCredentialRemoved(user, mechanism):
             return pb.Record(
                 remove_scram_credential=pb.RemoveScramCredentialRecord(
@@ -540,7 +568,7 @@ def record_from_message(message: pb.Record) -> Record:
             return ScramCredentialChanged(
                 message.scram_credential.user,
                 ScramMechanism(message.scram_credential.mechanism),
-                scram_credential_from_message(message.scram_credential),
+                _stored_credential_from_message(message.scram_credential),
             )
         case "remove_scram_credential":
             removed = message.remove_scram_credential

@@ -43,6 +43,8 @@ def test_the_command_line_of_one_release_works_against_the_other(tmp_path, clien
         assert '"directories"' in ottla("scrub status --json")
         ottla("user join ann analysts")
         assert "analysts" in ottla("user list")
+        for command in ("add bo --generate", "add bo --generate", "remove bo --yes"):
+            ottla(f"user {command}")
         ottla("schema list")  # asks for the registry's address
         ottla("leader elect --dry-run")  # asks whether topics are hidden
         ottla("topic delete orders")

@@ -63,7 +63,7 @@ _KNOWN_SETTINGS: Final = frozenset(
 """The settings whose values a summary may show."""
 _NON_SECRET_CALL_ARGUMENTS: Final = frozenset(
     {"name", "topics", "excluded_topics", "groups", "excluded_groups"}
-    | {"bytes_per_second", "mechanism", "user"}
+    | {"bytes_per_second", "mechanism", "user", "iterations", "keep_old_ms"}
 )
 """The keys of JSON arguments whose values are never secret."""
 _CALL_CHARACTERS_MAX: Final = 32_767

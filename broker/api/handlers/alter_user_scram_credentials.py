@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
+from broker.api.security.password_logins import sparing_requester
 from broker.control.commands import await_controller
 from controller.decisions.bounds import check_item_count
 from ottla.core.errors import ErrorCode
@@ -38,17 +39,16 @@ async def handle(
 ) -> AlterUserScramCredentialsResponse:
     check_item_count(request.upsertions, "credentials")
     check_item_count(request.deletions, "credentials")
-    call = services.controller.users.alter(
-        [
-            *(
-                (upsertion.name, upsertion.mechanism, _credential(upsertion))
-                for upsertion in paced(request.upsertions)
-            ),
-            *((deletion.name, deletion.mechanism, None) for deletion in request.deletions),
-        ],
-        CONTROLLER_TIMEOUT_MS,
-    )
-    results = await await_controller(call, CONTROLLER_TIMEOUT_MS)
+    changes = [
+        *(
+            (upsertion.name, upsertion.mechanism, _credential(upsertion))
+            for upsertion in paced(request.upsertions)
+        ),
+        *((deletion.name, deletion.mechanism, None) for deletion in request.deletions),
+    ]
+    with sparing_requester(context.session.sasl, changes, services.metadata, services.clock):
+        call = services.controller.users.alter(changes, CONTROLLER_TIMEOUT_MS)
+        results = await await_controller(call, CONTROLLER_TIMEOUT_MS)
     return AlterUserScramCredentialsResponse(
         results=[
             AlterUserScramCredentialsResult(user, int(code), message)

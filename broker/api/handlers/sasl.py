@@ -22,6 +22,7 @@ from broker.api.handlers.spec import (
     Reply,
     RequestContext,
 )
+from broker.api.security.password_logins import limit_session_to_password, remaining_ms
 from broker.api.security.sasl.authentication import Authentication, State
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
@@ -124,6 +125,7 @@ async def _process_token(
         _check_user_not_blocked(services, outcome)
         timestamp_ms = clock.timestamp_ms() if outcome.by_token else client_timestamp_ms(clock)
         lifetime_ms = sasl.on_identity_verified(outcome, clock.now_ms(), timestamp_ms)
+        limit_session_to_password(sasl, services.metadata.state, clock)
     except AuthenticationUnavailable as error:
         # Clients treat every error code as a wrong password. If the connection closes instead, they
         # reconnect and try again.
@@ -139,7 +141,7 @@ async def _process_token(
 
 
 def _check_user_not_blocked(services: BrokerServices, proof: VerifiedIdentity) -> None:
-    """Raise AuthenticationFailed if the user is cut off, or the token predates a cut-off.
+    """Raise AuthenticationFailed if the user is cut off, or the credential has ended.
 
     A *cut-off* is an administrator's order that ends and blocks all access of a user. `proof` is
     the identity that the SASL exchange has verified.
@@ -152,6 +154,16 @@ def _check_user_not_blocked(services: BrokerServices, proof: VerifiedIdentity) -
         raise AuthenticationFailed(
             "Authentication failed: an administrator has cut this user off",
             f"{proof.principal!r} is cut off",
+        )
+    if proof.password and remaining_ms(proof.password, state, services.clock.timestamp_ms()) == 0:
+        raise AuthenticationFailed(
+            "Authentication failed: the password has just been replaced",
+            f"the password of {proof.principal!r} ended while the client authenticated",
+        )
+    if proof.token_id is not None and proof.token_id not in state.delegation_tokens:
+        raise AuthenticationFailed(
+            "Authentication failed: the delegation token has just been removed",
+            "its delegation token was removed while the client authenticated",
         )
     issued_ms = proof.issued_timestamp_ms
     if issued_ms is not None and not proof.by_token:

@@ -155,6 +155,11 @@ class AclAuthorizer:
         """
         cache.subscribe(self._on_delta)
 
+    @property
+    def rules(self) -> AccessRules:
+        """The current rules. Only the authorizer changes them."""
+        return self._rules
+
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         # A string is the principal of an account that has changed.
         """Apply the changed ACLs and groups of a metadata change.

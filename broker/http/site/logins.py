@@ -36,6 +36,7 @@ from broker.http.gateway.gateway import Gateway
 from broker.http.site.problems import Problem
 from broker.ports.fair_share import ItemsByOwner
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
+from ottla.core.security.scram import ScramCredential
 from ottla.protocol.api import ApiKey
 
 CACHED_LOGINS_MAX: Final = 1_000
@@ -88,7 +89,7 @@ class Authenticator:
         self._listener = listener
         self._clock = gateway.broker.services.clock
         self._metadata = gateway.broker.services.metadata
-        self._credentials = CredentialLookup(self._metadata)
+        self._credentials = CredentialLookup(self._metadata, clock=self._clock)
         self._key_deriver = KeyDeriver()
         self._secret = secrets.token_bytes()
         # The cached checks, as (expiry in monotonic ms, task) by a digest of address and header.
@@ -185,12 +186,9 @@ class Authenticator:
     async def log_in_by_password(self, user: str, password: str, host: str) -> Login:
         if not self.accepts_passwords:
             raise self.refusal()
-        digest = self._credential_digest(
-            user
-        )  # read before the check, since the password may change during it
         exchange = PlainExchange(self._credentials, self._key_deriver, host)
         step = exchange.step(f"\0{user}\0{password}".encode(errors="replace"))
-        return self._create_login(await self._authenticate(step, "PLAIN", host, user), digest)
+        return self._create_login(await self._authenticate(step, "PLAIN", host, user))
 
     async def by_token(self, token: str, host: str) -> Login:
         if self._new_bearer_exchange is None:
@@ -300,14 +298,14 @@ class Authenticator:
         if self._listener.sasl is not None and mechanism != SSO_MECHANISM_NAME:
             self._listener.sasl.outcomes[mechanism, is_right] += 1
 
-    def _create_login(self, identity: VerifiedIdentity, credential_digest: bytes = b"") -> Login:
+    def _create_login(self, identity: VerifiedIdentity) -> Login:
         login = Login(
             identity.principal,
             lambda: self._is_login_valid(login),
             identity.groups,
             self._metadata.state.cut_off_timestamp_ms(identity.principal),
             identity.expires_timestamp_ms,
-            credential_digest,
+            b"" if identity.password is None else _digest(identity.password.credential),
         )
         return login
 
@@ -316,15 +314,17 @@ class Authenticator:
         return (
             not self.is_cut_off(login)
             and (ends_ms is None or client_timestamp_ms(self._clock) < ends_ms)
-            and (
-                not digest
-                or digest == self._credential_digest(login.principal.removeprefix("User:"))
-            )
+            and (not digest or digest in self._password_digests(login.principal))
         )
 
-    def _credential_digest(self, user: str) -> bytes:
-        credential = self._credentials.strongest_credential(user)[1]
-        return hashlib.sha256(b"" if credential is None else credential.stored_key).digest()
+    def _password_digests(self, principal: str) -> list[bytes]:
+        """Return the digests of the passwords with which the user can log in."""
+        _, credential = self._credentials.strongest_credential(principal.removeprefix("User:"))
+        return [] if credential is None else [*map(_digest, self._credentials.accepted(credential))]
+
+
+def _digest(credential: ScramCredential) -> bytes:
+    return hashlib.sha256(credential.stored_key).digest()
 
 
 def _is_valid(outcome: Login | Problem) -> bool:

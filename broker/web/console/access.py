@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import astuple, dataclass, field
+from datetime import timedelta
 from operator import attrgetter
 from typing import Final
 
@@ -16,6 +17,7 @@ from broker.http.site.problems import Problem
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
 from ottla.client.quotas import QuotaEntity
 from ottla.core.security import acl_words
+from ottla.core.security.accounts import keep_old_fault, user_name_fault
 from ottla.core.security.acls import (
     WILDCARD,
     Acl,
@@ -25,8 +27,11 @@ from ottla.core.security.acls import (
     ResourceType,
 )
 from ottla.core.security.authorization import host_fault
+from ottla.core.text.units import parse_duration_ms
 
 _CLUSTER_RESOURCE: Final = ResourceType.CLUSTER
+_KEEP_RIGHTS: Final = "keep-rights"
+"""The value of the query parameter `remove` with which a removed user's rights stay."""
 
 
 def show_quotas(request: PageRequest) -> TemplateView:
@@ -70,13 +75,18 @@ def show_users(request: PageRequest) -> TemplateView:
         if any(search_text in name.lower() for name in (row.name, *row.groups))
     ]
     page = request.paginate(matching, sortable={"User": attrgetter("name")})
-    return TemplateView(
-        "users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER_RESOURCE)}
-    )
+    may_change, removal = user.may(Operation.ALTER, _CLUSTER_RESOURCE), None
+    edited = rows.get(request.query.get("edit", ""))
+    if may_change and edited and edited.mechanisms and "remove" in request.query:
+        keep_rights = request.query["remove"] == _KEEP_RIGHTS
+        removal = user.admin.remove_user(edited.name, keep_rights=keep_rights, validate_only=True)
+    return TemplateView("users.html", {"page": page, "may_change": may_change, "removal": removal})
 
 
 def add_user(request: PageRequest) -> Redirect:
     name = _user_name_from_form(request, "name")
+    if fault := user_name_fault(name):
+        raise Problem(422, fault)
     if request.user.admin.describe_users([name]):
         raise Problem(409, f"user '{name}' exists already; 'Edit' in its row changes the password")
     request.user.admin.set_password(name, _new_password(request))
@@ -84,16 +94,31 @@ def add_user(request: PageRequest) -> Redirect:
 
 
 def change_password(request: PageRequest) -> Redirect:
-    request.user.admin.set_password(_user_name_from_query(request), _new_password(request))
+    name, password = _user_name_from_query(request), _new_password(request)
+    request.user.admin.set_password(name, password, keep_old=keep_old_from_form(request))
     return Redirect(request.link(edit=None, done="changed"))
+
+
+def keep_old_from_form(request: PageRequest) -> timedelta | None:
+    """Return how long the old password keeps working, or None if the field is empty."""
+    if not (text := request.form.get("keep_old", "").strip()):
+        return None
+    duration_ms = parse_duration_ms(text)
+    if duration_ms is None:
+        raise Problem(422, "enter a duration such as 30m or 24h for the old password, or nothing")
+    if fault := keep_old_fault(duration_ms):
+        raise Problem(422, fault)
+    return timedelta(milliseconds=duration_ms)
 
 
 def remove_user(request: PageRequest) -> Redirect:
     name = _user_name_from_query(request)
     if request.user.principal == f"User:{name}":
         raise Problem(422, f"you are logged in as '{name}'; log in as another user to remove it")
-    request.user.admin.delete_user(name)
-    return Redirect(request.link(edit=None, done="user-removed"))
+    if "confirm" not in request.form:
+        raise Problem(422, "confirm that the user is to be removed; nothing was changed")
+    request.user.admin.remove_user(name, keep_rights=request.query.get("remove") == _KEEP_RIGHTS)
+    return Redirect(request.link(edit=None, remove=None, done="user-removed"))
 
 
 def add_user_to_group(request: PageRequest) -> Redirect:
@@ -122,6 +147,8 @@ def _user_name_from_form(request: PageRequest, field_name: str) -> str:
     name = request.form.get(field_name, "").strip()
     if not name or name.startswith("User:"):
         raise Problem(422, "enter the name with which the user logs in, without 'User:'")
+    if name.lower().startswith("group:"):
+        raise Problem(422, "enter the name of a user, not of a group")
     return name
 
 

@@ -94,6 +94,8 @@ class _LazyModule:
 
 
 if TYPE_CHECKING:
+    from datetime import timedelta
+
     from ottla.client import quorum, quotas, reassignments, transactions
     from ottla.client.administration import (
         accounts,
@@ -106,9 +108,11 @@ if TYPE_CHECKING:
         healing,
         mirror,
         moves,
+        passwords,
         record_deletion,
         scrub,
         share_admin,
+        user_removal,
         users,
     )
     from ottla.core.clock import ClusterTime
@@ -143,6 +147,8 @@ else:
     share_admin = _LazyModule("administration.share_admin")
     transactions = _LazyModule("transactions")
     accounts = _LazyModule("administration.accounts")
+    passwords = _LazyModule("administration.passwords")
+    user_removal = _LazyModule("administration.user_removal")
     users = _LazyModule("administration.users")
 
 _DEADLINE_MARGIN_MS = 500  # the broker times out before the client, and can report the cause
@@ -426,27 +432,57 @@ class Admin(ClientContext):
         *,
         mechanisms: Sequence[ScramMechanism] = tuple(ScramMechanism),
         iterations: int = ITERATIONS,
-    ) -> None:
+        keep_old: timedelta | None = None,
+    ) -> passwords.PasswordResult:
         """Add a user, or change the user's password. The cluster receives only salted hashes.
 
-        The user's password for any other mechanism is removed.
+        The user's password for any other mechanism is removed, and the connections of the old
+        password end. With `keep_old`, the old password and its connections work for that time, or
+        until the next change. The user's mechanisms and iterations then stay as they are.
         """
-        users.set_password(self._cluster, user, password, mechanisms, iterations)
+        return passwords.set_password(
+            self._cluster, user, password, mechanisms, iterations, keep_old
+        )
 
     def delete_user(self, name: str) -> None:
-        """Remove a user's password.
+        """Remove a user's password, and close its connections. `remove_user` removes the rest too.
 
-        Raises ProtocolError RESOURCE_NOT_FOUND if the user has none.
+        Raises ProtocolError RESOURCE_NOT_FOUND if the user has no password.
         """
         users.delete_user(self._cluster, name)
 
-    def change_password(self, user: str, current_password: str, new_password: str) -> None:
-        """Change the caller's own password, which needs no right.
+    def remove_user(
+        self, name: str, *, keep_rights: bool = False, validate_only: bool = False
+    ) -> user_removal.UserRemoval:
+        """Remove a user's password, own delegation tokens, allow entries and groups.
+
+        With `keep_rights`, the entries and groups stay. So does whatever limits access, and the
+        result lists it. Raises ProtocolError RESOURCE_NOT_FOUND if there is nothing to remove.
+        """
+        (removal,) = user_removal.plan_removals(self._cluster, [name], keep_rights=keep_rights)
+        if not removal.removes:
+            raise protocol_error(ErrorCode.RESOURCE_NOT_FOUND, f"user '{name}'")
+        if not validate_only:
+            user_removal.remove_user(self._cluster, removal)
+        return removal
+
+    def change_password(
+        self,
+        user: str,
+        current_password: str,
+        new_password: str,
+        *,
+        keep_old: timedelta | None = None,
+    ) -> passwords.PasswordResult:
+        """Change the caller's own password, which needs no right. `keep_old` is as in
+        `set_password`.
 
         The cluster receives the current password. Raises ProtocolError UNACCEPTABLE_CREDENTIAL if
         that password is wrong.
         """
-        accounts.change_password(self._cluster, user, current_password, new_password)
+        return passwords.change_password(
+            self._cluster, user, current_password, new_password, keep_old
+        )
 
     def describe_accounts(self, names: Sequence[str] | None = None) -> list[Account]:
         """Return the user groups and the cut-off state of these users.

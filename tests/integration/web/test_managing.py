@@ -163,7 +163,14 @@ def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
     left = [str(one) for one in admin.describe_acls() if one.principal == "User:erin"]
     assert left == ["ALLOW READ on TOPIC PREFIXED 'shop-' for User:erin from *"]
     assert "any more" in refusal(send(http, html.unescape(describe), action="remove"))
-    send(http, "users?edit=erin", action="remove")
+    assert "Confirm" in refusal(send(http, "users?edit=erin", action="remove"))
+    preview = html.unescape(http.get("/console/users?edit=erin&remove=all").text)
+    assert "<li><bdi>the entry allow User:erin read topic:shop- --prefix" in preview
+    assert "as requested" in http.get("/console/users?edit=erin&remove=keep-rights").text
+    send(http, "users?edit=erin&remove=all", action="remove", confirm="on")
+    assert [one for one in admin.describe_acls() if one.principal == "User:erin"] == []
+    for name in ("*", "Group:ops", "ANONYMOUS"):
+        assert send(http, "users", **{**user, "name": name}, again=" pässword ").status_code == 422
     wait_until(lambda: status(" pässword ") == 401)
 
 

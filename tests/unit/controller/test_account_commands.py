@@ -1,6 +1,9 @@
+from types import SimpleNamespace
+
 import pytest
 
 from broker.api.network.cut_offs import reason_to_close_connection
+from broker.api.security.sasl.exchange import VerifiedIdentity
 from broker.api.security.session import Session
 from broker.archive.notes import OperatorNotes
 from broker.archive.points import cluster_settings
@@ -11,6 +14,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import Account, ClusterState, DelegationToken, FeatureChanged
+from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 
 ALICE = "User:alice"
@@ -57,6 +61,7 @@ def test_a_cut_off_ends_each_token_whose_secret_the_user_can_read(state, by_snap
         DelegationToken("other", "User:dave", "User:dave", (), 0, 9, 9),
     ):
         state.replay(token)
+    known = [token for token in state.delegation_tokens.values() if token.token_id != "other"]
     cache, deltas = MetadataCache(), []
     cache.install(state.copy(), 1, 0)
     cache.subscribe(deltas.append)
@@ -67,14 +72,16 @@ def test_a_cut_off_ends_each_token_whose_secret_the_user_can_read(state, by_snap
     else:
         cache.apply(records, 2, 0)
 
-    def ends(user, *, by_token):
+    def ends(user, token_id=None):
         session = Session("1", "SAFE")
-        session.authenticate(f"User:{user}", "SCRAM-SHA-512", None, by_token=by_token)
-        return reason_to_close_connection(session, deltas[0]) is not None
+        session.principal = f"User:{user}"
+        proof = VerifiedIdentity(session.principal, token_id=token_id)
+        session.sasl = SimpleNamespace(proof=proof, claimed_user=None)
+        return reason_to_close_connection(session, deltas[0], cache.state, SystemClock())
 
-    users = ("alice", "bob", "carol", "dave")
-    assert [ends(user, by_token=True) for user in users] == [True, True, True, False]
-    assert [ends(user, by_token=False) for user in users] == [True, False, False, False]
+    assert all(ends(token.owner.removeprefix("User:"), token.token_id) for token in known)
+    assert not ends("dave", "other")
+    assert [bool(ends(user)) for user in ("alice", "bob", "carol")] == [True, False, False]
 
 
 def test_two_administrators_cannot_cut_each_other_off(state):

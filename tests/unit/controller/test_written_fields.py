@@ -78,6 +78,7 @@ SINCE = {
             *(
                 f"ScramCredentialRecord.{field.name}"
                 for field in pb.ScramCredentialRecord.DESCRIPTOR.fields
+                if field.name not in ("password_id", "old")
             ),
             *(f"RemoveScramCredentialRecord.{name}" for name in ("user", "mechanism")),
             *(f"Record.{kind}" for kind in ("delegation_token", "remove_delegation_token")),
@@ -224,6 +225,11 @@ SINCE = {
     31: frozenset({"BrokerRecord.offline_mounts", "RegisterBroker.offline_paths"}),
     32: frozenset(
         {
+            "AlterScramCredentials.ends_old_logins",
+            "AlterScramCredentials.old_expiry_timestamp_ms",
+            *(f"OldPassword.{field.name}" for field in pb.OldPassword.DESCRIPTOR.fields),
+            "ScramCredentialRecord.old",
+            "ScramCredentialRecord.password_id",
             "EpochStart.leader_epoch",
             "EpochStart.start_offset",
             "LogEnd.epoch_starts",

@@ -106,12 +106,14 @@ class Authentication:
     __slots__ = (
         "_begun_ms",
         "_exchange",
+        "_login_expires_ms",
         "_mechanism",
         "_session",
         "fault",
         "has_bare_tokens",
         "listener",
         "proof",
+        "spared_until_ms",
         "state",
     )
 
@@ -125,7 +127,10 @@ class Authentication:
         self.has_bare_tokens = False
         """Whether the client sends its tokens without the header of a request, as after version 0
         of SaslHandshake."""
+        self.spared_until_ms = 0
+        """Until this time, the session outlasts its password (security/password_logins.py)."""
         self._session = session
+        self._login_expires_ms: int | None = None
         self._mechanism = ""
         self._exchange: Exchange | None = None
         self._begun_ms = 0
@@ -230,11 +235,17 @@ class Authentication:
             by_token=proof.by_token,
             groups=proof.groups,
         )
+        self._login_expires_ms = session.expires_ms
         self.proof = proof
         self.state = State.AUTHENTICATED
         self._exchange = None
         self.listener.outcomes[self._mechanism, True] += 1
         return min(lifetime_ms or 0, SESSION_LIFETIME_MS_MAX)
+
+    def limit_session(self, end_ms: int | None) -> None:
+        """Let the session expire by `end_ms`. None restores the lifetime that its login had."""
+        limits_ms = (self._login_expires_ms, end_ms)
+        self._session.expires_ms = min((ms for ms in limits_ms if ms is not None), default=None)
 
     def on_failure(self, error: AuthenticationFailed) -> None:
         """Record that the mechanism has refused the client."""

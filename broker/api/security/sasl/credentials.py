@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.control.metadata_cache import MetadataCache
 from broker.ports.fair_share import FairShareBudget
+from ottla.core.clock import Clock
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
 DECOY_TEMPLATES_MAX: Final = 16
@@ -57,9 +58,17 @@ class CredentialLookup:
     that all brokers have: a key of the oldest credential. The decoy copies the iteration count and
     the salt format of a real credential, its *template*. These values depend on the tool that
     created a user, so fixed values could reveal the decoy.
+
+    Without a `clock`, an old password that was kept is never accepted.
     """
 
-    def __init__(self, cache: MetadataCache, tokens: TokenCredentials | None = None) -> None:
+    def __init__(
+        self,
+        cache: MetadataCache,
+        tokens: TokenCredentials | None = None,
+        clock: Clock | None = None,
+    ) -> None:
+        self._clock = clock
         self._cache = cache
         self._tokens = tokens
         self._secret = secrets.token_bytes()
@@ -71,6 +80,12 @@ class CredentialLookup:
 
     def user_credential(self, user: str, mechanism: ScramMechanism) -> ScramCredential | None:
         return self._cache.state.scram_credentials.get((user, mechanism))
+
+    def accepted(self, credential: ScramCredential) -> tuple[ScramCredential, ...]:
+        """Return `credential`, and that of its old password while that is valid."""
+        if self._clock is None:
+            return (credential,)
+        return credential.valid_at(self._clock.timestamp_ms())
 
     async def token_credential(
         self, token_id: str, mechanism: ScramMechanism

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from ottla.core.errors import OttlaError
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +20,15 @@ class Challenge:
     """An intermediate step of an authentication: the client must respond to `token`."""
 
     token: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class MatchedPassword:
+    """The stored credential that a client's password matched."""
+
+    user: str
+    mechanism: ScramMechanism
+    credential: ScramCredential
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +40,8 @@ class VerifiedIdentity:
     """The last token for the client."""
     expires_timestamp_ms: int | None = None
     """The wall time at which the credential expires, or None if it never expires."""
-    by_token: bool = False
-    """Whether the client showed a delegation token."""
+    token_id: str | None = None
+    """The id of the delegation token that the client showed, if any."""
     groups: frozenset[str] = frozenset()
     """The client's groups at its identity provider, without ``Group:``."""
     issued_timestamp_ms: int | None = None
@@ -39,6 +49,12 @@ class VerifiedIdentity:
 
     The value is 0 if the token does not state the time, and None if the client has no token.
     """
+    password: MatchedPassword | None = None
+
+    @property
+    def by_token(self) -> bool:
+        """Whether the client showed a delegation token."""
+        return self.token_id is not None
 
 
 class AuthenticationFailed(OttlaError):

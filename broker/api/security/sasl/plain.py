@@ -9,6 +9,7 @@ from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
+    MatchedPassword,
     VerifiedIdentity,
 )
 from ottla.core.security.scram import ScramCredential
@@ -58,12 +59,12 @@ class PlainExchange:
         presented = ScramCredential.from_salted_password(
             mechanism, salted, expected.salt, expected.iterations
         )
-        if not hmac.compare_digest(presented.stored_key, expected.stored_key):
-            cause = (
-                "the user does not exist" if credential is None else f"wrong password of {user!r}"
-            )
-            raise AuthenticationFailed(_REFUSAL_MESSAGE, cause)
-        return VerifiedIdentity(f"User:{user}")
+        for accepted in self._credentials.accepted(expected):
+            if hmac.compare_digest(presented.stored_key, accepted.stored_key):
+                matched = MatchedPassword(user, mechanism, accepted)
+                return VerifiedIdentity(f"User:{user}", password=matched)
+        cause = "the user does not exist" if credential is None else f"wrong password of {user!r}"
+        raise AuthenticationFailed(_REFUSAL_MESSAGE, cause)
 
 
 def _parse_message(token: bytes) -> tuple[str, str, str]:

@@ -13,6 +13,7 @@ from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
     Challenge,
+    MatchedPassword,
     VerifiedIdentity,
 )
 from ottla.core.security.scram import (
@@ -151,20 +152,24 @@ class ScramExchange:
                 "later version, or PLAIN over TLS"
             )
             raise self._refusal()
-        credential, token = challenged.credential, self._token
+        token, proof = self._token, b64decode(final["proof"])
         transcript = f"{challenged.messages},{final['signed']}".encode()
-        if not credential.accepts(self._mechanism, transcript, b64decode(final["proof"])):
+        for credential in self._credentials.accepted(challenged.credential):
+            if credential.accepts(self._mechanism, transcript, proof):
+                break
+        else:
             raise self._refusal()
         server_final_message = b"v=" + b64encode(
             credential.server_proof(self._mechanism, transcript)
         )
         if token is None:
-            return VerifiedIdentity(f"User:{self.user}", server_final_message)
+            matched = MatchedPassword(self.user, self._mechanism, credential)
+            return VerifiedIdentity(f"User:{self.user}", server_final_message, password=matched)
         return VerifiedIdentity(
             token.owner,
             server_final_message,
             token.expires_timestamp_ms,
-            by_token=True,
+            token_id=self.user,
             groups=token.groups,
             issued_timestamp_ms=token.issued_timestamp_ms,
         )

@@ -11,6 +11,7 @@ from __future__ import annotations
 import shlex
 import sys
 from dataclasses import replace
+from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from ottla.client.admin import Admin
+    from ottla.client.administration.passwords import PasswordResult
+    from ottla.client.administration.user_removal import UserRemoval
     from ottla.core.security.accounts import Account, CutOffEffect
     from ottla.core.security.scram import ScramMechanism
 
@@ -48,6 +51,15 @@ UserArgument = Annotated[
 GroupsArgument = Annotated[list[str], typer.Argument(metavar="GROUP…", help="One or more groups.")]
 GenerateOption = Annotated[
     bool, typer.Option("--generate", help="Generate a password, and show it once.")
+]
+KeepOldOption = Annotated[
+    str | None,
+    typer.Option(
+        "--keep-old",
+        metavar="DURATION",
+        help="Let the old password work for this time, such as 24h, or until the next change. "
+        "Default: close its connections at once.",
+    ),
 ]
 
 
@@ -68,6 +80,7 @@ def add(
         ),
     ] = None,
     generate: GenerateOption = False,
+    keep_old: KeepOldOption = None,
     mechanism: Annotated[
         list[str] | None,
         typer.Option(
@@ -94,6 +107,8 @@ def add(
 ) -> None:
     """Add a user, or give an existing user another password.
 
+    The connections of the old password are closed, unless --keep-old is given.
+
     Examples:
 
       ottla user add alice
@@ -101,7 +116,10 @@ def add(
       ottla user add alice --generate
 
       ottla user add alice --new-password-file alice.password
+
+      ottla user add alice --generate --keep-old 24h
     """
+    from ottla.core.security.accounts import user_name_fault
     from ottla.core.security.scram import ScramMechanism
 
     if password_file is not None:
@@ -115,15 +133,28 @@ def add(
     mechanisms = [_parse_mechanism(text) for text in mechanism or ()] or list(ScramMechanism)
     if generate and new_password_file is not None:
         raise typer.BadParameter("--generate and --new-password-file exclude each other")
+    overlap = _parse_keep_old(keep_old)
+    if overlap and (mechanism or iterations != ITERATIONS_MIN):
+        raise typer.BadParameter("--keep-old excludes --mechanism and --iterations")
     password = _new_password(name, new_password_file, generate=generate) if execute else None
     if password is not None:
         _warn_if_not_portable(password)
     with common.admin(bootstrap) as admin:
         existing_users = admin.describe_users([name])
         accounts = admin.describe_accounts([name])
+        exists, outcome = bool(existing_users), None
+        if not exists and (fault := user_name_fault(name)):
+            raise ConfigError(fault)
+        if overlap and not exists:
+            raise ConfigError(f"there is no user '{name}' whose password --keep-old could keep")
         if password is not None:
-            admin.set_password(name, password, mechanisms=mechanisms, iterations=iterations)
-    exists = bool(existing_users)
+            outcome = admin.set_password(
+                name, password, mechanisms=mechanisms, iterations=iterations, keep_old=overlap
+            )
+    if overlap:
+        mechanisms = [*existing_users[0].iterations]
+    if exists:
+        _note_old_password(outcome, overlap)
     if name.startswith("User:"):
         note(
             f"warning: 'User:' is part of this name: the user logs in as {name}, and its rights "
@@ -220,45 +251,84 @@ def list_users(
 @app.command()
 def remove(
     names: Annotated[list[str], typer.Argument(metavar="USER…", help="One or more users.")],
+    keep_rights: Annotated[
+        bool,
+        typer.Option(
+            "--keep-rights", help="Keep the users' entries and groups, for a user of the same name."
+        ),
+    ] = False,
     yes: YesOption = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Remove users. They cannot connect any more; open connections stay until their session ends.
+    """Remove users: their passwords, connections, delegation tokens, allow entries and groups.
 
-    'ottla user cut-off' closes those at once. A user's access control entries and groups stay:
-    'ottla acl remove' and 'ottla user leave' remove them.
+    A removal never grants access. Denials, groups with denials, and entries without which a
+    resource would be open to everyone stay, and are listed.
 
     Example:
 
       ottla user remove alice bob
     """
+    from ottla.client.administration.user_removal import plan_removals, remove_user
     from ottla.client.settings.target import find_target
+    from ottla.core.security import acl_words
 
     execute = is_executed(dry_run, execute, by_default=True)
-    target = find_target(bootstrap)
+    target, asks = find_target(bootstrap), execute and must_ask(yes)
+    own_name = target.security.user if target.security else None
     with common.admin(target) as admin:
         names = [_resolve_user_name(admin, name) for name in names]
-        existing_names = {user.name for user in admin.describe_users(names)}
-        if missing := [name for name in names if name not in existing_names]:
+        removals = plan_removals(admin.cluster, names, keep_rights=keep_rights)
+        if missing := [removal.name for removal in removals if not removal.removes]:
             raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
-        for account in admin.describe_accounts(names):
-            if account.groups:
-                hint = _command_hint("leave", account.name, *account.groups)
-                note(f"{account.name} stays in its groups; {hint} takes it out.")
         risks = _lockout_warnings(admin, removed=names)
-        if target.security and target.security.user in names:
-            risks.append(f"You are logged in as {target.security.user}, and lose your password.")
-        _warn_or_ask(risks, f"Remove {', '.join(names)}", asks=execute and must_ask(yes))
-        for name in dict.fromkeys(names) if execute else ():
-            admin.delete_user(name)
+        if own_name in names:
+            risks.append(f"You are logged in as {own_name}, and lose your password.")
+        risks += [
+            f"{removal.name} has no password. A certificate or an OAuth token still logs in until "
+            f"{_command_hint('cut-off', removal.name)}."
+            for removal in removals
+            if not removal.has_password
+        ]
+        details = [line for removal in removals for line in _removal_lines(removal)]
+        if asks and (risks or any(removal.entries or removal.groups for removal in removals)):
+            confirm([*details, *risks], f"Remove {', '.join(names)}")
+        else:
+            for line in (*details, *(f"warning: {risk}" for risk in risks)):
+                note(line)
+        # The caller's own user is last, because the caller loses its rights with it.
+        ordered = sorted(removals, key=lambda removal: removal.name == own_name)
+        for removal in ordered if execute else ():
+            remove_user(admin.cluster, removal)
     if json_output:
-        print_json([{"user": name, "removed": execute} for name in names])
+        print_json(
+            [
+                {
+                    "user": removal.name,
+                    "removed": execute,
+                    "tokens": list(removal.tokens),
+                    "entries": [acl_words.as_json(entry) for entry in removal.entries],
+                    "groups": list(removal.groups),
+                    "stays": list(removal.stays),
+                }
+                for removal in removals
+            ]
+        )
     else:
         verb = "Removed" if execute else "Would remove"
         say(f"{verb} {', '.join(names)}.")
+
+
+def _removal_lines(removal: UserRemoval) -> list[str]:
+    return [
+        f"{removal.name} loses:",
+        *(f"  {line}" for line in removal.removes),
+        *(["This stays, also for a new user of that name:"] if removal.stays else []),
+        *(f"  {line}" for line in removal.stays),
+    ]
 
 
 @app.command(name="password")
@@ -272,12 +342,15 @@ def change_password(
         ),
     ] = None,
     generate: GenerateOption = False,
+    keep_old: KeepOldOption = None,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
     """Change your own password. It needs no right.
+
+    The connections of the old password are closed, unless --keep-old is given.
 
     Example:
 
@@ -293,15 +366,16 @@ def change_password(
     name, current = (security.user, security.password) if security else (None, None)
     if not name or not current:
         raise ConfigError("log in with your current password: ottla --user NAME user password")
-    password_field = {}
+    password_field, overlap, outcome = {}, _parse_keep_old(keep_old), None
     with common.admin(target) as admin:
         # Log in first, so that a wrong current password fails before the prompt for the new one.
         admin.describe_accounts([name])
         if execute:
             password = _new_password(name, new_password_file, generate=generate)
             _warn_if_not_portable(password)
-            admin.change_password(name, current, password)
+            outcome = admin.change_password(name, current, password, keep_old=overlap)
             password_field = {"password": password} if generate else {}
+    _note_old_password(outcome, overlap)
     if json_output:
         print_json({"user": name, "result": "changed" if execute else None, **password_field})
         return
@@ -365,6 +439,8 @@ def _alter_groups(
 ) -> None:
     from ottla.client.administration.accounts import alter_groups
 
+    if joins and name.lower().startswith("group:"):
+        raise ConfigError(f"'{name}' names a group; the first argument is the user who joins")
     group_names = {group.removeprefix("Group:") for group in groups}
     with common.admin(bootstrap) as admin:
         account = _describe_account(admin, name)
@@ -616,6 +692,43 @@ def _command_hint(verb: str, *names: str) -> str:
     if any(name.startswith("-") or not set(name).isdisjoint("'\"$`\\!\n") for name in names):
         words = ["USER", "GROUP"][: len(names)]
     return f"'ottla user {verb} {' '.join(words)}'"
+
+
+def _parse_keep_old(text: str | None) -> timedelta | None:
+    from ottla.core.security.accounts import keep_old_fault
+    from ottla.core.text.units import parse_duration_ms
+
+    if text is None:
+        return None
+    duration_ms = parse_duration_ms(text)
+    if duration_ms is None:
+        raise typer.BadParameter(
+            f"expected a duration such as 30m or 24h, not '{text}'", param_hint="--keep-old"
+        )
+    if fault := keep_old_fault(duration_ms):
+        raise typer.BadParameter(fault, param_hint="--keep-old")
+    return timedelta(milliseconds=duration_ms)
+
+
+def _note_old_password(outcome: PasswordResult | None, overlap: timedelta | None) -> None:
+    """Report what a new password means for the old one. `outcome` is None in a dry run."""
+    from ottla.core.text.units import time_text
+
+    if outcome is None:
+        if not overlap:
+            note("Programs with the old password would stop; --keep-old 24h gives them time.")
+    elif not outcome.ends_connections:
+        note(
+            "warning: this cluster leaves the connections of the old password open. Their "
+            "programs fail when they connect again."
+        )
+    elif outcome.old_works_for:
+        time = time_text(outcome.old_works_for.total_seconds())
+        note(f"The old password works for another {time}, or until the next change.")
+    elif overlap:
+        note("warning: this is the password that the user already had; no other one works.")
+    else:
+        note("The connections of the old password are closed.")
 
 
 def _parse_mechanism(text: str) -> ScramMechanism:

@@ -1,4 +1,4 @@
-"""Administers groups of users, cuts users off, and changes the caller's own password.
+"""Administers groups of users, and cuts users off.
 
 A *cut-off* ends a user's connections and rejects the user's logins until it is lifted. An *account*
 is a user's groups and cut-off state. Kafka has no requests for these features, so this module sends
@@ -13,25 +13,29 @@ from ottla.client.administration.calls import send_call
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.connection import Connection
 from ottla.client.errors import UnsupportedApiError
-from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.security.accounts import (
     Account,
     CutOffEffect,
 )
-from ottla.core.security.scram import new_salt, salted_password
 from ottla.protocol.calls import table
-from ottla.protocol.calls.call import ArgumentsT, Call
+from ottla.protocol.calls.call import ArgumentsT, Call, ResultT
 from ottla.protocol.calls.user import (
-    NewPassword,
-    PasswordChange,
     UserChange,
+    UserName,
     UserSelection,
     UserStatus,
 )
 
-_UNSUPPORTED_MESSAGE = (
+UNSUPPORTED_MESSAGE = (
     "groups of users, cut-offs and changing one's own password need Ottla 0.3 or later"
 )
+_NO_CALL_ERRORS = (
+    ErrorCode.UNSUPPORTED_VERSION,
+    ErrorCode.INVALID_REQUEST,
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+)
+"""The errors for a level that is too low, and of brokers that mistake a call for a setting."""
 
 
 def describe_accounts(cluster: Cluster, names: Sequence[str] | None) -> list[Account]:
@@ -63,12 +67,12 @@ def alter_groups(
     leave = tuple(group.removeprefix("Group:") for group in remove)
     if not join and not leave:
         return []
-    return _alter(cluster, name, table.USER_ALTER, UserChange(name, join, leave))
+    return send_change(cluster, name, table.USER_ALTER, UserChange(name, join, leave))
 
 
 def set_cut_off(cluster: Cluster, name: str, *, is_cut_off: bool) -> list[int]:
     """Cut off or readmit a user. Return the brokers that have not confirmed the change."""
-    return _alter(cluster, name, table.USER_ALTER, UserChange(name, cut_off=is_cut_off))
+    return send_change(cluster, name, table.USER_ALTER, UserChange(name, cut_off=is_cut_off))
 
 
 def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
@@ -94,25 +98,27 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
     )
 
 
-def change_password(cluster: Cluster, name: str, current: str, new: str) -> None:
-    """Change the caller's own password, keeping its SCRAM mechanisms and iteration counts."""
-    if not new:
-        raise ConfigError("the password is empty")
-    # Check the broker's support before sending the current password. A broker without this call
-    # would mistake the password for the value of a setting.
-    accounts = describe_accounts(cluster, [name])
-    if not accounts:
-        raise UnsupportedApiError(_UNSUPPORTED_MESSAGE)
-    passwords = []
-    for mechanism, iterations in accounts[0].iterations.items():
-        salt = new_salt()
-        salted = salted_password(mechanism, new, salt, iterations)
-        passwords.append(NewPassword(mechanism.sasl_name, f"{salt.hex()},{salted.hex()}"))
-    change = PasswordChange(name, current, tuple(passwords))
-    _alter(cluster, name, table.USER_CHANGE_PASSWORD, change)
+def ask_if_supported(cluster: Cluster, call: Call[UserName, ResultT], name: str) -> ResultT | None:
+    """Send a question about a user. Returns None if the cluster lacks the call, or refuses it."""
+
+    def attempt() -> ResultT | None:
+        connection = cluster.control()
+        try:
+            # Other brokers than Ottla's would mistake the question for a change of settings.
+            if not _fetch_statuses(connection, UserSelection((name,))):
+                return None
+            return send_call(connection, call, UserName(name))
+        except UnsupportedApiError:
+            return None
+        except ProtocolError as error:
+            if error.code not in _NO_CALL_ERRORS:
+                raise
+            return None
+
+    return cluster.retry("describing a user", attempt)
 
 
-def _alter(
+def send_change(
     cluster: Cluster, name: str, call: Call[ArgumentsT, tuple[int, ...]], change: ArgumentsT
 ) -> list[int]:
     """Send a change with retries, and return the brokers that have not confirmed it."""
@@ -120,7 +126,7 @@ def _alter(
     def attempt() -> list[int]:
         connection, subject = cluster.control(), f"user '{name}'"
         return [
-            *send_call(connection, call, change, if_unknown=_UNSUPPORTED_MESSAGE, subject=subject)
+            *send_call(connection, call, change, if_unknown=UNSUPPORTED_MESSAGE, subject=subject)
         ]
 
     return cluster.retry("changing a user", attempt)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from ottla.client.connections.cluster import Change, Cluster
 from ottla.client.errors import check_code, protocol_error
-from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.scram import ITERATIONS, ScramMechanism, new_salt, salted_password
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_user_scram_credentials_request import (
@@ -77,13 +77,9 @@ def set_password(
 ) -> None:
     """Add a user, or change the user's password. The cluster receives only salted hashes.
 
-    The old password is removed for the other mechanisms. Raises ConfigError if the password is
-    empty.
+    This sends Kafka's request, which leaves the connections of the old password open. The old
+    password is removed for the other mechanisms.
     """
-    if not password:
-        raise ConfigError("the password is empty")
-    if not mechanisms:
-        raise ConfigError("a password needs at least one mechanism")
     for mechanism in mechanisms:
         salt = new_salt()
         salted = salted_password(mechanism, password, salt, iterations)

@@ -31,6 +31,26 @@ JOIN: Final = "ottla.user.join"
 LEAVE: Final = "ottla.user.leave"
 CUT_OFF: Final = "ottla.user.cut.off"
 CURRENT_PASSWORD: Final = "ottla.user.current.password"
+KEEP_OLD_DAYS_MAX: Final = 90
+"""The longest time for which a replaced password keeps working."""
+
+
+def keep_old_fault(keep_old_ms: int) -> str | None:
+    """Return why an old password cannot be kept for this time, or None if it can."""
+    if 0 <= keep_old_ms <= KEEP_OLD_DAYS_MAX * 86_400_000:
+        return None
+    return f"an old password can be kept for 0 to {KEEP_OLD_DAYS_MAX} days"
+
+
+def user_name_fault(name: str) -> str | None:
+    """Return why a new user must not have this name, or None if it may."""
+    if name == "*":
+        return "* cannot name a user, because User:* means everyone in access control entries"
+    if name == "ANONYMOUS":
+        return "ANONYMOUS cannot name a user, because it means every client that does not log in"
+    if name.lower().startswith("group:"):
+        return f"'{name}' names a group, not a user; add a user, and let it join the group"
+    return None
 
 
 @dataclass(frozen=True, slots=True)

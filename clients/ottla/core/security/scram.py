@@ -57,12 +57,28 @@ class ScramMechanism(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ScramCredential:
-    """The stored SCRAM keys of a user for one mechanism. They are never shown or logged."""
+    """The stored SCRAM keys of a user for one mechanism. They are never shown or logged.
+
+    Two credentials are equal if they have the same keys.
+    """
 
     salt: bytes = field(repr=False)
     stored_key: bytes = field(repr=False)
     server_key: bytes = field(repr=False)
     iterations: int
+    password_id: int = field(default=0, compare=False, repr=False)
+    """Identifies the logins with this password. They end when no credential has their id.
+
+    Kafka's request passes the id on to the next password, because logins continue in Kafka.
+    """
+    old: OldPassword | None = field(default=None, compare=False, repr=False)
+    """The previous password, if it was kept. It may have expired."""
+
+    def valid_at(self, timestamp_ms: int) -> tuple[ScramCredential, ...]:
+        """Return this credential, and that of the old password if it has not expired."""
+        if self.old is None or timestamp_ms >= self.old.expiry_timestamp_ms:
+            return (self,)
+        return self, self.old.credential
 
     @classmethod
     def from_salted_password(
@@ -88,6 +104,18 @@ class ScramCredential:
     def server_proof(self, mechanism: ScramMechanism, transcript: bytes) -> bytes:
         """Return the proof for a client that the broker knows the credential."""
         return hmac.digest(self.server_key, transcript, mechanism.hash_name)
+
+
+@dataclass(frozen=True, slots=True)
+class OldPassword:
+    """A replaced password that works for a limited time."""
+
+    credential: ScramCredential
+    """It shares the salt and the iterations with the new password, because SCRAM sends them before
+    the client proves which password it has.
+    """
+    expiry_timestamp_ms: int
+    """The wall time from which the password is refused."""
 
 
 def client_proof(mechanism: ScramMechanism, salted_password: bytes, transcript: bytes) -> bytes:

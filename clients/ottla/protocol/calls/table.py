@@ -11,6 +11,7 @@ table. The handlers of a family are in broker/api/handlers/calls/FAMILY.py.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final, cast
 
 from ottla.core.health.standing import IsolationStatus
@@ -254,6 +255,31 @@ USER_CHANGE_PASSWORD: Final = Call(
     has_secrets=True,
     subject="name",
     arguments_bytes_max=1 << 16,
+)
+USER_ROTATE_PASSWORD: Final = replace(USER_CHANGE_PASSWORD, name="/user/rotate-password")
+"""A change with `keep_old_ms`, which older brokers and the old form of a change would ignore."""
+USER_SET_PASSWORD: Final = Call(
+    "/user/set-password",
+    user.PasswordAssignment,
+    tuple[int, ...],
+    ALTER,
+    changes=True,
+    has_secrets=True,
+    subject="name",
+)
+USER_DESCRIBE_PASSWORD: Final = Call(
+    "/user/describe-password",
+    user.UserName,
+    tuple[user.PasswordStatus, ...],
+    None,
+    changes=False,
+    other_rights="DESCRIBE on the cluster, except for oneself",
+)
+USER_DESCRIBE_ACCESS: Final = Call(
+    "/user/describe-access", user.UserName, user.UserAccess, ALTER, changes=False
+)
+USER_REMOVE_TOKENS: Final = Call(
+    "/user/remove-tokens", user.UserName, tuple[int, ...], ALTER, changes=True, subject="name"
 )
 
 DELETED_LIST: Final = Call(

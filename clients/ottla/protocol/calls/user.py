@@ -1,4 +1,4 @@
-"""The arguments and results of the calls for groups of users, cut-offs and one's own password.
+"""The arguments and results of the calls for groups of users, cut-offs, passwords and removals.
 
 A *call* is an admin request that only Ottla has. A *cut-off* ends a user's connections and
 sessions, and rejects the user's logins until it is lifted.
@@ -72,6 +72,8 @@ class NewPassword:
     """The mechanism's name in SASL."""
     salted: str = field(repr=False)
     """The salted password as ``SALT,SALTED_PASSWORD``, both in hexadecimal."""
+    iterations: int = 0
+    """Only `PasswordAssignment` uses this field."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,3 +84,50 @@ class PasswordChange:
     current: str = field(default="", repr=False)
     new: tuple[NewPassword, ...] = ()
     """The new password, once for each mechanism that the user has."""
+    keep_old_ms: int = 0
+    """How long the old password keeps working. The new one must then have the old one's salts."""
+
+
+@dataclass(frozen=True, slots=True)
+class PasswordAssignment:
+    """Adds a user or replaces the user's password, and ends the logins with the old password.
+
+    The call's result is empty.
+    """
+
+    name: str = ""
+    new: tuple[NewPassword, ...] = ()
+    """The password, once for each mechanism. Other mechanisms are removed."""
+    keep_old_ms: int = 0
+    """As in `PasswordChange`."""
+
+
+@dataclass(frozen=True, slots=True)
+class UserName:
+    name: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PasswordStatus:
+    """How the password of one mechanism is hashed. SCRAM sends this to every client that asks."""
+
+    mechanism: int
+    iterations: int
+    salt: str
+    """In hexadecimal."""
+    old_remaining_ms: int = 0
+    """How much longer the old password works."""
+
+
+@dataclass(frozen=True, slots=True)
+class UserAccess:
+    """What the removal of a user has to consider, besides entries and groups."""
+
+    own_tokens: tuple[str, ...] = ()
+    """The ids of the delegation tokens that the user owns."""
+    known_tokens: tuple[str, ...] = ()
+    """The ids of other owners' tokens that the user requested or may renew, and so could read."""
+    allow_if_no_acl: bool = False
+    """Whether a resource without entries is open to everyone."""
+    is_super_user: bool = False
+    """Whether super.users contains the user's name."""

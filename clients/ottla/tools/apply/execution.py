@@ -158,7 +158,7 @@ class Applier:
                     step.name, step.password, iterations=max(iteration_counts, default=ITERATIONS)
                 )
             case steps.DeleteUser():
-                admin.delete_user(step.name)
+                admin.remove_user(step.name, keep_rights=True)  # the file decides about rights
             case steps.ChangeGroups():
                 admin.alter_user_groups(step.name, add=step.join, remove=step.leave)
             case steps.SetCompatibility():

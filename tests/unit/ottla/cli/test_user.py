@@ -100,6 +100,9 @@ def test_list_and_remove(ottla: CommandLine, kafka: AccessKafka) -> None:
         ((), 1, "alice needs a password: add --generate or --new-password-file"),
         (("--generate", "--new-password-file", "f"), 2, "exclude each other"),
         (("--generate", "--mechanism", "PLAIN"), 2, "expected SCRAM-SHA-256 or SCRAM-SHA-512"),
+        (("--generate", "--keep-old", "24"), 2, "expected a duration"),
+        (("--generate", "--keep-old", "91d"), 2, "0 to 90 days"),
+        (("--generate", "--keep-old", "1h"), 1, "there is no user 'alice'"),
         (("--password-file", "f"), 2, "use --new-password-file"),
     ],
 )
@@ -135,6 +138,19 @@ def test_a_name_with_the_type_of_a_principal(ottla: CommandLine, kafka: AccessKa
     assert ottla("user", "remove", "User:zed", "--dry-run").lines == ["Would remove zed."]
 
 
+@pytest.mark.parametrize("name", ["*", "Group:ops", "group:ops", "ANONYMOUS"])
+def test_a_name_that_means_others_is_refused(ottla, kafka, name) -> None:
+    assert (ottla("user", "add", name, "--generate").code, kafka.users) == (1, {})
+
+
+def test_kafka_cannot_keep_an_old_password_and_leaves_its_connections_open(ottla, kafka) -> None:
+    ottla("user", "add", "alice", "--generate")
+    before = dict(kafka.users["alice"])
+    refused = ottla("user", "add", "alice", "--generate", "--keep-old", "24h")
+    assert (refused.code, kafka.users["alice"]) == (1, before)
+    assert "leaves the connections" in ottla("user", "add", "alice", "--generate").errors
+
+
 def test_a_hint_has_its_arguments() -> None:
     assert user._command_hint("leave", "CN=a b", "ops") == """'ottla user leave "CN=a b" ops'"""
     assert user._command_hint("readmit", "$(x)") == "'ottla user readmit USER'"
@@ -162,7 +178,7 @@ def test_a_change_fails_if_a_live_broker_has_not_confirmed_it(ottla, monkeypatch
     monkeypatch.setattr(
         "ottla.client.administration.accounts.describe_accounts", lambda *_: [Account("alice")]
     )
-    monkeypatch.setattr("ottla.client.administration.accounts._alter", lambda *_: [3])
+    monkeypatch.setattr("ottla.client.administration.accounts.send_change", lambda *_: [3])
     for down, code in ((set(), 1), ({3}, 0)):
         ottla.kafka.down = down
         done = ottla("user", *command.split())

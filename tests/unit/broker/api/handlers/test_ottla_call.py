@@ -72,7 +72,7 @@ def test_a_handler_runs_only_with_the_declared_right(fake_broker, monkeypatch, c
 def test_every_change_but_that_of_ones_own_password_needs_alter():
     calls = table.CALLS.values()
     others = [call for call in calls if call.changes and call.right is not Operation.ALTER]
-    assert others == [table.USER_CHANGE_PASSWORD]
+    assert others == [table.USER_CHANGE_PASSWORD, table.USER_ROTATE_PASSWORD]
 
 
 def test_the_password_and_the_groups_of_another_user_need_rights(fake_broker):

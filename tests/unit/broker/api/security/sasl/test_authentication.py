@@ -60,7 +60,9 @@ def test_a_session_knows_whether_it_began_with_a_delegation_token() -> None:
     for by_token in (False, True):
         sasl, session = authentication()
         sasl.on_handshake("SCRAM-SHA-512", 1, 0)
-        sasl.on_identity_verified(VerifiedIdentity("User:a", by_token=by_token), 0, 0)
+        sasl.on_identity_verified(
+            VerifiedIdentity("User:a", token_id="id" if by_token else None), 0, 0
+        )
         assert session.by_token is by_token
 
 

@@ -10,6 +10,7 @@ from broker.api.security.sasl.credentials import CredentialLookup, KeyDeriver
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
+    MatchedPassword,
     VerifiedIdentity,
 )
 from broker.api.security.sasl.plain import PlainExchange
@@ -30,8 +31,10 @@ def check(
 @pytest.mark.parametrize("mechanism", ScramMechanism)
 def test_a_password_is_checked_against_either_credential(mechanism: ScramMechanism) -> None:
     cache = metadata({"alice": "sécret 🙂"}, mechanism)
-    assert check("\0alice\0sécret 🙂".encode(), cache) == VerifiedIdentity("User:alice")
-    assert check("alice\0alice\0sécret 🙂".encode(), cache) == VerifiedIdentity("User:alice")
+    matched = MatchedPassword("alice", mechanism, cache.state.scram_credentials["alice", mechanism])
+    identity = check("\0alice\0sécret 🙂".encode(), cache)
+    assert identity == VerifiedIdentity("User:alice", password=matched)
+    assert check("alice\0alice\0sécret 🙂".encode(), cache) == identity
 
 
 def test_an_unknown_user_sees_what_a_wrong_password_sees() -> None:
