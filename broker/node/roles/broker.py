@@ -365,7 +365,7 @@ class BrokerRole:
         """Return the listeners for clients, and start renewing their certificates and keys."""
         opened = open_listeners(
             self._parts.settings.client_listeners(),
-            CredentialLookup(services.metadata, services.tokens),
+            CredentialLookup(services.metadata, services.tokens, services.clock),
             OwnSuperUsers(services.metadata, self._parts.settings.access.super_principals()),
             ipv6_loopback=self._parts.settings.addresses.ipv6_loopback,
         )

@@ -179,6 +179,8 @@ class Level:
     """A deletion purges earlier ones if the undeletable topics have too many partitions."""
     LASTING_RETRY_OFFSETS: Final = 32
     """No broker lets the offsets of groups named `ottla-dlt.*` expire."""
+    PASSWORD_IDS: Final = 32
+    """A new password can end the logins of the old one, at once or after a time."""
 
     LATEST: Final = 32
     """The highest level that this release supports."""
