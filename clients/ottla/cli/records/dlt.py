@@ -8,6 +8,7 @@ letters are done. All other letters are *waiting*.
 
 from __future__ import annotations
 
+import os
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
@@ -172,6 +173,14 @@ def retry(
             "the records of orders.dlt are only sent to orders.",
         ),
     ] = None,
+    without_key: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--without-key",
+            metavar="KEY",
+            help="Do not send the letters that have this key. They keep waiting. Repeatable.",
+        ),
+    ] = None,
     skip_unsendable: Annotated[
         bool,
         typer.Option(
@@ -226,6 +235,7 @@ def retry(
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
+    excluded_keys = {os.fsencode(key) for key in without_key or ()}
     selection = retrying.Selection(
         topic,
         partition,
@@ -233,6 +243,7 @@ def retry(
         allow_topic or (),
         skip_unsendable,
         include_old,
+        matches=(lambda letter: letter.key not in excluded_keys) if excluded_keys else None,
         include_superseded=include_superseded,
         skip_superseded=skip_superseded,
     )
