@@ -34,7 +34,7 @@ from ottla.cli.terminal.output import fail, print_json, say, suggest
 from ottla.cli.terminal.progress import bytes_progress
 from ottla.cli.terminal.status_view import spinner
 from ottla.core.text.units import bytes_text
-from ottla.protocol.calls.backup import BackupStatus
+from ottla.protocol.calls.backup import BackupStatus, RestorePoint
 
 app = typer.Typer(
     no_args_is_help=True, help="Show and check the backup, and keep or forget restore points."
@@ -238,14 +238,15 @@ def prune(
     """
     executed = is_executed(dry_run, execute, by_default=not now)
     with common.admin(bootstrap) as admin:
-        if executed and now and must_ask(yes):
-            confirm(
-                [*_retention_notes(admin.backup_status()), "--now ends all delays."],
-                "Delete for good",
-            )
+        before = admin.backup_status() if executed and now else None
+        if before and must_ask(yes):
+            confirm([*_retention_notes(before), "--now ends all delays."], "Delete for good")
         with spinner("Pruning", quiet=json_output):
             count = admin.prune_archive(now=now, validate_only=not executed)
         notes = _retention_notes(admin.backup_status())
+        if before:
+            points = admin.list_restore_points(before.cluster_id)
+            notes += _older_point_notes([p for p in points if p.timestamp_ms < before.timestamp_ms])
     if json_output:
         print_json({"deleted_object_count": count, "notes": notes, "executed": executed})
         return
@@ -257,6 +258,19 @@ def prune(
         say(sentence)
     if now and not executed:
         say("To end all delays and delete for good, add --execute.")
+
+
+def _older_point_notes(points: list[RestorePoint]) -> list[str]:
+    """Return sentences about the points that a prune has left. `points` has the oldest first."""
+    if not points:
+        return []
+    notes = [
+        f"The archive keeps {counted(len(points), 'older restore point')}, back to "
+        f"{moment(points[0].timestamp_ms)}. Older points may contain deleted records."
+    ]
+    if names := ", ".join(f"'{point.name}'" for point in points if point.name):
+        notes.append(f"Named points stay until you run 'ottla backup forget NAME': {names}.")
+    return notes
 
 
 def _retention_notes(backup: BackupStatus) -> list[str]:
