@@ -49,3 +49,16 @@ def test_the_metric_counts_from_the_arrival_and_the_doctor_names_only_the_stoppe
         restarted_at = time.time()
         wait_until(lambda: "stopped" in ages(cluster))
         assert ages(cluster)["stopped"] >= restarted_at - stopped_at
+
+
+def test_the_doctor_finds_an_old_unread_record_that_follows_a_recent_one() -> None:
+    with Cluster(1) as cluster, Admin(cluster.bootstrap) as admin:
+        topic = cluster.fresh_topic(partitions=1)
+        producer = confluent_kafka.Producer(cluster.client_config)
+        for age_ms in (0, 3 * DAY_MS):
+            producer.produce(topic, b"x", timestamp=int(time.time() * 1000) - age_ms)
+            assert not producer.flush(SECONDS_MAX)
+        admin.set_offsets("stopped", {(topic, 0): 1})
+
+        text = " ".join(ottla(cluster, "ottla doctor", code=0).output.split())
+        assert f"group stopped, in {topic}-0, is 3 d old" in text

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from ottla.client.admin import Admin
 
 GROUPS_SHOWN_MAX: Final = 10
+GROUPS_READ_MAX: Final = 50
+"""The most groups whose oldest unread records are fetched."""
 
 
 class WaitingRecord(NamedTuple):
@@ -35,7 +37,7 @@ def waiting_records(
 ) -> list[WaitingRecord]:
     """Return up to GROUPS_SHOWN_MAX groups with an unread record of at least LONG_WAIT_MS.
 
-    The rows of `groups` must have their lags. A group that keeps up costs no fetch. Partitions
+    The rows of `groups` must have their lags. A group without lag costs no fetch. Partitions
     without a commit, and topics that the user may not read, are left out.
     """
     lagging = [
@@ -50,15 +52,16 @@ def waiting_records(
         recent_offset = first_recent[row.key].offset
         return recent_offset is None or max(row.offset or 0, row.log_start or 0) < recent_offset
 
-    suspects = [replace(g, rows=[*filter(is_before_recent_records, g.rows)]) for g in lagging]
     # Fetch the short backlogs, since they may consist of transaction markers.
     confirmed = [
         replace(group, rows=unread)
-        for group, rows in zip(suspects, lags_of(admin, suspects), strict=True)
+        for group, rows in zip(lagging, lags_of(admin, lagging), strict=True)
         if (unread := [row for row in rows if row.lag])
     ]
+    # An old record can follow a recent one, so the lookup by time only decides the order.
+    confirmed.sort(key=lambda group: not any(map(is_before_recent_records, group.rows)))
     found = []
-    for group in confirmed[:GROUPS_SHOWN_MAX]:
+    for group in confirmed[:GROUPS_READ_MAX]:
         records = [
             WaitingRecord(group.group.group_id, row, timestamp_ms - row.oldest_timestamp_ms)
             for row in progress_of(admin, group)
@@ -66,4 +69,6 @@ def waiting_records(
         ]
         if records:
             found.append(max(records, key=lambda record: record.age_ms))
+        if len(found) == GROUPS_SHOWN_MAX:
+            break
     return found
