@@ -9,6 +9,8 @@ import re
 import subprocess
 from pathlib import Path
 
+import confluent_kafka
+
 from ottla.testing import Cluster
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import BIN, User
@@ -42,10 +44,19 @@ def files_with_customer(folder: Path) -> list[str]:
     return found
 
 
+def write_dead_letters(cluster: Cluster) -> None:
+    """Write a letter of the customer between two letters of other customers."""
+    producer = confluent_kafka.Producer(cluster.client_config)
+    for key, value in (("carol", "retried"), (CUSTOMER, SECRET), ("dave", "kept")):
+        headers = {"kafka_dlt-original-topic": b"orders", "kafka_dlt-original-partition": bytes(4)}
+        producer.produce("orders.dlt", value, key, headers=headers)
+    assert not producer.flush(SECONDS_MAX)
+
+
 def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     archive.mkdir()
-    *deletions, find_set_aside, first_prune, second_prune = blocks(PAGE, "sh")
+    *deletions, search, find_set_aside, first_prune, second_prune = blocks(PAGE, "sh")
     with Cluster(brokers=3, archive=str(archive), settings=SETTINGS) as cluster:
 
         def run(script: str, folder: Path = tmp_path) -> str:
@@ -68,6 +79,9 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
 
         for topic, options in TOPICS.items():
             run(f"ottla topic create {topic} --partitions 1 {options}")
+            if topic == "orders.dlt":
+                write_dead_letters(cluster)
+                continue
             # One command sends one batch, so deleted and kept records share it.
             lines = f"{CUSTOMER}:{SECRET}\\n" * (2 if topic == "orders" else 1) + "bob:kept\\n"
             run(f"printf '{lines}' | ottla produce {topic} --key-separator :")
@@ -75,15 +89,19 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
         (deleted,) = json.loads(run("ottla topic list --deleted --json"))
         assert len(files_with_customer(cluster.directory)) >= 3 * len(TOPICS)
 
+        assert run(search, cluster.directory)
+
         for script in deletions:
             run(script.replace("=ID", f"={deleted['topic_id']}"))
         run("ottla backup create tombstone && ottla backup forget tombstone")
         for _ in range(3):
             cluster.advance(days=1)
         wait_until(lambda: not files_with_customer(cluster.directory))
+        assert not run(search, cluster.directory)
         assert not run(find_set_aside, cluster.directory)
 
-        run(first_prune)
+        pruned = " ".join(run(first_prune).split())
+        assert re.search(r"keeps \d+ older restore point.*forget NAME': 'before'\.", pruned)
         run("ottla restore --topic orders --as orders-before --point before --download")
         assert SECRET in run("ottla consume orders-before --to-end")  # a named point stays
         run("ottla topic delete orders-before --purge && ottla backup forget before")
@@ -91,8 +109,15 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
         wait_until(lambda: not files_with_customer(cluster.directory))
 
         run("ottla backup verify")
-        for topic in ("customers", "orders", "orders.dlt"):
+        orders = "kept\nretried\nkept\n"
+        assert run("ottla consume orders-kept --to-end") == orders
+        for topic, kept in {
+            "customers": "kept\n",
+            "orders": orders,
+            "orders.dlt": "kept\n",
+        }.items():
             run(f"ottla restore --topic {topic} --as {topic}-after --download")
-            assert run(f"ottla consume {topic} {topic}-after --to-end") == "kept\nkept\n"
+            for name in (topic, f"{topic}-after"):
+                assert run(f"ottla consume {name} --to-end") == kept
         assert cluster.stop_all()
         run("ottla log verify --deep --compare node-*/log", cluster.directory)
