@@ -15,6 +15,7 @@ from typing import Final
 from broker.http.site.messages import DescribeAccess
 from broker.http.site.problems import Problem
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
+from ottla.client.administration.user_removal import describe_group_denials
 from ottla.client.quotas import QuotaEntity
 from ottla.core.security import acl_words
 from ottla.core.security.accounts import keep_old_fault, user_name_fault
@@ -80,7 +81,11 @@ def show_users(request: PageRequest) -> TemplateView:
     if may_change and edited and edited.mechanisms and "remove" in request.query:
         keep_rights = request.query["remove"] == _KEEP_RIGHTS
         removal = user.admin.remove_user(edited.name, keep_rights=keep_rights, validate_only=True)
-    return TemplateView("users.html", {"page": page, "may_change": may_change, "removal": removal})
+    denials = []
+    if may_change and edited and request.query.get("leave") in edited.groups:
+        denials = describe_group_denials(user.admin.cluster, [request.query["leave"]])
+    values = {"page": page, "may_change": may_change, "removal": removal}
+    return TemplateView("users.html", {**values, "denials": [*map(acl_words.command, denials)]})
 
 
 def add_user(request: PageRequest) -> Redirect:
@@ -139,8 +144,12 @@ def remove_user_from_group(request: PageRequest) -> Redirect:
             raise Problem(
                 422, f"'{group}' makes you a super user; another administrator can take you out"
             )
-    request.user.admin.alter_user_groups(name, remove=[group])
-    return Redirect(request.link(edit=None, done="changed"))
+    admin = request.user.admin
+    is_confirmed = "confirm" in request.form
+    if not is_confirmed and describe_group_denials(admin.cluster, [group.removeprefix("Group:")]):
+        return Redirect(request.link(leave=group))  # that page names the denials, and asks
+    admin.alter_user_groups(name, remove=[group])
+    return Redirect(request.link(edit=None, leave=None, done="changed"))
 
 
 def _user_name_from_form(request: PageRequest, field_name: str) -> str:

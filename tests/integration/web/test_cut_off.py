@@ -106,9 +106,8 @@ async def test_a_cut_off_reports_what_it_ended_and_names_similar_users(secure, a
     assert "2 connections and 1 console session." in ottla(secure, "cut-off", "User:zed").output
     for client in clients:
         assert await client.is_closed()
-    warned = ottla(secure, "remove", "User:admin", "--dry-run").error
-    assert "no super user can log in" in warned
-    assert "You are logged in as admin" in warned
+    refused = ottla(secure, "remove", "User:admin", "--dry-run").error
+    assert "you are logged in as 'admin'" in refused
 
 
 def test_a_user_without_rights_changes_only_its_own_password(secure, admin):

@@ -72,7 +72,7 @@ _DIFFERENCE_NOTES_BY_COMMAND: Final = {
     "group reset-offsets": "Ottla also sets offsets for a topic or group that has none yet.",
     "config set": "Ottla asks first on a terminal if the change may remove records.",
     "user add": "If the user exists, Ottla replaces the passwords of all mechanisms.",
-    "user remove": "The user's access control entries stay.",
+    "user remove": "Ottla also removes the user's allow entries and groups (see --keep-rights).",
     "schema delete": "Without --version, Ottla deletes all versions of the subject.",
     "leader elect": "Without --topic, the election applies to all partitions.",
     "reassign apply": "Ottla removes the throttle when the move ends.",

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Final
@@ -28,10 +29,10 @@ from ottla.cli.options.safeguards import (
     must_ask,
 )
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest
-from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Iterator
 
     from ottla.client.admin import Admin
     from ottla.client.administration.passwords import PasswordResult
@@ -139,7 +140,7 @@ def add(
     password = _new_password(name, new_password_file, generate=generate) if execute else None
     if password is not None:
         _warn_if_not_portable(password)
-    with common.admin(bootstrap) as admin:
+    with ExitStack() as storing, common.admin(bootstrap) as admin:
         existing_users = admin.describe_users([name])
         accounts = admin.describe_accounts([name])
         exists, outcome = bool(existing_users), None
@@ -147,7 +148,10 @@ def add(
             raise ConfigError(fault)
         if overlap and not exists:
             raise ConfigError(f"there is no user '{name}' whose password --keep-old could keep")
+        if exists:
+            _warn_of_kept_password(admin, name)
         if password is not None:
+            storing.enter_context(_may_be_stored(name, password if generate else None, json_output))
             outcome = admin.set_password(
                 name, password, mechanisms=mechanisms, iterations=iterations, keep_old=overlap
             )
@@ -265,8 +269,9 @@ def remove(
 ) -> None:
     """Remove users: their passwords, connections, delegation tokens, allow entries and groups.
 
-    A removal never grants access. Denials, groups with denials, and entries without which a
-    resource would be open to everyone stay, and are listed.
+    A removal never grants access. Denials, groups that only deny, and entries without which a
+    resource would be open to everyone stay, and are listed. The denials of other groups are copied
+    to the user. You cannot remove yourself.
 
     Example:
 
@@ -281,12 +286,14 @@ def remove(
     own_name = target.security.user if target.security else None
     with common.admin(target) as admin:
         names = [_resolve_user_name(admin, name) for name in names]
+        if own_name in names:
+            raise ConfigError(
+                f"you are logged in as '{own_name}'; log in as another administrator to remove it"
+            )
         removals = plan_removals(admin.cluster, names, keep_rights=keep_rights)
         if missing := [removal.name for removal in removals if not removal.removes]:
             raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
         risks = _lockout_warnings(admin, removed=names)
-        if own_name in names:
-            risks.append(f"You are logged in as {own_name}, and lose your password.")
         risks += [
             f"{removal.name} has no password. A certificate or an OAuth token still logs in until "
             f"{_command_hint('cut-off', removal.name)}."
@@ -299,9 +306,7 @@ def remove(
         else:
             for line in (*details, *(f"warning: {risk}" for risk in risks)):
                 note(line)
-        # The caller's own user is last, because the caller loses its rights with it.
-        ordered = sorted(removals, key=lambda removal: removal.name == own_name)
-        for removal in ordered if execute else ():
+        for removal in removals if execute else ():
             remove_user(admin.cluster, removal)
     if json_output:
         print_json(
@@ -367,12 +372,14 @@ def change_password(
     if not name or not current:
         raise ConfigError("log in with your current password: ottla --user NAME user password")
     password_field, overlap, outcome = {}, _parse_keep_old(keep_old), None
-    with common.admin(target) as admin:
+    with ExitStack() as storing, common.admin(target) as admin:
         # Log in first, so that a wrong current password fails before the prompt for the new one.
         admin.describe_accounts([name])
+        _warn_of_kept_password(admin, name)
         if execute:
             password = _new_password(name, new_password_file, generate=generate)
             _warn_if_not_portable(password)
+            storing.enter_context(_may_be_stored(name, password if generate else None, json_output))
             outcome = admin.change_password(name, current, password, keep_old=overlap)
             password_field = {"password": password} if generate else {}
     _note_old_password(outcome, overlap)
@@ -409,6 +416,10 @@ def join(
 def leave(
     name: UserArgument,
     groups: GroupsArgument,
+    deny: Annotated[
+        bool,
+        typer.Option("--deny", help="Also leave groups with denials, which can grant access."),
+    ] = False,
     yes: YesOption = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
@@ -423,7 +434,14 @@ def leave(
     """
     execute = is_executed(dry_run, execute, by_default=True)
     _alter_groups(
-        bootstrap, name, groups, joins=False, execute=execute, yes=yes, json_output=json_output
+        bootstrap,
+        name,
+        groups,
+        joins=False,
+        execute=execute,
+        yes=yes,
+        deny=deny,
+        json_output=json_output,
     )
 
 
@@ -436,6 +454,7 @@ def _alter_groups(
     execute: bool,
     json_output: bool,
     yes: bool = False,
+    deny: bool = False,
 ) -> None:
     from ottla.client.administration.accounts import alter_groups
 
@@ -447,6 +466,7 @@ def _alter_groups(
         name = account.name
         _warn_if_unknown_user(admin, account)
         if not joins:
+            _check_lifted_denials(admin, name, group_names.intersection(account.groups), deny=deny)
             risks = _lockout_warnings(admin, leaver=name, left=group_names)
             _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
         if not joins and (unknown := sorted(group_names.difference(account.groups))):
@@ -463,6 +483,22 @@ def _alter_groups(
         print_json({"user": name, "groups": groups_after, "changed": execute})
     else:
         say(f"{name} {'is' if execute else 'would be'} in {', '.join(groups_after) or 'no group'}.")
+
+
+def _check_lifted_denials(admin: Admin, name: str, groups: Collection[str], *, deny: bool) -> None:
+    """List the denials that leaving `groups` lifts. Raises ConfigError for them without `deny`."""
+    from ottla.client.administration.user_removal import describe_group_denials
+    from ottla.core.security import acl_words
+
+    if not (denials := describe_group_denials(admin.cluster, groups)):
+        return
+    note(f"Leaving lifts these denials for {name}:")
+    for denial in denials:
+        note(f"  {acl_words.command(denial)}")
+    if not deny:
+        raise ConfigError(
+            "lifting a denial can grant access, and needs --deny; nothing was changed"
+        )
 
 
 @app.command(name="cut-off")
@@ -708,6 +744,41 @@ def _parse_keep_old(text: str | None) -> timedelta | None:
     if fault := keep_old_fault(duration_ms):
         raise typer.BadParameter(fault, param_hint="--keep-old")
     return timedelta(milliseconds=duration_ms)
+
+
+@contextmanager
+def _may_be_stored(name: str, generated: str | None, json_output: bool) -> Iterator[None]:
+    """Report that the password may be stored if the block ends without the cluster's response.
+
+    A `generated` password is shown, because it may be the only one that works.
+    """
+    from ottla.client.errors import UnsupportedApiError
+
+    try:
+        yield
+    except (KeyboardInterrupt, OttlaError) as error:
+        is_refused = isinstance(error, ConfigError | UnsupportedApiError) or (
+            isinstance(error, ProtocolError) and error.code is not ErrorCode.REQUEST_TIMED_OUT
+        )
+        if not is_refused:
+            note(f"warning: the new password of {name} may be stored. Try to log in with it.")
+            if generated and json_output:
+                print_json({"user": name, "result": "unknown", "password": generated})
+            elif generated:
+                say(f"Password: {generated}")
+        raise
+
+
+def _warn_of_kept_password(admin: Admin, name: str) -> None:
+    from ottla.client.administration.passwords import old_password_time
+    from ottla.core.text.units import time_text
+
+    if remaining := old_password_time(admin.cluster, name):
+        note(
+            f"warning: an earlier password of {name} is kept for another "
+            f"{time_text(remaining.total_seconds())}. A new password ends it and its connections "
+            "at once, even with --keep-old."
+        )
 
 
 def _note_old_password(outcome: PasswordResult | None, overlap: timedelta | None) -> None:

@@ -56,7 +56,7 @@ def set_password(
         users.set_password(cluster, name, password, mechanisms, iterations)
         return PasswordResult(ends_connections=False)
     else:
-        new = _hash_with_new_salts(password, dict.fromkeys(mechanisms, iterations))
+        new = _hash_replacement(password, dict.fromkeys(mechanisms, iterations), stored)
     assignment = PasswordAssignment(name, new, keep_old_ms)
     accounts.send_change(cluster, name, table.USER_SET_PASSWORD, assignment)
     return _result(cluster, name, keep_old_ms)
@@ -75,7 +75,8 @@ def change_password(
     if keep_old_ms:
         call, new = table.USER_ROTATE_PASSWORD, _hash_like_old_password(name, password, stored)
     else:
-        call, new = table.USER_CHANGE_PASSWORD, _hash_with_new_salts(password, found[0].iterations)
+        call = table.USER_CHANGE_PASSWORD
+        new = _hash_replacement(password, found[0].iterations, stored or ())
     accounts.send_change(cluster, name, call, PasswordChange(name, current, new, keep_old_ms))
     return PasswordResult(False) if stored is None else _result(cluster, name, keep_old_ms)
 
@@ -93,15 +94,28 @@ def _result(cluster: Cluster, name: str, keep_old_ms: int) -> PasswordResult:
     """Ask for the old password's time, because a repeated change does not extend it."""
     if not keep_old_ms:
         return PasswordResult(ends_connections=True)
+    return PasswordResult(True, old_password_time(cluster, name))
+
+
+def old_password_time(cluster: Cluster, name: str) -> timedelta:
+    """Return how much longer a kept password works. The time is zero if none is kept."""
     stored = accounts.ask_if_supported(cluster, table.USER_DESCRIBE_PASSWORD, name) or ()
-    remaining_ms = min((status.old_remaining_ms for status in stored), default=0)
-    return PasswordResult(True, timedelta(milliseconds=remaining_ms))
+    return timedelta(milliseconds=min((status.old_remaining_ms for status in stored), default=0))
 
 
-def _hash_with_new_salts(
-    password: str, iterations: Mapping[ScramMechanism, int]
+def _hash_replacement(
+    password: str, iterations: Mapping[ScramMechanism, int], stored: Sequence[PasswordStatus]
 ) -> tuple[NewPassword, ...]:
-    return tuple(_hash(password, key, new_salt(), count) for key, count in iterations.items())
+    """Hash a password that ends the old one.
+
+    While an old password is kept, the salts stay. Setting the current password again then gives the
+    same credential, so it ends only the old password's logins.
+    """
+    salts = {old.mechanism: bytes.fromhex(old.salt) for old in stored if old.old_remaining_ms}
+    return tuple(
+        _hash(password, key, salts.get(key) or new_salt(), count)
+        for key, count in iterations.items()
+    )
 
 
 def _hash_like_old_password(

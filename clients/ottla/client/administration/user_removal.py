@@ -3,20 +3,23 @@
 A removal never grants access. These therefore stay:
 
 - the user's deny entries;
-- the user's membership of groups that have deny entries;
+- the user's membership of groups that deny and grant nothing;
 - allow entries without which a resource has no entry, if such resources are open to everyone.
+
+The user leaves a group that both denies and grants, after the group's denials are copied to the
+user's own principal. A new user of that name then inherits only denials.
 
 Each step can be repeated, so an interrupted removal is finished by removing the user again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import astuple, dataclass, replace
 from typing import Final
 
 from ottla.client.administration import accounts, users
-from ottla.client.administration.acls import delete_acls, describe_acls
+from ottla.client.administration.acls import create_acls, delete_acls, describe_acls
 from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
 from ottla.client.connections.cluster import Cluster
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -45,6 +48,8 @@ class UserRemoval:
     """One line for each thing that stays, with the reason."""
     can_remove_tokens: bool = False
     """False for Apache Kafka and before Ottla 0.9, where open connections also stay."""
+    copied_denials: tuple[Acl, ...] = ()
+    """New entries of the user, which replace the denials of the groups that it leaves."""
 
     @property
     def removes(self) -> tuple[str, ...]:
@@ -74,7 +79,7 @@ def plan_removals(
         for acl in acls
         if acl.principal not in principals or acl.permission is AclPermission.DENY
     )
-    denied = {acl.principal for acl in acls if acl.permission is AclPermission.DENY}
+    allowed = {acl.principal for acl in acls if acl.permission is AclPermission.ALLOW}
 
     def plan(name: str) -> UserRemoval:
         removal = UserRemoval(name, has_password=name in with_password)
@@ -83,6 +88,7 @@ def plan_removals(
         found = accounts.ask_if_supported(cluster, table.USER_DESCRIBE_ACCESS, name)
         access = found or UserAccess(allow_if_no_acl=bool(acls) and _may_open_resources(cluster))
         entries, left_groups, stays = [], [], []
+        copies: dict[Acl, str] = {}
         for acl in (acl for acl in acls if acl.principal == f"User:{name}"):
             text = f"the entry {acl_words.command(acl)}"
             if acl.permission is AclPermission.DENY:
@@ -95,12 +101,18 @@ def plan_removals(
                 entries.append(acl)
         for group in groups.get(name, ()):
             text = f"the membership of Group:{group}"
-            if f"Group:{group}" in denied:
-                stays.append(f"{text}, because the group has a denial")
-            elif keep_rights:
+            denials = _denials_of(acls, [group])
+            if keep_rights:
                 stays.append(f"{text}, as requested")
+            elif denials and f"Group:{group}" not in allowed and not _may_be_super(cluster, group):
+                stays.append(f"{text}, because the group has only denials")
             else:
                 left_groups.append(group)
+                copies |= {replace(acl, principal=f"User:{name}"): group for acl in denials}
+        stays += [
+            f"the new entry {acl_words.command(acl)}, which replaces the denial of Group:{group}"
+            for acl, group in copies.items()
+        ]
         stays += [
             f"the delegation token {token} of another owner, whose password {name} may know"
             for token in access.known_tokens
@@ -116,6 +128,7 @@ def plan_removals(
             groups=tuple(left_groups),
             stays=tuple(stays),
             can_remove_tokens=found is not None,
+            copied_denials=tuple(copies),
         )
 
     return [*map(plan, names)]
@@ -124,16 +137,31 @@ def plan_removals(
 def remove_user(cluster: Cluster, removal: UserRemoval) -> None:
     """Execute a removal.
 
-    The password is first, so that the user cannot create another token afterwards.
+    The password is first, so that the user cannot create another token afterwards. Denials
+    are copied before the groups are left, so that an interruption lifts none of them.
     """
     name = removal.name
     if removal.has_password:
         users.delete_user(cluster, name)
     if removal.can_remove_tokens:
         accounts.send_change(cluster, name, table.USER_REMOVE_TOKENS, UserName(name))
+    if removal.copied_denials:
+        create_acls(cluster, removal.copied_denials)
     if removal.entries:
         delete_acls(cluster, [AclFilter(*astuple(acl)) for acl in removal.entries])
     accounts.alter_groups(cluster, name, (), removal.groups)
+
+
+def describe_group_denials(cluster: Cluster, groups: Collection[str]) -> list[Acl]:
+    """Return the deny entries that stop applying to a user who leaves these groups."""
+    return _denials_of(_all_entries(cluster), groups) if groups else []
+
+
+def _denials_of(acls: Sequence[Acl], groups: Collection[str]) -> list[Acl]:
+    principals = {f"Group:{group}" for group in groups}
+    return [
+        acl for acl in acls if acl.permission is AclPermission.DENY and acl.principal in principals
+    ]
 
 
 def _is_covered(acl: Acl, rules: AccessRules) -> bool:
@@ -159,12 +187,26 @@ def _all_entries(cluster: Cluster) -> list[Acl]:
 
 def _may_open_resources(cluster: Cluster) -> bool:
     """Return False only if a broker's settings show that resources without entries are closed."""
+    # Kafka hides the value, and lists the setting only if it is set.
+    settings = _broker_settings(cluster)
+    return settings is None or settings.get(_OPEN_SETTING, "false") != "false"
+
+
+def _may_be_super(cluster: Cluster, group: str) -> bool:
+    """Return False only if a broker's settings show that super.users lacks the group."""
+    settings = _broker_settings(cluster)
+    if settings is None:
+        return True
+    return f"Group:{group}" in map(str.strip, (settings.get("super.users") or "").split(";"))
+
+
+def _broker_settings(cluster: Cluster) -> dict[str, str | None] | None:
+    """Return one broker's settings. Returns None if the broker refuses to describe them."""
     broker_id = cluster.retry("listing brokers", lambda: cluster.metadata([])).brokers[0].node_id
     try:
         settings = describe_configs(
             cluster, ConfigResource(ResourceKind.BROKER, str(broker_id)), None
         )
     except ProtocolError:
-        return True
-    # Kafka hides the value, and lists the setting only if it is set.
-    return any(entry.name == _OPEN_SETTING and entry.value != "false" for entry in settings)
+        return None
+    return {entry.name: entry.value for entry in settings}

@@ -183,3 +183,19 @@ def test_a_change_fails_if_a_live_broker_has_not_confirmed_it(ottla, monkeypatch
         ottla.kafka.down = down
         done = ottla("user", *command.split())
         assert (done.code, "have not confirmed it: 3" in done.errors) == (code, True)
+
+
+def test_an_interrupted_command_shows_the_password_that_may_be_stored(
+    ottla: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = []
+
+    def interrupt(_admin: object, _name: str, password: str, **_options: object) -> None:
+        sent.append(password)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("ottla.client.admin.Admin.set_password", interrupt)
+    done = ottla("user", "add", "alice", "--generate")
+    assert (done.code, done.lines) == (130, [f"Password: {sent[0]}"])
+    assert "may be stored" in done.errors
+    assert ottla("user", "add", "alice", "--generate", "--json").json["password"] == sent[1]
