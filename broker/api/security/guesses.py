@@ -24,7 +24,13 @@ from collections import OrderedDict
 from typing import Final, TypeVar
 
 DELAY_MS_MAX: Final = 3_000
-"""The longest delay. It is well below the time after which clients give up a new connection."""
+"""The longest delay."""
+KNOWN_PAIR_DELAY_MS_MAX: Final = 1_000
+"""The longest delay for a user who has logged in from that address before.
+
+Clients that are set up for a quick failover give up a new connection after 3 s. They must get in
+while another program at their address retries an old password.
+"""
 FAILURE_DECAY_MS: Final = 10_000
 """Each count falls by one in this time."""
 DELAY_DOUBLINGS_MAX: Final = 8
@@ -74,7 +80,7 @@ class PasswordGuessLimiter:
         """Record the result of a password check, and return how long to delay the response.
 
         The delay is 0 while failures are free. After that, it is `base_ms` doubled for each further
-        failure, up to `DELAY_MS_MAX`.
+        failure, up to `DELAY_MS_MAX` or `KNOWN_PAIR_DELAY_MS_MAX`.
         """
         network = _network_key(host)
         # The keys are hashes, so that a client cannot use up memory with long user names.
@@ -84,14 +90,16 @@ class PasswordGuessLimiter:
             (self._by_address, hash(network)),
             (self._by_user, hash(user)),
         ]
-        delaying_counts = counts[:1] if pair in self._known_pairs else counts
+        is_known = pair in self._known_pairs
+        delaying_counts = counts[:1] if is_known else counts
+        delay_ms_max = KNOWN_PAIR_DELAY_MS_MAX if is_known else DELAY_MS_MAX
         doublings = max(failures.delay_doublings(key, now_ms) for failures, key in delaying_counts)
         if is_right:
             _put_in_lru_table(self._known_pairs, pair, None)
         else:
             for failures, key in counts:
                 failures.add(key, now_ms)
-        return min(base_ms << doublings, DELAY_MS_MAX) if doublings else 0
+        return min(base_ms << doublings, delay_ms_max) if doublings else 0
 
 
 def _network_key(host: str) -> str:

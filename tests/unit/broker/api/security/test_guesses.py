@@ -52,3 +52,16 @@ def test_many_names_do_not_push_out_the_count_of_their_address(monkeypatch):
         attempt(seen, "10.0.0.1", f"user-{n}")
     assert len(seen._by_pair._zero_ms) == 5
     assert attempt(seen, "10.0.0.1", "user-0") == DELAY_MS_MAX
+
+
+def test_a_program_with_an_old_password_delays_its_neighbours_by_at_most_a_second() -> None:
+    limiter = PasswordGuessLimiter()
+
+    def log_in(*, is_right: bool, now_ms: int = 0) -> int:
+        return limiter.delay_ms("10.0.0.1", "shop", is_right=is_right, now_ms=now_ms, base_ms=100)
+
+    for _ in range(100):
+        log_in(is_right=False)
+    assert log_in(is_right=True) == 3_000
+    assert log_in(is_right=True) == log_in(is_right=False) == 1_000
+    assert log_in(is_right=True, now_ms=80_000) == 0
