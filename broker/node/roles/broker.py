@@ -285,12 +285,10 @@ class BrokerRole:
             await server.close()
             return
         # A controller on a node of its own cannot refuse such a cluster: it knows no listeners.
-        if admits_only_passwords(self._parts.settings) and not self._cache.state.scram_credentials:
-            logger.warning(
-                "nobody can log in here: every listener asks for a password, and the cluster has "
-                "no user; create a new cluster with --add-user on its controllers, or follow 'If "
-                "no administrator can log in' in docs/deploy/security.md"
-            )
+        if admits_only_passwords(self._parts.settings):
+            self._parts.readiness.add(self._no_user_reasons)
+            for reason in self._no_user_reasons():
+                logger.warning("%s", reason)
         self._parts.start(group, server.run())
         self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
@@ -358,6 +356,15 @@ class BrokerRole:
         broker.services.scrubber, broker.services.repair = scrubber, broker.repair
         parts.readiness.add_problem_source(problems)
         parts.start(group, scrubber.run(broker.replicas.opened))
+
+    def _no_user_reasons(self) -> Iterator[str]:
+        """Yield why a broker that admits only passwords is not ready, if no user has one."""
+        if not self._cache.state.scram_credentials:
+            yield (
+                "nobody can log in here: every listener asks for a password, and the cluster has "
+                "no user; create a new cluster with --add-user on its controllers, or follow 'If "
+                "no administrator can log in' in docs/deploy/security.md"
+            )
 
     def _open_client_listeners(
         self, group: asyncio.TaskGroup, services: BrokerServices
