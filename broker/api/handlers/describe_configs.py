@@ -220,7 +220,11 @@ async def _add_host_report(
 
 
 def _may_name_controller_node(services: BrokerServices, resource: DescribeConfigsResource) -> bool:
-    """Whether the resource names a node that is neither this node nor a running broker."""
+    """Whether the resource names a node that is neither this node nor a running broker.
+
+    The problems of the active controller are available even if it is a running broker, because it
+    may lack the client's listener.
+    """
     name = resource.resource_name
     if (
         resource.resource_type != _BROKER_TYPE
@@ -228,6 +232,8 @@ def _may_name_controller_node(services: BrokerServices, resource: DescribeConfig
         or name == str(services.node_id)
     ):
         return False
+    if resource.configuration_keys == [PROBLEMS_SETTING]:
+        return True
     brokers = services.metadata.state.brokers
     return all(broker.fenced or name != str(broker_id) for broker_id, broker in brokers.items())
 

@@ -76,6 +76,8 @@ class PartitionDescription:
     Kafka's Metadata does not name them, so `Admin` leaves this empty: see
     `Admin.list_reassignments`.
     """
+    leader_lacks_listener: bool = False
+    """Whether `leader_id` is None only because the leader lacks the listener of this client."""
 
     @property
     def under_replicated(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ import pytest
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from ottla.tools.local.ports import free_ports
+from ottla.tools.local.readiness import why_not_ready
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import INSTALLED, plain_environment
 from tests.support.paths import ROOT
@@ -121,6 +123,11 @@ def alone(settings: str) -> str:
     return re.sub(r', "(\d@)?kafka-[23]:\d+"', "", settings)
 
 
+def problem_kinds(machines: Machines, ottla: str) -> list[str]:
+    report = json.loads(machines.run(f"{ottla} doctor --json").stdout)
+    return [finding["kind"] for finding in report["findings"]]
+
+
 def test_the_secure_settings_cause_no_warning(machines: Machines) -> None:
     file = machines.folder / "node.toml"
     for node_id, text in machines.settings.items():
@@ -146,6 +153,12 @@ def test_the_secure_cluster_forms_and_a_lost_password_is_replaced(machines: Mach
     (machines.folder / "new.password").write_text("the new password\n")
     done = machines.run(command_of_the_page("--new-password-file"))
     assert done.returncode == 0, done.stderr
+
+    admin = list_users.replace("admin.password", "new.password").removesuffix("user list")
+    done = machines.run(f"{admin} topic create orders --partitions 3")
+    assert done.returncode == 0, done.stderr
+    assert problem_kinds(machines, "ottla --bootstrap 127.0.0.1:9099") == ["listener_missing"]
+    assert "anonymous_super_user" in problem_kinds(machines, admin)
     machines.start(1, machines.settings[1])
     machines.wait_for_line(1, "node 1 serves")
 
@@ -172,9 +185,10 @@ def test_no_folder_is_prepared_for_a_cluster_without_a_user(machines: Machines, 
     assert not list(machines.folder.rglob("voter.mark"))
 
 
-def test_a_broker_warns_if_its_controller_has_created_no_user(machines: Machines) -> None:
+def test_a_broker_is_not_ready_if_its_controller_has_created_no_user(machines: Machines) -> None:
     controller = alone(machines.settings[1]).replace('"broker", ', "")
     machines.start(1, controller, adds_user=False)
     broker = alone(machines.settings[2]).replace(', "controller"', "")
     machines.start(2, broker.replace("= true", "= false"), adds_user=False)
     machines.wait_for_line(2, "nobody can log in here")
+    assert "nobody can log in here" in str(why_not_ready(machines.local("kafka-2:10092")))

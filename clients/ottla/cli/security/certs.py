@@ -335,6 +335,11 @@ def _print_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[st
 
     for name, settings in nodes.items():
         say(f"\n# Settings file of {name}\n{to_toml(settings).rstrip()}")
+    if nodes:
+        say(
+            "# With these settings, clients log in by certificate. For passwords (SASL_SSL),\n"
+            "# use 'A secure node.toml' in docs/deploy/security.md instead."
+        )
     for name, properties in clients.items():
         lines = "\n".join(f"{key}={value}" for key, value in properties.items())
         say(f"\n# Properties of {name} (librdkafka)\n{lines}")

@@ -595,6 +595,7 @@ def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:
                 replicas=tuple(partition.replica_nodes),
                 isr=tuple(partition.isr_nodes),
                 offline=tuple(partition.offline_replicas),
+                leader_lacks_listener=partition.error_code == ErrorCode.LISTENER_NOT_FOUND,
             )
             for partition in partitions
         ),

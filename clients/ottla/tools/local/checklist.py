@@ -19,6 +19,7 @@ from typing import Final
 
 from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.tools.local.diagnosis.anonymous import anonymous_super_user_findings
 from ottla.tools.local.diagnosis.partitions import UNCLEAN as UNCLEAN
 from ottla.tools.local.diagnosis.placement import reassignment_steps
 from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
@@ -347,6 +348,8 @@ def _check_brokers_settings_agree(facts: ClusterFacts) -> Iterator[Finding]:
             effective[UNCLEAN] = str(host.unclean_election).lower()
         for name, value in effective.items():
             brokers.setdefault(name, {}).setdefault(value, []).append(broker_id)
+    if any(anonymous_super_user_findings(facts, is_leftover=True)):
+        del brokers["super.users"]  # making the values equal could spread the danger
     for name, by_value in sorted(brokers.items()):
         if len(by_value) > 1 and not _PER_NODE_SETTINGS.fullmatch(name):
             values = [
@@ -390,7 +393,7 @@ CHECKS: Final = (
 
 def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: bool) -> Diagnosis:
     """Add the unmet items as hints. With `is_production`, the required ones are findings."""
-    if not facts.places:
+    if not facts.places or facts.brokers_without_listener:
         return diagnosis
     findings = [*diagnosis.findings]
     hints = [hint for hint in diagnosis.hints if hint.check is None]

@@ -15,7 +15,12 @@ from ottla.core.health.definitions import PartitionState
 from ottla.core.health.problems import ReportedProblem
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.health.unseen import UncheckedReason
-from ottla.tools.local.diagnosis.addresses import check_addresses, check_metadata_agreement
+from ottla.tools.local.diagnosis.addresses import (
+    check_addresses,
+    check_metadata_agreement,
+    missing_listener_finding,
+)
+from ottla.tools.local.diagnosis.anonymous import anonymous_super_user_findings
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
     AddressFacts,
@@ -105,7 +110,10 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
         *reported_problem_findings(facts),
         *check_addresses(facts),
     ]
-    if any(address.error is None for address in facts.addresses):
+    if facts.brokers_without_listener:
+        # The checks below would treat these brokers as lost, and advise steps that lose records.
+        findings.append(missing_listener_finding(facts))
+    elif any(address.error is None for address in facts.addresses):
         findings += [
             *check_metadata_agreement(facts),
             *fenced_broker_findings(facts),
@@ -118,6 +126,7 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
             *shared_rack_findings(facts, pause)
         ]
     findings += [
+        *anonymous_super_user_findings(facts, is_leftover=True),
         *_check_transactions(facts),
         *_check_archives(facts),
         *_check_free_space(facts),

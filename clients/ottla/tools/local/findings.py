@@ -35,6 +35,8 @@ class FindingKind(StrEnum):
     VOTER_SILENT = "voter_silent"
     CLIENT_REFUSED = "client_refused"
     ADDRESS_UNREACHABLE = "address_unreachable"
+    LISTENER_MISSING = "listener_missing"
+    ANONYMOUS_SUPER_USER = "anonymous_super_user"
     SEVERAL_CLUSTERS = "several_clusters"
     METADATA_LAGS = "metadata_lags"
     NODE_NOT_READY = "node_not_ready"
@@ -82,6 +84,8 @@ _PROCEDURES: Final[dict[str, str]] = {
     FindingKind.VOTER_SILENT: procedures.NODE_DOWN_LINK,
     FindingKind.CLIENT_REFUSED: procedures.CANNOT_CONNECT_LINK,
     FindingKind.ADDRESS_UNREACHABLE: procedures.CANNOT_CONNECT_LINK,
+    FindingKind.LISTENER_MISSING: procedures.CANNOT_CONNECT_LINK,
+    FindingKind.ANONYMOUS_SUPER_USER: procedures.ANONYMOUS_SUPER_USER_LINK,
     FindingKind.SEVERAL_CLUSTERS: procedures.CANNOT_CONNECT_LINK,
     FindingKind.METADATA_LAGS: procedures.NODE_NOT_READY_LINK,
     FindingKind.NODE_NOT_READY: procedures.NODE_NOT_READY_LINK,

@@ -548,8 +548,11 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
     with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
         facts = replace(facts, eligible=eligible_replicas(admin, topics))
     is_complete = len(unseen) == len(facts.unseen)
+    partitions = (partition for topic in topics for partition in topic.partitions)
+    in_sync = frozenset(r for p in partitions if p.leader_lacks_listener for r in p.isr)
     return replace(
         facts,
+        brokers_without_listener=in_sync.difference(facts.members, facts.fenced_brokers),
         partitions=[*partition_states(with_moves(topics, moves), settings)],
         topic_settings=settings,
         targets=targets,

@@ -23,6 +23,7 @@ from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
     Finding,
     FindingKind,
+    nodes_text,
     start_node_step,
 )
 from ottla.tools.local.reachability import (
@@ -116,6 +117,19 @@ def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
         _FIX_BOOTSTRAP_ADDRESS_STEP,
         ask.only_if("if the node runs"),
     ]
+
+
+def missing_listener_finding(facts: ClusterFacts) -> Finding:
+    """Report the brokers that lack the listener through which the cluster was observed."""
+    ids = facts.brokers_without_listener
+    add = manual_step(Action.CHANGE_SETTINGS, "add it to those brokers", node_ids=ids)
+    return Finding.with_steps(
+        FindingKind.LISTENER_MISSING,
+        f"the listener at {', '.join(facts.asked)} is missing on {nodes_text('broker', ids)}, so "
+        "its clients cannot reach all leaders, and the partitions are not checked",
+        manual_step(Action.CHANGE_CLIENTS, "name a listener of all brokers with --bootstrap"),
+        add.only_if("if applications need this listener"),
+    )
 
 
 def check_metadata_agreement(facts: ClusterFacts) -> Iterator[Finding]:

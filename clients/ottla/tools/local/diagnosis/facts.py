@@ -131,6 +131,10 @@ class ClusterFacts:
     """By broker id, the kinds of series of which the broker's metrics leave out an active one."""
     brokers_without_token: Sequence[int] = ()
     """The brokers whose metrics refuse everyone, because they need a token and have none."""
+    brokers_without_listener: frozenset[int] = frozenset()
+    """The live brokers that lack the observer's listener. The partitions that they lead seem to
+    have no leader.
+    """
 
     @property
     def active_controller_id(self) -> int | None:

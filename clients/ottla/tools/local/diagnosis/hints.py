@@ -19,6 +19,7 @@ from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
 from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step, printable
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
+from ottla.tools.local.diagnosis.anonymous import anonymous_super_user_findings
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
     ClusterFacts,
@@ -53,6 +54,7 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     """
     yield from facts.stalled_members
     yield from facts.waiting_records
+    yield from anonymous_super_user_findings(facts, is_leftover=False)
     yield from _missing_token_hints(facts)
     yield from load_hints(facts)
     yield from _left_out_series_hints(facts)
