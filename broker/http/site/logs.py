@@ -60,6 +60,7 @@ async def collect_log_offsets_and_sizes(
                     facts.sizes.setdefault(broker_id, {})[name, index] = size
                 if index < len(partitions) and partitions[index].leader_id == broker_id:
                     facts.records[name] = facts.records.get(name, 0) + end - start
+                    facts.counted_partitions[name] = facts.counted_partitions.get(name, 0) + 1
                     if with_sizes:
                         facts.leader_bytes[name] = facts.leader_bytes.get(name, 0) + size
                     if details:

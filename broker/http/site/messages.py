@@ -146,6 +146,8 @@ class LogOffsetsAndSizes(Struct):
     """The size of each replica in bytes, by broker and partition."""
     moving: dict[tuple[str, int], tuple[int, ...]] = field(default_factory=dict)
     """The replicas that are being added, for each partition that moves."""
+    counted_partitions: dict[str, int] = field(default_factory=dict)
+    """How many partitions the totals in `records` and `leader_bytes` include, by topic."""
 
     def offset_range_of(self, topic: str, index: int) -> tuple[int, int] | None:
         return self.bounds.get(topic, {}).get(index)
