@@ -39,6 +39,7 @@ from broker.web.console import (
     topics,
     transactions,
 )
+from broker.web.console.multipart import parse_multipart
 from broker.web.console.page import (
     FORM_BYTES_MAX,
     ConsoleServices,
@@ -239,7 +240,10 @@ def _redirect(url: str) -> Response:
 
 def _parse_form(exchange: Exchange, bytes_max: int = FORM_BYTES_MAX) -> Mapping[str, str]:
     """Parse a form. Raises Problem 403 if its CSRF token is wrong."""
-    form = _parse_urlencoded(exchange.body(bytes_max))
+    body, content_type = exchange.body(bytes_max), exchange.request.headers.get("content-type", "")
+    form = parse_multipart(content_type, body, FORM_FIELDS_MAX)
+    if form is None:
+        form = _parse_urlencoded(body)
     if not hmac.compare_digest(
         form.get("token", "").encode(), exchange.request.form_token.encode()
     ):
