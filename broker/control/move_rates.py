@@ -49,14 +49,14 @@ class ReassignmentThrottles:
 
     def rate_out(self, own_rate: int, healing_rate: int) -> int:
         """Return the rate limit for sending. `own_rate` is the limit in this broker's settings."""
-        return _lowest_rate({*self._sending.values()}, own_rate, healing_rate)
+        return lowest_rate({*self._sending.values()}, own_rate, healing_rate)
 
     def rate_in(self, own_rate: int, healing_rate: int) -> int:
         """Return the rate limit for receiving.
 
         `own_rate` is the limit in this broker's settings.
         """
-        return _lowest_rate({*self._receiving.values()}, own_rate, healing_rate)
+        return lowest_rate({*self._receiving.values()}, own_rate, healing_rate)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         rates_before = self._distinct_rates()
@@ -84,7 +84,7 @@ class ReassignmentThrottles:
             self._receiving[key] = partition.move_rate
 
 
-def _lowest_rate(move_rates: Collection[int | None], own_rate: int, healing_rate: int) -> int:
+def lowest_rate(move_rates: Collection[int | None], own_rate: int, healing_rate: int) -> int:
     """Return the lowest rate that applies.
 
     A rate that a user has set for the broker takes precedence over the rate of healing.

@@ -201,6 +201,22 @@ class ConsumerGroupLags(Struct):
     """The lag of each group in each topic, by group id and topic name."""
     incomplete: set[str] = field(default_factory=set)
     """Groups whose lag leaves out some partitions."""
+    with_hidden_topics: set[str] = field(default_factory=set)
+    """Groups whose lag leaves out topics that the user may not describe."""
+    may_lack_groups: bool = False
+    """Whether a broker has not reported the lags of all its groups."""
+
+
+class MoveRow(Struct):
+    """A partition that is being reassigned, with the ids of its brokers."""
+
+    topic: str
+    index: int
+    original: tuple[int, ...]
+    target: tuple[int, ...]
+    adding: tuple[int, ...]
+    throttle: int | None
+    """The lowest limit on the brokers that copy the partition, in bytes per second."""
 
 
 class AccessRules(Struct):
@@ -334,6 +350,10 @@ class DescribeLags(Call[ConsumerGroupLags]):
     returns = ConsumerGroupLags
 
 
+class ListMoves(Call[list[MoveRow]]):
+    returns = list[MoveRow]
+
+
 class DescribeAccess(Call[AccessRules]):
     returns = AccessRules
 
@@ -385,6 +405,7 @@ WebMessage: TypeAlias = (
     | DescribeLogs
     | DescribeHealth
     | DescribeLags
+    | ListMoves
     | DescribeAccess
     | ReadAuditFile
     | ReadSchemas

@@ -33,6 +33,7 @@ from broker.http.site.health import (
 from broker.http.site.history import ClusterPollResult, ClusterSampler
 from broker.http.site.logs import collect_log_offsets_and_sizes
 from broker.http.site.messages import AccessRules, ConsumerGroupLags, Disk, Health, TopicRow
+from broker.http.site.moves import move_rows
 from broker.http.site.problems import Problem
 from broker.server.settings import NodeSettings
 from controller.metadata.state import BrokerRegistration, TopicMetadata
@@ -139,6 +140,10 @@ class WebCallHandler:
                 return self._health(await self._history.latest())
             case messages.DescribeLags():
                 return self._visible_group_lags(await self._history.latest())
+            case messages.ListMoves():
+                self._require_acl_right(Operation.DESCRIBE, ResourceType.CLUSTER)
+                moves = move_rows(self._services.metadata.state, self._settings)
+                return [m for m in paced(moves) if self._may_describe(ResourceType.TOPIC, m.topic)]
             case messages.DescribeAccess():
                 self._require_acl_right(Operation.DESCRIBE, ResourceType.CLUSTER)
                 super_principals = None
@@ -211,7 +216,11 @@ class WebCallHandler:
                 yield topic
 
     def _visible_group_lags(self, snapshot: ClusterPollResult | None) -> ConsumerGroupLags:
-        lags = ConsumerGroupLags()
+        lags = ConsumerGroupLags(
+            may_lack_groups=snapshot is None
+            or bool(snapshot.silent)
+            or any(pulse.has_more_lags for pulse in snapshot.pulses.values())
+        )
         for group_id, topics in paced(snapshot.lags.items() if snapshot else ()):
             if snapshot is not None and self._may_describe(ResourceType.GROUP, group_id):
                 lags.by_group[group_id] = {
@@ -221,6 +230,8 @@ class WebCallHandler:
                 }
                 if group_id in snapshot.incomplete:
                     lags.incomplete.add(group_id)
+                if len(lags.by_group[group_id]) < len(topics):
+                    lags.with_hidden_topics.add(group_id)
         return lags
 
     def _health(self, snapshot: ClusterPollResult | None) -> Health:
