@@ -139,7 +139,8 @@ def test_the_pictures_cover_every_page():
         for one in PAGES
         if not any(re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", one.path), path) for path in paths)
     ]
-    assert [path.rpartition("/")[2] for path in unseen] == ["new-records", "value", "export"]
+    names = [path.rpartition("/")[2] for path in unseen]
+    assert names == ["new-records", "value", "export", "consoles"]
 
 
 def test_the_plots_move_until_they_are_paused(page, expect):

@@ -95,9 +95,24 @@ function follow(page) {
   if (anchor) scrollBy(0, Math.round(anchor.getBoundingClientRect().top - top));
 }
 
+// The other consoles have to be known before this broker fails.
+let otherConsoles;
+let updatedAt = new Date();
+
+async function loadOtherConsoles() {
+  otherConsoles = "";
+  otherConsoles = await load(connection.dataset.consoles).then(
+    (page) => page.getElementById("consoles"),
+    () => undefined,
+  );
+}
+
 function say(text) {
-  if (connection.textContent !== text) connection.textContent = text;
+  if ((connection.firstChild?.textContent ?? "") !== text) {
+    connection.replaceChildren(...(text ? [text, otherConsoles ?? ""] : []));
+  }
   connection.className = text ? "notice bad" : "";
+  document.body.classList.toggle("outdated", Boolean(text));
 }
 
 async function update() {
@@ -105,10 +120,13 @@ async function update() {
     try {
       const page = await load(list ? list.dataset.follow : location.href);
       if (!isPaused) (list ? follow : refresh)(page);
+      updatedAt = new Date();
       say("");
+      if (otherConsoles === undefined) loadOtherConsoles();
     } catch (error) {
       const isSilent = error instanceof TypeError || error instanceof DOMException;
-      say(`This page is not up to date. ${isSilent ? "The broker does not respond." : error.message}`);
+      const reason = isSilent ? "The broker does not respond." : error.message;
+      say(`This page is not up to date: its figures are from ${updatedAt.toLocaleTimeString()}. ${reason}`);
     }
   }
   setTimeout(update, list ? FOLLOW_MS : REFRESH_MS);
