@@ -64,12 +64,17 @@ class Problem(OttlaError):
         self.headers = {"retry-after": "1"} if status in (429, 503) else {}
         self.headers |= headers or {}
 
+    @property
+    def title(self) -> str:
+        """The heading of an error page for a browser."""
+        return "The form is too large" if self.status == 413 else HTTPStatus(self.status).phrase
+
     def page(self, console_path: str) -> bytes:
         """Return an HTML error page for a browser.
 
         It uses no template, so the node can send it even if its web process is not running.
         """
-        title, console = HTTPStatus(self.status).phrase, html.escape(console_path)
+        title, console = self.title, html.escape(console_path)
         return (
             '<!doctype html>\n<html lang="en">\n<meta charset="utf-8">\n'
             '<meta name="viewport" content="width=device-width, initial-scale=1">\n'

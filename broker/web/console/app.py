@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable, Mapping
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, unquote
@@ -19,7 +18,6 @@ from broker.http.site.messages import (
     FinishSignOn,
     LogIn,
     LogOut,
-    Request,
     Settings,
 )
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
@@ -40,6 +38,7 @@ from broker.web.console import (
     topics,
     transactions,
 )
+from broker.web.console.menu import forbidden_sections
 from broker.web.console.multipart import parse_multipart
 from broker.web.console.page import (
     FORM_BYTES_MAX,
@@ -54,11 +53,13 @@ from broker.web.console.page import (
     set_base_path,
 )
 from broker.web.console.rendering import Renderer
+from broker.web.console.submissions import Submissions
 from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router
 from broker.web.records.schemas import Schemas
 from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequestPool
 from ottla.core.system.installed_files import list_package_folder, read_package_file
+from ottla.core.text.units import bytes_text
 
 CONCURRENT_PAGES_PER_USER_MAX: Final = 16
 """The most pages that are rendered for one user at once."""
@@ -103,6 +104,7 @@ class Console:
         self._user_pool = UserRequestPool(CLIENT_ID)
         self._page_limit = ConcurrencyLimit(CONCURRENT_PAGES_PER_USER_MAX, "pages")
         self._renderer = Renderer()
+        self._submissions = Submissions()
         self._router = Router((link(page.path), page) for page in PAGES)
         static = Path(__file__).parent / "static"
         self._static = {
@@ -132,8 +134,8 @@ class Console:
                 self._serve_page(exchange)
         except EXPECTED_ERRORS as error:
             problem = problem_from_exception(error)
-            view = TemplateView("problem.html", {"title": HTTPStatus(problem.status).phrase})
-            exchange.respond(self._html(request, view, "", problem))
+            view = TemplateView("problem.html", {"title": problem.title})
+            exchange.respond(self._html(exchange, view, "", problem))
 
     def _serve_page(self, exchange: Exchange) -> None:
         request = exchange.request
@@ -150,12 +152,13 @@ class Console:
         with self._page_limit.acquire(request), self._user_pool.borrow(exchange) as user:
             query = _parse_urlencoded(request.query)
             page_request = PageRequest(user, self._shared, request.path, path, query, form)
-            exchange.respond(self._respond(request, route[0], page_request))
+            exchange.respond(self._respond(exchange, route[0], page_request))
 
     def _respond(
-        self, request: Request, page: PageDeclaration, page_request: PageRequest
+        self, exchange: Exchange, page: PageDeclaration, page_request: PageRequest
     ) -> Response:
         """Run the action of a posted form. If there is none or it fails, show the page."""
+        request = exchange.request
         result: PageResult | None = None
         problem = None
         if request.method == "POST":
@@ -163,7 +166,10 @@ class Console:
             if action is None:
                 raise Problem(400, "this page has no such form")
             try:
-                result = action(page_request)
+                if "submission" in page_request.form:
+                    result = self._submissions.run_once(page_request, action)
+                else:  # a script's form, which has no random field
+                    result = action(page_request)
             except EXPECTED_ERRORS as error:
                 problem = problem_from_exception(error)
         match result or page.show(page_request):
@@ -174,13 +180,17 @@ class Console:
                 return Response(data, "application/octet-stream", headers=headers)
             case TemplateView(template, values):
                 values = {"request": page_request, "form": page_request.form, **values}
-                return self._html(request, TemplateView(template, values), page.section, problem)
+                values["form_bytes_max"] = page.form_bytes_max
+                return self._html(exchange, TemplateView(template, values), page.section, problem)
 
     def _html(
-        self, request: Request, view: TemplateView, section: str, problem: Problem | None = None
+        self, exchange: Exchange, view: TemplateView, section: str, problem: Problem | None = None
     ) -> Response:
+        request = exchange.request
         values: dict[str, Any] = {
             "section": section,
+            "forbidden_sections": lambda: forbidden_sections(exchange, self._settings),
+            "form_bytes_max": FORM_BYTES_MAX,
             "node_id": self._settings.node_id,
             "principal": request.principal if self._settings.needs_login else None,
             "login_groups": sorted(request.groups),
@@ -224,7 +234,7 @@ class Console:
                 return _redirect(target)
             problem = error
         values = {"logins": self._settings, "user": form.get("user", ""), "target": target}
-        return self._html(request, TemplateView("login.html", values), "", problem)
+        return self._html(exchange, TemplateView("login.html", values), "", problem)
 
 
 def _safe_redirect_target(url: str) -> str:
@@ -241,9 +251,15 @@ def _redirect(url: str) -> Response:
 
 
 def _parse_form(exchange: Exchange, bytes_max: int = FORM_BYTES_MAX) -> Mapping[str, str]:
-    """Parse a form. Raises Problem 403 if its CSRF token is wrong."""
-    body, content_type = exchange.body(bytes_max), exchange.request.headers.get("content-type", "")
-    form = parse_multipart(content_type, body, FORM_FIELDS_MAX)
+    """Parse a form. Raises Problem 413 if it is too large, and 403 if its CSRF token is wrong."""
+    body = exchange.request.body
+    if len(body) > bytes_max:
+        raise Problem(
+            413,
+            f"the form has {bytes_text(len(body))} as the browser encodes it, and this page "
+            f"accepts {bytes_text(bytes_max)}; nothing was changed, so go back and shorten it",
+        )
+    form = parse_multipart(exchange.request.headers.get("content-type", ""), body, FORM_FIELDS_MAX)
     if form is None:
         form = _parse_urlencoded(body)
     if not hmac.compare_digest(

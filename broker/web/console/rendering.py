@@ -7,6 +7,7 @@ they cannot hide or reorder other text.
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -48,6 +49,7 @@ class Renderer:
         )
         self._environment.globals |= {
             "link": link,
+            "random_id": secrets.token_hex,
             "setting_text": setting_text,
             "version": __version__,
             "Operation": Operation,

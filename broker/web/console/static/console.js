@@ -172,3 +172,28 @@ if (document.getElementById("plan")) {
   // After "Back", the browser restores the edited fields.
   addEventListener("pageshow", () => setTimeout(hideOutdatedPlan));
 }
+
+// The second click of a double click sends no form, even if it lands on the next page.
+addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
+});
+
+// A reload, or "Back" to this page, loads it afresh instead of sending its form again.
+history.replaceState(history.state, "", location.href);
+
+// The broker would refuse a form that is too large, and the user's input would be lost.
+addEventListener("submit", (event) => {
+  const form = event.target;
+  if (form.getAttribute("method") !== "post" || form.hasAttribute("enctype")) return;
+  const encoded = new URLSearchParams(new FormData(form, event.submitter)).toString();
+  const bytes = encoded.replace(/(%0D)?%0A/g, "%0D%0A").length;
+  const bytesMax = Number(document.querySelector("main").dataset.formBytesMax);
+  document.getElementById("too-large")?.remove();
+  if (bytes <= bytesMax) return;
+  event.preventDefault();
+  const notice = Object.assign(document.createElement("p"), { id: "too-large", className: "notice bad" });
+  notice.setAttribute("role", "alert");
+  notice.textContent = `The form has ${bytes.toLocaleString("en")} bytes as the browser encodes it, and this page accepts ${bytesMax.toLocaleString("en")}. Shorten it.`;
+  form.append(notice);
+  notice.scrollIntoView({ block: "nearest" });
+});
