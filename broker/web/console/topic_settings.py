@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView
+from ottla.client.model import TopicDescription
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import setting_text, setting_value
 
@@ -20,9 +22,12 @@ CREATION_FORM_SETTINGS: Final = (
 """The settings that have their own fields in the form for a new topic."""
 _RETENTION_EXAMPLES: Final = {"retention.ms": ("d", "ms"), "retention.bytes": ("GB", "B")}
 """For each retention setting: (the unit that a user probably means, the setting's own unit)."""
+_EASILY_MISREAD: Final = re.compile(r"[0-9][0-9,.]*\s*m?", re.IGNORECASE)
+"""A number without a unit, or with "m", which is minutes and not months."""
 
 
 def parse_new_topic_settings(form: Mapping[str, str]) -> dict[str, str]:
+    """Return a new topic's settings. A retention that is easily misread needs a confirmation."""
     pairs = [(name, form[name]) for name in CREATION_FORM_SETTINGS if form.get(name, "").strip()]
     for line in filter(str.strip, form.get("settings", "").splitlines()):
         name, equals, value = line.partition("=")
@@ -34,6 +39,14 @@ def parse_new_topic_settings(form: Mapping[str, str]) -> dict[str, str]:
         if name in settings:
             raise Problem(422, f"{name} is given twice")
         settings[name] = _require_retention_unit(name, value)
+    readings = [
+        f"{name}={text} means {_value_text(name, setting_value(name, text))}"
+        for name, text in settings.items()
+        if name in _RETENTION_EXAMPLES and _EASILY_MISREAD.fullmatch(text)
+    ]
+    if readings:
+        advice = "records beyond that are removed for good, so confirm it, or write another unit"
+        _require_confirmation(form, f"the setting {', and '.join(readings)}; {advice}")
     return settings
 
 
@@ -70,7 +83,7 @@ def show(request: PageRequest) -> TemplateView:
 
 
 def change(request: PageRequest) -> Redirect:
-    name = request.form.get("name", "")
+    topic, name = shown_topic(request), request.form.get("name", "")
     value = (
         None
         if "restore" in request.form
@@ -78,25 +91,51 @@ def change(request: PageRequest) -> Redirect:
     )
     if value == "":
         raise Problem(422, "enter a value, or restore the default")
-    # The confirmation contains the value that the user confirmed. If the user has edited the value
-    # since, the check runs again.
-    if request.form.get("confirm") != ("restore" if value is None else request.form["value"]):
-        _check_no_records_removed(request, name, value)
-    topics.change_settings(request.user, request.path["topic"], {name: value})
+    _require_confirmation(request.form, _removal_question(request, name, value))
+    topics.change_settings(request.user, topic.name, {name: value})
     return Redirect(request.link(edit=None, done="changed"))
 
 
-def _check_no_records_removed(request: PageRequest, name: str, text: str | None) -> None:
-    """Raise Problem 409 if the change could delete records that the current setting keeps."""
+def shown_topic(request: PageRequest) -> TopicDescription:
+    """Return the topic of a form. Raises Problem 412 if another topic has replaced it since."""
+    topic = request.user.topic(request.path["topic"])
+    if request.form.get("topic_id", str(topic.topic_id)) != str(topic.topic_id):
+        raise Problem(
+            412,
+            f"'{topic.name}' was deleted and created again after the page was shown, so nothing "
+            "was changed; this page shows the new topic",
+        )
+    return topic
+
+
+def _require_confirmation(form: Mapping[str, str], question: str | None) -> None:
+    """Ask `question`, unless the user has confirmed exactly this question.
+
+    A question names the values, so it is asked again if the form or the topic has changed since.
+    """
+    if question is not None and form.get("confirm") != question:
+        raise Problem(409, question, "CONFIRMATION_NEEDED")
+
+
+def _value_text(name: str, value: str) -> str:
+    """Format a value exactly, but never as thousands of milliseconds."""
+    text = setting_text(name, value)
+    if text.endswith(" ms") and int(value) > 1_000:
+        return f"{int(value) // 1_000}.{int(value) % 1_000:03}".rstrip("0") + " s"
+    return text
+
+
+def _removal_question(request: PageRequest, name: str, text: str | None) -> str | None:
+    """Return a question if the change could delete records that the current setting keeps."""
     if name not in (*_RETENTION_EXAMPLES, "cleanup.policy"):
-        return
+        return None
     user, topic = request.user, request.path["topic"]
     topics.change_settings(user, topic, {name: text}, validate_only=True)
     entry = next(
         (setting for setting in topics.settings_of(user, topic) or () if setting.name == name), None
     )
     if entry is None or entry.value is None:
-        return
+        return None
     if text is not None:
         new_value = setting_value(name, text)
     else:
@@ -109,12 +148,12 @@ def _check_no_records_removed(request: PageRequest, name: str, text: str | None)
     else:
         # A negative retention is unlimited. Records can be lost if the new limit is lower.
         removes_records = int(new_value) >= 0 and not 0 <= int(entry.value) <= int(new_value)
-    if removes_records:
-        raise Problem(
-            409,
-            f"a change of {name} from {setting_text(name, entry.value)} to "
-            f"{setting_text(name, new_value)} can remove records for good; confirm it, or cancel",
-        )
+    if not removes_records:
+        return None
+    return (
+        f"a change of {name} from {_value_text(name, entry.value)} to "
+        f"{_value_text(name, new_value)} can remove records for good; confirm it, or cancel"
+    )
 
 
 PAGES: Final = (PageDeclaration("/topics/{topic}/settings", "topics", show, {"change": change}),)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.http.site.messages import LogOffsetsAndSizes, TopicRow
+from broker.http.site.messages import BODY_BYTES_MAX, LogOffsetsAndSizes, TopicRow
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console import topic_settings
@@ -19,11 +20,12 @@ from broker.web.console.page import (
     parse_number,
 )
 from broker.web.user_request import UserRequest
-from ottla.client.model import OffsetSpec, TopicDescription
+from ottla.client.model import TopicDescription
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.security.acls import Operation, ResourceType
 
 _TOPIC: Final = ResourceType.TOPIC
+_OFFSET: Final = re.compile("[0-9]{1,18}")
 
 
 def show_topics(request: PageRequest) -> TemplateView:
@@ -114,7 +116,9 @@ def show_topic(request: PageRequest) -> TemplateView:
         "mirror": mirror,
         "page": page,
         "facts": facts,
+        "ends": " ".join(str(row["bounds"][1]) for row in rows if row["bounds"][1] is not None),
         "settings": settings,
+        "may_read": user.may(Operation.READ, _TOPIC, topic.name),
         "may_alter": user.may(Operation.ALTER, _TOPIC, topic.name)
         and not (topic.internal or mirror),
         "may_delete": user.may(Operation.DELETE, _TOPIC, topic.name) and not topic.internal,
@@ -136,33 +140,60 @@ def _why_records_cannot_be_deleted(
     return None
 
 
+def _unchanged_topic(request: PageRequest) -> TopicDescription:
+    """Return the topic of a form. Raises Problem 412 if it differs from what the form showed."""
+    topic = topic_settings.shown_topic(request)
+    count = len(topic.partitions)
+    if request.form.get("shown_partitions", str(count)) != str(count):
+        raise Problem(
+            412, f"the topic has grown to {count} partitions meanwhile, so nothing was changed"
+        )
+    return topic
+
+
 def add_partitions(request: PageRequest) -> Redirect:
-    total = parse_number(request.form.get("partitions", ""), "the number of partitions")
-    name = request.path["topic"]
+    total = parse_number(request.form.get("partitions", ""), "the number of partitions") or 0
+    topic = _unchanged_topic(request)
+    if total <= len(topic.partitions):
+        raise Problem(422, f"enter a new total above the current {len(topic.partitions)}")
     if "allow_repartition" not in request.form:
-        topics.refuse_repartition(request.user, name, total or 0, "tick the box in the form", {})
-    topics.add_partitions(request.user, name, total or 0)
+        topics.refuse_repartition(request.user, topic.name, total, "tick the box in the form", {})
+    topics.add_partitions(request.user, topic.name, total)
     return Redirect(request.link(done="changed"))
 
 
 def delete(request: PageRequest) -> Redirect:
-    name = request.path["topic"]
-    if request.form.get("confirm", "").strip() != name:
-        raise Problem(422, f"to delete the topic with all its records, type its name: {name}")
-    topics.delete_topic(request.user, name)
+    topic = _unchanged_topic(request)
+    if request.form.get("confirm", "").strip() != topic.name:
+        raise Problem(422, f"to delete the topic with all its records, type its name: {topic.name}")
+    # Other growth is accepted, because a topic that is being written could never be deleted.
+    if "shown_empty" in request.form:
+        facts = request.user.logs({topic.name: range(len(topic.partitions))}, details=False)
+        if facts.records.get(topic.name):
+            raise Problem(412, "the topic has received records meanwhile, so it was not deleted")
+    topics.delete_topic(request.user, topic.name)
     return Redirect(link("/topics", done="deleted"))
 
 
-def delete_all_records(request: PageRequest) -> Redirect:
-    topic = request.user.topic(request.path["topic"])
+def delete_shown_records(request: PageRequest) -> Redirect:
+    """Delete the records below the end offsets that the page showed. Later records stay."""
+    topic = _unchanged_topic(request)
     if request.form.get("confirm", "").strip() != topic.name:
         raise Problem(422, f"to delete all records of the topic, type its name: {topic.name}")
     if reason := _why_records_cannot_be_deleted(
         request, topic, None
     ):  # the leaders check the policy
         raise Problem(422, reason)
-    ends = {(topic.name, partition.index): OffsetSpec.LATEST for partition in topic.partitions}
-    request.user.admin.delete_records(ends)
+    ends = request.form.get("ends", "").split()
+    if len(ends) != len(topic.partitions) or not all(map(_OFFSET.fullmatch, ends)):
+        raise Problem(
+            412,
+            "the page did not show the end of every partition, so nothing was deleted; try again "
+            "when each partition has a leader",
+        )
+    request.user.admin.delete_records(
+        {(topic.name, index): int(end) for index, end in enumerate(ends)}
+    )
     return Redirect(request.link(done="emptied"))
 
 
@@ -172,6 +203,7 @@ PAGES: Final = (
         "/topics/{topic}",
         "topics",
         show_topic,
-        {"add": add_partitions, "empty": delete_all_records, "delete": delete},
+        {"add": add_partitions, "empty": delete_shown_records, "delete": delete},
+        BODY_BYTES_MAX,  # the form that empties a topic has an offset for each partition
     ),
 )

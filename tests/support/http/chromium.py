@@ -15,3 +15,13 @@ def check_usable(page):
     )
     assert found == [], found
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+    outside = page.evaluate(
+        """[...document.querySelectorAll("form :is(button, input, select, textarea), .edited th")]
+            .filter(one => one.checkVisibility())
+            .filter(one => {
+                const {left, right} = one.getBoundingClientRect();
+                return left < 0 || right > innerWidth;
+            })
+            .map(one => one.outerHTML)"""
+    )
+    assert outside == [], outside
