@@ -221,3 +221,20 @@ def test_a_restricted_user_is_offered_only_permitted_pages(page, expect, admin, 
     expect(links).to_have_count(7)
     for link in links.all():
         assert page.request.get(link.get_attribute("href")).ok, link.inner_text()
+
+
+def test_a_size_without_a_dead_brokers_partition_is_marked(page, expect, admin, cluster, name):
+    admin.create_topic(name, 3, 1)
+    produce(cluster, name, 3)
+    visit(page, f"topics?q={name}")
+    cells = page.locator("td.number")
+    expect(cells.nth(2)).to_have_text("3")
+    cluster.kill(2)
+    try:
+        expect(cells.nth(2)).to_have_text("at least 2")
+        expect(cells.nth(3)).to_contain_text("at least")
+        visit(page, f"topics/{name}")
+        expect(page.get_by_role("main")).to_contain_text("leave out 1 of 3 partitions")
+        expect(page.locator(".figures")).to_contain_text("Sizeat least")
+    finally:
+        cluster.start(2)
