@@ -102,7 +102,9 @@ def test_forms_change_and_delete_a_topic(http, topic):
     def described():
         return ok(http.get(f"/v1/topics/{topic}"))
 
-    send("/settings", action="change", name="retention.ms", value="5000", confirm="5000")
+    change = {"action": "change", "name": "retention.ms", "value": "5000"}
+    asked = send("/settings?edit=retention.ms", **change)
+    send("/settings", **change, confirm=re.search(r'name="confirm" value="(.*?)"', asked.text)[1])
     assert send("/settings", action="change", name="retention.ms", value="").status_code == 422
     assert described()["settings"] == {"retention.ms": "5000"}
     send("/settings", action="change", name="retention.ms", restore="")

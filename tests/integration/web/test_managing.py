@@ -88,11 +88,13 @@ def test_a_topic_is_emptied_after_its_name_is_typed(http, admin):
     for index in range(2):
         ok(http.post(f"/v1/topics/full/records?partition={index}&key=k", content=b"x"))
     assert 'value="empty"' not in http.get("/console/topics/full").text
-    assert "cleanup.policy" in refusal(send(http, "topics/full", action="empty", confirm="full"))
+    empty = {"action": "empty", "confirm": "full", "ends": "1 1"}
+    assert "cleanup.policy" in refusal(send(http, "topics/full", **empty))
+    assert "every partition" in refusal(send(http, "topics/full", **{**empty, "ends": "1"}))
     ok(http.patch("/v1/topics/full", json={"settings": {"cleanup.policy": "compact,delete"}}))
     assert "type its name" in refusal(send(http, "topics/full", action="empty", confirm="ful"))
     assert len(web.read_all(http, "full")) == 2
-    wait_until(lambda: send(http, "topics/full", action="empty", confirm="full").status_code == 303)
+    wait_until(lambda: send(http, "topics/full", **empty).status_code == 303)
     assert web.read_all(http, "full") == []
     wait_until(lambda: http.get("/v1/topics/audit").is_success)
     assert "audit log" in refusal(send(http, "topics/audit", action="empty", confirm="audit"))
@@ -242,16 +244,18 @@ def test_a_setting_that_removes_records_needs_a_confirmation(http, admin):
     admin.create_topic("pay", 1)
     asked = change(value="1m")
     assert "from 7 d to 1 min" in refusal(asked)
-    assert 'name="confirm" value="1m"' in asked.text
-    assert "for good" in refusal(change(value="1s", confirm="1m"))
+    question = re.search(r'name="confirm" value="(.*?)"', asked.text)[1]
+    assert "for good" in refusal(change(value="1s", confirm=question))
     assert "for good" in refusal(change("retention.bytes", value="1 GB"))
     assert "for good" in refusal(change("cleanup.policy", value="compact"))
     assert change(value="soon").status_code == 422
     assert ok(http.get("/v1/topics/pay"))["settings"] == {}
-    assert change(value="1m", confirm="1m").status_code == 303
+    assert change(value="1m", confirm=question).status_code == 303
     assert change(value="30 d").status_code == 303
+    assert "from 30 d to 1 min" in refusal(change(value="1m", confirm=question))
     assert "from 30 d to 7 d" in refusal(change(value="30 d", restore=""))
-    assert change(restore="", confirm="restore").status_code == 303
+    question = question.replace("7 d to 1 min", "30 d to 7 d")
+    assert change(restore="", confirm=question).status_code == 303
 
 
 def test_a_typed_value_is_never_dropped(http, admin):
