@@ -31,7 +31,7 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
 from ottla.core.errors import ConfigError, ProtocolError
-from ottla.core.text.units import bytes_text
+from ottla.core.text.units import bytes_text, exact_bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -358,7 +358,9 @@ def _show_goals(move_status: MoveStatus) -> None:
     for status in move_status.goals:
         if status.state != "active":
             continue
-        line = f"Goal: {status.goal}" + (f" at {bytes_text(status.rate)}/s" if status.rate else "")
+        line = f"Goal: {status.goal}" + (
+            f" at {exact_bytes_text(status.rate)}/s" if status.rate else ""
+        )
         if (progress := status.progress) is not None:
             progresses.append(progress)
             line += (

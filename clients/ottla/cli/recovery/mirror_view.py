@@ -19,7 +19,7 @@ from ottla.cli.terminal.output import fail, flush, print_table, say, suggest, vi
 from ottla.cli.terminal.progress import bar
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.text.units import bytes_text, time_text
+from ottla.core.text.units import exact_bytes_text, time_text
 from ottla.protocol.calls.mirror import MIRRORING, PROMOTED, Link, LinkStatus, TopicStatus, lag_text
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def print_links(links: Sequence[Link]) -> None:
                 "yes" if link.tls else "no",
                 " ".join(link.topics),
                 " ".join(link.excluded_topics) or "-",
-                f"{bytes_text(link.bytes_per_second)}/s" if link.bytes_per_second else "-",
+                f"{exact_bytes_text(link.bytes_per_second)}/s" if link.bytes_per_second else "-",
                 "yes" if link.is_paused else "no",
             ]
             for link in links

@@ -164,6 +164,17 @@ def bytes_text(size: float) -> str:
     raise AssertionError(size)
 
 
+def exact_bytes_text(size: float) -> str:
+    """Format a limit without rounding it: '1.5 MB', '1 MiB' or '999,999 B'."""
+    if parse_size(text := bytes_text(size)) == size:
+        return text
+    units = _UNITS_BY_SETTING_SUFFIX["bytes"]
+    unit = next((unit for unit in units if size % units[unit] == 0), "B")
+    count = size / units[unit]
+    # `parse_size` accepts thousands separators only in a number of bytes.
+    return f"{size:,} B".replace(".0 ", " ") if unit == "B" else f"{count:.0f} {unit}"
+
+
 def time_text(seconds: float | None) -> str:
     """Format a duration as '1 h 05 min', '4 min 10 s' or '12 s', or as '?' if it is unknown."""
     if seconds is None:
