@@ -35,7 +35,13 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.api.audit.changes import CHANGE_SPECS, ChangedResource, ChangeSpec, changed_resources
+from broker.api.audit.changes import (
+    CHANGE_SPECS,
+    ChangedResource,
+    ChangeSpec,
+    changed_resources,
+    users_given_passwords,
+)
 from broker.api.audit.entry import (
     ACCESS_DENIED_CODES,
     AuditEntry,
@@ -54,6 +60,7 @@ from broker.api.security.sasl.authentication import State
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_text
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import EntityType, entities
 from storage.process.slicing import paced, pause
@@ -275,6 +282,14 @@ class Audit:
             # Look up the token's id first, because the request may delete the token.
             token = services.tokens.find_by_hmac(request.hmac)
             change_spec = dataclasses.replace(change_spec, name=lambda _: token and token.token_id)
+        if users := users_given_passwords(spec.api_key, request):
+            # The same request adds a user and changes a password.
+            known = services.metadata.state.scram_credentials
+            additions = {
+                user: {"is_new_user": not any((user, kind) in known for kind in ScramMechanism)}
+                for user in paced(users)
+            }
+            change_spec = dataclasses.replace(change_spec, additions=additions)
         reply: Reply[Response] | Exception
         try:
             reply = spec.handle(services, context, request)
@@ -321,11 +336,12 @@ class Audit:
         """Make an entry for each changed resource. A dry run gets entries only for its refusals."""
         is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
+        additions = change_spec.additions or {}
         try:
             for number, changed_resource in enumerate(changes, 1):
                 if not is_dry_run or changed_resource.error in ACCESS_DENIED_CODES:
                     change = (
-                        changed_resource.change
+                        changed_resource.change | additions.get(changed_resource.name, {})
                         if change_may_have_applied(changed_resource.error)
                         else None
                     )

@@ -83,6 +83,8 @@ class ChangeSpec:
     """
     describe: Callable[[Any, int], Iterator[ChangedResource]] | None = None
     """Finds the changes from a request and its error code, in place of the fields above."""
+    additions: Mapping[Any, dict[str, Any]] | None = None
+    """Further fields of the change, by resource name, that are known only before the change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +187,15 @@ def _changes_by_resource(
         yield _changed_resource(
             spec, part, error if result is None else first_error(result), details
         )
+
+
+def users_given_passwords(api_key: ApiKey, request: Any) -> list[str | None]:
+    """Return the names of the users whose password a request sets, whether they exist or not."""
+    if api_key is ApiKey.ALTER_USER_SCRAM_CREDENTIALS:
+        return [upsertion.name for upsertion in paced(request.upsertions)]
+    if api_key is ApiKey.OTTLA_CALL and request.name == "/user/set-password":
+        return [call_resource_name(request.arguments, "name")]
+    return []
 
 
 def _request_parts(spec: ChangeSpec, request: Any) -> Iterator[tuple[str, Any]]:
