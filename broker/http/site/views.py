@@ -45,7 +45,8 @@ from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
 from storage.process.slicing import Work, for_each_in_slices, paced, pause, run_coroutine
 
-AUDIT_TAIL_BYTES: Final = 512 * 1024
+AUDIT_PART_BYTES: Final = 512 * 1024
+_NO_AUDIT_LINES: Final = messages.AuditFilePart("", 0, b"")
 
 
 class WebCallHandler:
@@ -146,16 +147,19 @@ class WebCallHandler:
                 return [m for m in paced(moves) if self._may_describe(ResourceType.TOPIC, m.topic)]
             case messages.DescribeAccess():
                 self._require_acl_right(Operation.DESCRIBE, ResourceType.CLUSTER)
-                super_principals = None
+                super_principals, is_open = None, False
                 if self._is_allowed(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER):
                     super_principals = sorted(self._settings.access.super_principals())
-                return AccessRules(self._services.authorizer.allows_all, super_principals)
+                    is_open = self._settings.access.allow_if_no_acl
+                return AccessRules(self._services.authorizer.allows_all, super_principals, is_open)
             case messages.ReadAuditFile():
                 # No Kafka API returns this file, so Kafka defines no right for it. It requires the
                 # right that managing ACLs requires.
                 self._require_acl_right(Operation.ALTER, ResourceType.CLUSTER)
                 path = self._settings.audit.file
-                return b"" if path is None else await asyncio.to_thread(_last_lines, path)
+                if path is None:
+                    return _NO_AUDIT_LINES
+                return await asyncio.to_thread(_read_audit_file, path, call)
         raise TypeError(f"there is no call {type(call).__name__}")
 
     def _is_blocked_by_read_only(self, operation: Operation, resource: ResourceType) -> bool:
@@ -318,17 +322,22 @@ def _topic_row(topic: TopicMetadata) -> TopicRow:
     return row
 
 
-def _last_lines(path: str) -> bytes:
+def _read_audit_file(path: str, call: messages.ReadAuditFile) -> messages.AuditFilePart:
     try:
         # Reading a pipe such as /dev/stdout would take the lines away from its reader.
         if not stat.S_ISREG(os.stat(path).st_mode):
             raise Problem(422, f"{path} is no file; set audit.log.topic to see the entries here")
         with open(path, "rb") as file:
-            start = max(0, file.seek(0, os.SEEK_END) - AUDIT_TAIL_BYTES)
-            file.seek(start)
-            tail = file.read(AUDIT_TAIL_BYTES)
-            return tail.partition(b"\n")[2] if start else tail
+            status = os.fstat(file.fileno())
+            inode, end = str(status.st_ino), status.st_size if call.end is None else call.end
+            if call.inode not in (None, inode) or end > status.st_size:
+                raise Problem(409, f"{path} was rotated; open the audit log again")
+            start = file.seek(max(0, end - AUDIT_PART_BYTES))
+            data = file.read(end - start)
+            # The next part has the rest of the first line, unless that line fills this part.
+            skipped = data.find(b"\n", 0, -1) + 1 if start else 0
+            return messages.AuditFilePart(inode, start + skipped, data[skipped:])
     except FileNotFoundError:
-        return b""
+        return _NO_AUDIT_LINES
     except OSError as error:
         raise Problem(503, f"{path} cannot be read: {error.strerror}") from None

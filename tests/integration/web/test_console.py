@@ -148,7 +148,7 @@ def test_a_broker_alone_shows_its_audit_file_and_stops_with_open_streams(tmp_pat
     settings = {"audit.log.file": str(tmp_path / "audit.log")}
     with Cluster(brokers=1, settings=settings) as cluster, web.client(cluster) as http:
         ok(http.post("/v1/topics", json={"name": "audited"}))
-        wait_until(lambda: "CREATE_TOPICS topic audited" in text_of(http.get("/console/audit")))
+        wait_until(lambda: "created topic audited" in text_of(http.get("/console/audit")))
         with http.stream("GET", "/v1/topics/audited/events"):
             assert cluster.stop(1)
         assert " ERROR " not in cluster.log(1)
