@@ -7,6 +7,7 @@ The console calls ACLs *rights*. A *group* here is a group of users, not a consu
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 from dataclasses import astuple, dataclass, field
 from datetime import timedelta
 from operator import attrgetter
@@ -15,11 +16,13 @@ from typing import Final
 from broker.http.site.messages import DescribeAccess
 from broker.http.site.problems import Problem
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
-from ottla.client.administration.user_removal import describe_group_denials
+from ottla.client.administration import user_removal
+from ottla.client.administration.user_removal import UserRemoval, describe_group_denials
 from ottla.client.quotas import QuotaEntity
 from ottla.core.security import acl_words
 from ottla.core.security.accounts import keep_old_fault, user_name_fault
 from ottla.core.security.acls import (
+    GROUP_PREFIX,
     WILDCARD,
     Acl,
     AclFilter,
@@ -27,8 +30,8 @@ from ottla.core.security.acls import (
     Operation,
     ResourceType,
 )
-from ottla.core.security.authorization import host_fault
-from ottla.core.text.units import parse_duration_ms
+from ottla.core.security.authorization import EVERYONE, host_fault
+from ottla.core.text.units import exact_bytes_text, parse_duration_ms
 
 _CLUSTER_RESOURCE: Final = ResourceType.CLUSTER
 _KEEP_RIGHTS: Final = "keep-rights"
@@ -45,7 +48,11 @@ def show_quotas(request: PageRequest) -> TemplateView:
     page = request.paginate(
         rows, sortable={"For": lambda r: r[0], "Quota": lambda r: r[1], "#Limit": lambda r: r[2]}
     )
-    return TemplateView("quotas.html", {"page": page})
+    return TemplateView("quotas.html", {"page": page, "limit_text": _limit_text})
+
+
+def _limit_text(quota: str, limit: float) -> str:
+    return f"{exact_bytes_text(limit)}/s" if quota.endswith("byte_rate") else f"{limit:,.15g}"
 
 
 @dataclass(slots=True)
@@ -79,12 +86,12 @@ def show_users(request: PageRequest) -> TemplateView:
     may_change, removal = user.may(Operation.ALTER, _CLUSTER_RESOURCE), None
     edited = rows.get(request.query.get("edit", ""))
     if may_change and edited and edited.mechanisms and "remove" in request.query:
-        keep_rights = request.query["remove"] == _KEEP_RIGHTS
-        removal = user.admin.remove_user(edited.name, keep_rights=keep_rights, validate_only=True)
+        removal = _plan_removal(request, edited.name)
     denials = []
     if may_change and edited and request.query.get("leave") in edited.groups:
         denials = describe_group_denials(user.admin.cluster, [request.query["leave"]])
-    values = {"page": page, "may_change": may_change, "removal": removal}
+    plan_id = _removal_id(removal) if removal else _plan_id(denials)
+    values = {"page": page, "may_change": may_change, "removal": removal, "plan_id": plan_id}
     return TemplateView("users.html", {**values, "denials": [*map(acl_words.command, denials)]})
 
 
@@ -122,8 +129,30 @@ def remove_user(request: PageRequest) -> Redirect:
         raise Problem(422, f"you are logged in as '{name}'; log in as another user to remove it")
     if "confirm" not in request.form:
         raise Problem(422, "confirm that the user is to be removed; nothing was changed")
-    request.user.admin.remove_user(name, keep_rights=request.query.get("remove") == _KEEP_RIGHTS)
+    removal = _plan_removal(request, name)
+    _check_plan_was_shown(request, _removal_id(removal))
+    user_removal.remove_user(request.user.admin.cluster, removal)
     return Redirect(request.link(edit=None, remove=None, done="user-removed"))
+
+
+def _plan_removal(request: PageRequest, name: str) -> UserRemoval:
+    keep_rights = request.query.get("remove") == _KEEP_RIGHTS
+    return request.user.admin.remove_user(name, keep_rights=keep_rights, validate_only=True)
+
+
+def _removal_id(removal: UserRemoval) -> str:
+    return _plan_id([*removal.removes, *removal.stays])
+
+
+def _plan_id(lines: Iterable[object]) -> str:
+    """Return a hash of the lines of a plan. Brokers may list them in different orders."""
+    return hashlib.sha256(ascii(sorted(map(ascii, lines))).encode()).hexdigest()[:32]
+
+
+def _check_plan_was_shown(request: PageRequest, plan_id: str) -> None:
+    """Raise Problem 409 unless the form confirms this plan. The page then shows the new plan."""
+    if request.form.get("plan") != plan_id:
+        raise Problem(409, "the plan has changed, so nothing was done; check the new plan below")
 
 
 def add_user_to_group(request: PageRequest) -> Redirect:
@@ -145,8 +174,10 @@ def remove_user_from_group(request: PageRequest) -> Redirect:
                 422, f"'{group}' makes you a super user; another administrator can take you out"
             )
     admin = request.user.admin
-    is_confirmed = "confirm" in request.form
-    if not is_confirmed and describe_group_denials(admin.cluster, [group.removeprefix("Group:")]):
+    denials = describe_group_denials(admin.cluster, [group.removeprefix("Group:")])
+    if "confirm" in request.form:
+        _check_plan_was_shown(request, _plan_id(denials))
+    elif denials:
         return Redirect(request.link(leave=group))  # that page names the denials, and asks
     admin.alter_user_groups(name, remove=[group])
     return Redirect(request.link(edit=None, leave=None, done="changed"))
@@ -180,9 +211,19 @@ def _new_password(request: PageRequest) -> str:
 
 
 def show_acls(request: PageRequest) -> TemplateView:
+    """List the ACLs. With the query's `of`, list those that apply to that user or group."""
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     rules = user.node.call(DescribeAccess())
-    acls = () if rules.allows_all else user.admin.describe_acls()
+    acls = [] if rules.allows_all else user.admin.describe_acls()
+    principals, is_cut_off = [], False
+    if principal := request.query.get("of"):
+        principals = [principal]
+        if principal.startswith("User:"):
+            for account in user.admin.describe_accounts([principal.removeprefix("User:")]):
+                principals += [GROUP_PREFIX + group for group in sorted(account.groups)]
+                is_cut_off = account.is_cut_off
+        applicable = {*principals, EVERYONE}
+        acls = [acl for acl in acls if acl.principal in applicable]
     entries = [
         acl
         for acl in acls
@@ -200,7 +241,9 @@ def show_acls(request: PageRequest) -> TemplateView:
     )
     may_change = not rules.allows_all and user.may(Operation.ALTER, _CLUSTER_RESOURCE)
     values = {"page": page, "rules": rules, "may_change": may_change, "id_of": _acl_id}
-    return TemplateView("rights.html", values)
+    return TemplateView(
+        "rights.html", {**values, "principals": principals, "is_cut_off": is_cut_off}
+    )
 
 
 def create_acls(request: PageRequest) -> Redirect:

@@ -1,5 +1,6 @@
 """Changes of users neither grant access nor lock anyone out by accident."""
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -94,7 +95,9 @@ def test_the_console_names_the_denials_before_a_user_leaves_their_group(secure, 
         asked = send(console, "users?edit=dan", action="leave", group="guests")
         assert "topic:wages" in console.get(asked.headers["location"]).text
         assert groups_of(admin, "dan") == ("guests",)
-        send(console, "users?edit=dan&leave=guests", action="leave", group="guests", confirm="on")
+        path = "users?edit=dan&leave=guests"
+        plan = re.search(r'name="plan" value="(\w+)"', console.get(f"/console/{path}").text)[1]
+        send(console, path, action="leave", group="guests", confirm="on", plan=plan)
     assert groups_of(admin, "dan") == ()
 
 
