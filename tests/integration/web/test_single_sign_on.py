@@ -174,6 +174,52 @@ def test_the_audit_log_has_logins_and_reads_with_the_address_of_the_client(clust
         wait_until(is_logged)
 
 
+def test_an_action_has_the_name_of_the_user_and_the_rights_of_its_group(cluster, provider, browser):
+    browser.log_in("clerk", groups=["pay"])
+    wait_until(lambda: browser.statuses("/topics/payments") == {200})
+    form = {"action": "empty", "token": token_of(browser.send("/"))}
+    assert browser.send("/topics/payments", {**form, "confirm": "payments"}).is_redirect
+    assert browser.send("/topics/salaries", {**form, "confirm": "salaries"}).status_code == 403
+    auditor = Browser(cluster, provider)
+    login = {"user": cluster.security.user, "password": cluster.security.password}
+    auditor.send("/login", {**login, "token": token_of(auditor.send("/login"))})
+    sentence = "User:oidc:clerk deleted records of topic payments."
+    wait_until(lambda: sentence in text_of(auditor.send("/audit", text="clerk")))
+
+
+def test_a_login_expires_and_the_next_one_has_the_current_groups(provider):
+    settings = {
+        "http.oidc.issuer": provider.issuer,
+        "http.oidc.client.id": CLIENT_ID,
+        "http.session.lifetime.ms": 5_000,
+    }
+    with Cluster(brokers=1, secure=True, settings=settings) as cluster, web.client(cluster) as http:
+        with Admin(cluster.bootstrap, security=cluster.security) as admin:
+            admin.create_topic("payments", 1)
+            entry = (ResourceType.TOPIC, PatternType.LITERAL, "payments", "Group:pay", "*")
+            admin.create_acls([Acl(*entry, Operation.ALL, AclPermission.ALLOW)])
+        path = "/console/topics/payments"
+
+        def open_after_login(groups):
+            http.cookies.clear()
+            url = http.get("/console/login/provider").headers["location"]
+            answer = provider.authorize(url, "clerk", groups=groups)
+            http.get("/console/login/callback", params=answer)
+            return http.get(path)
+
+        token = token_of(
+            wait_until(lambda: (page := open_after_login(["pay"])).is_success and page)
+        )
+        # The header keeps the cookie beyond its own lifetime, so that the broker has to refuse it.
+        kept = {"cookie": "; ".join(f"{name}={value}" for name, value in http.cookies.items())}
+        wait_until(lambda: http.get(path, headers=kept).is_redirect)
+        form = {"action": "delete", "confirm": "payments", "token": token}
+        refused = http.post(path, data=form, headers=kept)
+        assert refused.headers["location"].startswith("/console/login?next=")
+        wait_until(lambda: open_after_login([]).status_code == 403)
+        wait_until(lambda: open_after_login(["pay"]).is_success)
+
+
 def test_the_api_is_served_with_and_without_the_base_path(cluster):
     login = (cluster.security.user, cluster.security.password)
     with web.client(cluster, headers=FORWARDED, auth=login) as http:
