@@ -223,6 +223,16 @@ class AccessRules(Struct):
     allows_all: bool
     super_principals: list[str] | None
     """The super users, or None without the right to describe the cluster's settings."""
+    allows_if_no_acl: bool = False
+    """Whether a resource without ACLs is open to everyone. False without that same right."""
+
+
+class AuditFilePart(Struct):
+    """Whole lines of the audit log file, from the byte position `start`."""
+
+    inode: str
+    start: int
+    data: bytes
 
 
 class SchemaRecords(Struct):
@@ -358,10 +368,16 @@ class DescribeAccess(Call[AccessRules]):
     returns = AccessRules
 
 
-class ReadAuditFile(Call[bytes]):
-    """Returns the last lines of this broker's audit log file."""
+class ReadAuditFile(Call[AuditFilePart]):
+    """Returns the lines of this broker's audit log file before the byte position `end`.
 
-    returns = bytes
+    Without `end`, it returns the last lines. Fails with 409 if the file's inode is not `inode`,
+    because the file was rotated.
+    """
+
+    returns = AuditFilePart
+    inode: str | None = None
+    end: int | None = None
 
 
 class ReadSchemas(Call[SchemaRecords]):

@@ -169,7 +169,8 @@ def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
     preview = html.unescape(http.get("/console/users?edit=erin&remove=all").text)
     assert "<li><bdi>the entry allow User:erin read topic:shop- --prefix" in preview
     assert "as requested" in http.get("/console/users?edit=erin&remove=keep-rights").text
-    send(http, "users?edit=erin&remove=all", action="remove", confirm="on")
+    plan = re.search(r'name="plan" value="(\w+)"', preview)[1]
+    send(http, "users?edit=erin&remove=all", action="remove", confirm="on", plan=plan)
     assert [one for one in admin.describe_acls() if one.principal == "User:erin"] == []
     for name in ("*", "Group:ops", "ANONYMOUS"):
         assert send(http, "users", **{**user, "name": name}, again=" pässword ").status_code == 422
