@@ -20,7 +20,7 @@ from broker.web.console.page import link
 from ottla import __version__
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.system.installed_files import read_package_file
-from ottla.core.text.units import bytes_text, setting_text, time_text
+from ottla.core.text.units import bytes_text, exact_bytes_text, setting_text, time_text
 
 TEMPLATES_FOLDER: Final = Path(__file__).parent / "templates"
 TEMPLATE_VALUE_CHARACTERS_MAX: Final = 2_048
@@ -59,6 +59,7 @@ class Renderer:
             "count": _format_count,
             "typed": escape,  # escaped, but otherwise unchanged: for URLs and for input
             "size": lambda size: _UNKNOWN_VALUE_TEXT if size is None else bytes_text(size),
+            "exact_size": exact_bytes_text,  # for limits
             "time": _format_time,
             "time_element": _time_element,
             "duration": time_text,
