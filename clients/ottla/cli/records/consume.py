@@ -32,7 +32,12 @@ from ottla.cli.records.topic_selection import TopicSelection, compile_pattern
 from ottla.cli.terminal import help as plain_help
 from ottla.cli.terminal.output import note
 from ottla.client.settings.target import Target, find_target
-from ottla.core.text.positions import Position, parse_position, selected_timestamps
+from ottla.core.text.positions import (
+    Position,
+    parse_position,
+    resembles_time_of_day,
+    selected_timestamps,
+)
 from ottla.core.text.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
@@ -365,6 +370,11 @@ def consume(
         start_position = _parse_position_option("--from", start, partition_counts)
         end_position = _parse_position_option("--until", until, partition_counts)
         timestamps = selected_timestamps(start_position, end_position)
+        if timestamps is not None and timestamps.start == timestamps.stop:
+            note(
+                "warning: --from and --until are the same time, which selects no record; "
+                "to read a whole day, give --until the next day"
+            )
         decoder_for = _decoders(cluster, target, schema, registry) if decode or has_filter else None
 
         @cache
@@ -487,6 +497,12 @@ def _parse_position_option(option: str, text: str | None, counts: list[int]) -> 
         raise typer.BadParameter("offsets for each partition fit only one topic", param_hint=option)
     if position.note:
         note(f"{option} is {position.note}.")
+    elif position.cursor is not None and resembles_time_of_day(text):
+        ((index, offset),) = position.cursor.items()
+        note(
+            f"{option} is read as offset {offset} in partition {index}; for a time of day, write "
+            f"'today {text}'."
+        )
     return position
 
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from typing import Final, Literal
 
 from ottla.core.errors import ConfigError
@@ -61,12 +61,14 @@ _RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 class Moment:
     """A parsed time. `timestamp_ms` is at least 0.
 
-    `note` explains how the text was read, unless that is obvious.
+    `note` explains how the text was read, unless that is obvious. If the text names a day without
+    a time, `next_day_ms` is the time at which the next day begins.
     """
 
     timestamp_ms: int
     note: str | None = None
     is_zone_assumed: bool = False
+    next_day_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +164,11 @@ def parse_position(
         ) from None
 
 
+def resembles_time_of_day(text: str) -> bool:
+    """Return whether a text such as 3:30 can mean a time of day as well as a cursor."""
+    return re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text.strip()) is not None
+
+
 def selected_timestamps(start: Position | None, until: Position | None) -> range | None:
     """Return the timestamps from `start` (inclusive) to `until` (exclusive), in ms since 1970.
 
@@ -239,8 +246,7 @@ def _parse_partition_offsets(text: str, partitions: int | None) -> dict[int, int
             f"the cursor '{text[:_TIME_TEXT_CHARACTERS_MAX]}' has two offsets for one partition"
         )
     is_of_other_topic = partitions is not None and min(cursor) >= partitions
-    looks_like_time = re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text)
-    if looks_like_time and (is_of_other_topic or text != cursor_text(cursor)):
+    if resembles_time_of_day(text) and (is_of_other_topic or text != cursor_text(cursor)):
         raise ConfigError(
             f"'{text}' is no cursor of this topic; for a time of day, write 'today {text}' (UTC)"
         )
@@ -279,12 +285,20 @@ def _parse_calendar_time(match: re.Match[str], now_ms: int, default_zone: tzinfo
             f"{moment.isoformat()} or {other.isoformat()}"
         )
     timestamp_ms = max(0, round((moment - _EPOCH) / _MILLISECOND))
+    next_day_ms = None
+    if not match["clock"] and moment.date() < date.max:
+        next_day_ms = round((moment + timedelta(days=1) - _EPOCH) / _MILLISECOND)
     if match["zone"] is not None and not is_relative:
-        return Moment(timestamp_ms)
+        return Moment(timestamp_ms, next_day_ms=next_day_ms)
     note = time_text(timestamp_ms)
     if moment.utcoffset():
         note = f"{moment:%Y-%m-%d %H:%M:%S} {zone} ({note})"
-    return Moment(timestamp_ms, f"read as {note}", is_zone_assumed=match["zone"] is None)
+    return Moment(
+        timestamp_ms,
+        f"read as {note}",
+        is_zone_assumed=match["zone"] is None,
+        next_day_ms=next_day_ms,
+    )
 
 
 def _parse_zone(match: re.Match[str]) -> tzinfo:

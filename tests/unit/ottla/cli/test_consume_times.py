@@ -45,3 +45,16 @@ def test_a_long_search_shows_its_progress(
 ) -> None:
     monkeypatch.setattr(stored_records, "_PROGRESS_SECONDS", 0.0)
     assert " of 8 offsets." in ottla("consume", "t", *UNTIL).errors
+
+
+def test_a_cursor_that_resembles_a_time_of_day_is_explained(ottla: CommandLine) -> None:
+    result = ottla("consume", "t", "--from", "0:30", "--to-end")
+    assert (
+        "read as offset 30 in partition 0; for a time of day, write 'today 0:30'" in result.errors
+    )
+
+
+def test_the_same_date_in_from_and_until_gets_a_warning(ottla: CommandLine) -> None:
+    result = ottla("consume", "t", "--from", "2023-11-14", "--until", "2023-11-14")
+    assert result.lines == []
+    assert "give --until the next day" in result.errors
