@@ -6,6 +6,7 @@ therefore applies its usual rights, modes and compatibility rules, and writes th
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from typing import Any, Final
@@ -59,8 +60,11 @@ def check(request: PageRequest) -> TemplateView:
         _authorized_form_subject(request, Operation.READ),
         _registry_request_body(request),
     )
+    checked = _fingerprint(request, subject, body)
     try:
-        return _view(known=_post_to_registry(request, "/subjects/{}", subject, body))
+        return _view(
+            known=_post_to_registry(request, "/subjects/{}", subject, body), checked=checked
+        )
     except Problem as problem:
         if problem.status != 404:
             raise
@@ -74,16 +78,26 @@ def check(request: PageRequest) -> TemplateView:
         old = readable(latest.content.kind, latest.content.text)
         new = readable(body["schemaType"], body["schema"])
         lines = diff_lines(old.split("\n"), new.split("\n"))[:SCHEMA_LINES_SHOWN_MAX]
-    return _view(verdict=compatibility_result, latest=latest, level=level, lines=lines)
+    return _view(
+        verdict=compatibility_result, latest=latest, level=level, lines=lines, checked=checked
+    )
 
 
 def register(request: PageRequest) -> TemplateView | Redirect:
+    """Register the form's schema. If its check is outdated, show a new check instead."""
     subject = _authorized_form_subject(request, Operation.WRITE)
+    body = _registry_request_body(request)
+    checked_fields, _, checked_state = request.form.get("checked", "").partition(":")
+    current_fields, _, current_state = _fingerprint(request, subject, body).partition(":")
+    if checked_fields == current_fields and checked_state != current_state:
+        view = check(request)
+        if view.values["known"]:
+            return view
+        detail = "nothing was registered, because the result of the check has changed; review it"
+        return _view(**view.values, problem=Problem(409, detail))
     with request.shared.schemas.state() as state:
         earlier_versions = {version.version for version in state.versions(subject)}
-    registered = _post_to_registry(
-        request, "/subjects/{}/versions", subject, _registry_request_body(request)
-    )
+    registered = _post_to_registry(request, "/subjects/{}/versions", subject, body)
     if registered["version"] in earlier_versions:
         return _view(known=registered)
     if not request.user.may(Operation.READ, ResourceType.SUBJECT, subject):
@@ -94,8 +108,21 @@ def register(request: PageRequest) -> TemplateView | Redirect:
 
 
 def _view(**values: Any) -> TemplateView:
-    return TemplateView(
-        "register.html", {"kinds": KIND_NAMES, "known": None, "verdict": None, **values}
+    defaults = {"kinds": KIND_NAMES, "known": None, "verdict": None, "checked": ""}
+    return TemplateView("register.html", defaults | values)
+
+
+def _fingerprint(request: PageRequest, subject: str, body: dict[str, Any]) -> str:
+    """Return FIELDS:STATE, the hashes of the form and of the state that its check depends on."""
+    with request.shared.schemas.state() as state:
+        versions = [
+            *state.versions(subject),
+            *(state.version(used["subject"], used["version"]) for used in body["references"]),
+        ]
+        level = config_of(state, subject)["compatibilityLevel"]
+    registry = (level, [version and (version.version, version.id) for version in versions])
+    return ":".join(
+        hashlib.sha256(repr(part).encode()).hexdigest() for part in ((subject, body), registry)
     )
 
 

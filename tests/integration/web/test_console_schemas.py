@@ -111,3 +111,19 @@ def test_the_form_has_the_rights_of_its_user_who_is_in_the_audit_log(cluster, ht
         wait_until(
             lambda q=query: http.get("/v1/topics/audit/records", params=q).json().get("records")
         )
+
+
+def test_a_schema_is_checked_again_if_its_subject_has_changed_since_the_check(http):
+    def checked_of(page):
+        return re.search(r'name="checked" value="([^"]*)"', page.text)[1]
+
+    send(http, "register", "raced")
+    checked = checked_of(send(http, "check", "raced", '"double"'))
+    send(http, "register", "raced", '"long"')
+    page = send(http, "register", "raced", '"double"', checked=checked)
+    assert (page.status_code, "Changes since version 2" in text_of(page)) == (409, True)
+    assert ok(http.get("/subjects/raced/versions")) == [1, 2]
+    for result in ("is registered", "already, as version 3"):
+        assert result in text_of(
+            send(http, "register", "raced", '"double"', checked=checked_of(page))
+        )
