@@ -28,7 +28,7 @@ from broker.web.api.models import (
 )
 from broker.web.api.operation import Operation, ValidatedApiRequest
 from broker.web.records.schemas import encode, encoder_for
-from broker.web.records.writing import NewRecord
+from broker.web.records.writing import NewRecord, UnfinishedWrite
 from ottla.schemas.encoder import Encoder
 
 HEADERS_MAX: Final = 100
@@ -124,6 +124,12 @@ def produce_one(call: ValidatedApiRequest[ProduceQuery, bytes]) -> Place:
     headers = []
     for text in query.header:
         name, _, value = text.partition(":")
+        if "=" in name:  # as in url=http://example.com
+            raise Problem(
+                422,
+                f"write the header '{text[:100]}' as name:value; if its name contains '=', "
+                f"{_BATCH_USAGE_HINT}",
+            )
         headers.append((name, value.encode()))
     key_encoder, value_encoder = _encoders(call, query)
     record = NewRecord(
@@ -132,9 +138,7 @@ def produce_one(call: ValidatedApiRequest[ProduceQuery, bytes]) -> Place:
         tuple(headers),
         None if query.partition is UNSET else query.partition,
     )
-    key = call.headers.get(IDEMPOTENCY_KEY_HEADER.lower()) or None
-    (place,) = call.writer.write(call.user, call.path["topic"], [record], key)
-    return Place(*place)
+    return _write(call, [record])[0]
 
 
 def produce_many(call: ValidatedApiRequest[None, Batch]) -> Places:
@@ -158,9 +162,20 @@ def produce_many(call: ValidatedApiRequest[None, Batch]) -> Places:
             encode(key_encoder, key, f"{where}.key"),
         )
         records.append(NewRecord(value, key, headers, item.partition, item.timestamp))
+    return Places(_write(call, records))
+
+
+def _write(call: ValidatedApiRequest[Any, Any], records: list[NewRecord]) -> list[Place]:
     idempotency_key = call.headers.get(IDEMPOTENCY_KEY_HEADER.lower()) or None
-    places = call.writer.write(call.user, call.path["topic"], records, idempotency_key)
-    return Places([Place(*place) for place in places])
+    try:
+        places = call.writer.write(call.user, call.path["topic"], records, idempotency_key)
+    except UnfinishedWrite as error:
+        advice = "with an Idempotency-Key to avoid duplicates"
+        if idempotency_key is not None:
+            advice = "with the same Idempotency-Key, which keeps each record in its partition"
+        detail = f"{error.detail}; send the request again, {advice}"
+        raise Problem(error.status, detail, error.code, error.headers) from None
+    return [Place(*place) for place in places]
 
 
 def _encoders(

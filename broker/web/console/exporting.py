@@ -5,10 +5,8 @@ Records are written oldest first.
 
 from __future__ import annotations
 
-import csv
-import io
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import Final
 
@@ -20,6 +18,7 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import time_text
 from ottla.record.json_format import json_line, record_json
 from ottla.tools.search import Decoder, Scan
+from ottla.tools.search.json_text import is_json
 
 RECORDS_PER_CHUNK: Final = 2_000
 CHUNK_BYTES: Final = 1024 * 1024
@@ -34,13 +33,11 @@ could otherwise block the console.
 _CONTROL_CHARACTERS: Final = re.compile(
     "[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
-_CSV_FORMULA_START_PATTERN: Final = re.compile(
-    r"""(?:^|(?<=[;\t\r\n]))(?=[ "\xa0]{0,64}+[-+=@\uff0b\uff0d\uff1d\uff20]|[ "\xa0]{65})"""
-)
-"""Matches each place in a CSV cell at which a spreadsheet could see the start of a formula.
-
-That includes the place after a semicolon, where spreadsheets in many countries split cells.
-"""
+_FORMULA_START_PATTERN: Final = re.compile(r'[\s"]*+[-+=@\uff0b\uff0d\uff1d\uff20]')
+_FORMULA_CALL_PATTERN: Final = re.compile("[(|!\uff08\uff5c\uff01]")
+"""Matches the characters with which a formula calls a function, a program or another file."""
+_FRAGMENT_END_PATTERN: Final = re.compile("([;\r\n])")
+_NEEDS_QUOTES_PATTERN: Final = re.compile('[,;"\t\r\n]')
 _NEGATIVE_NUMBER_PATTERN: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 
 
@@ -74,19 +71,48 @@ def export(request: PageRequest) -> Download:
     return Download(pieces, f"{listing.reader.topic}.{kind}")
 
 
-def encode_csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
-    """Encode rows as CSV. An apostrophe precedes text that a spreadsheet would run as a formula."""
-    out = io.StringIO()
-    csv.writer(out).writerows([_escape_cell(value) for value in row] for row in rows)
-    return out.getvalue().encode()
+def encode_csv_rows(rows: Iterable[Sequence[str | int | None]]) -> bytes:
+    """Encode rows as CSV. An apostrophe precedes a cell that begins like a formula."""
+    lines = []
+    for row in rows:
+        cells: list[str] = []
+        for value in reversed(row):
+            cells.insert(0, _encode_cell("" if value is None else str(value), ",".join(cells)))
+        lines.append(",".join(cells) + "\r\n")
+    return "".join(lines).encode()
 
 
-def _escape_cell(value: str | int | None) -> str | int | None:
-    if not isinstance(value, str) or _NEGATIVE_NUMBER_PATTERN.fullmatch(value):
-        return value
-    return _CSV_FORMULA_START_PATTERN.sub(
-        "'", _CONTROL_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], value)
-    )
+def _encode_cell(text: str, rest_of_row: str) -> str:
+    text = _CONTROL_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], text)
+    text = _disarm_fragments(text, rest_of_row)
+    if _FORMULA_START_PATTERN.match(text) and not _NEGATIVE_NUMBER_PATTERN.fullmatch(text):
+        text = "'" + text
+    return '"' + text.replace('"', '""') + '"' if _NEEDS_QUOTES_PATTERN.search(text) else text
+
+
+def _disarm_fragments(text: str, rest_of_row: str) -> str:
+    """Escape the formulas inside a cell that could call something. Other text stays whole.
+
+    In many countries, Excel expects semicolons between cells. It then ignores this file's quotes,
+    and makes a cell of each *fragment* between semicolons and line breaks. A cell's last fragment
+    continues into `rest_of_row`.
+    """
+    parts = _FRAGMENT_END_PATTERN.split(text)  # fragment, separator, fragment, ...
+    if len(parts) == 1:
+        return text
+    fragments = [*parts[:-1], parts[-1] + "," + _FRAGMENT_END_PATTERN.split(rest_of_row, 1)[0]]
+    armed = [
+        at
+        for at in range(2, len(parts), 2)
+        if _FORMULA_START_PATTERN.match(parts[at]) and _FORMULA_CALL_PATTERN.search(fragments[at])
+    ]
+    if armed and is_json(text.encode()):
+        # JSON has semicolons only in strings, so this is the same value. A line of JSON that
+        # begins with a minus is a number.
+        return text.replace(";", r"\u003b")
+    for at in armed:
+        parts[at] = "'" + parts[at]
+    return "".join(parts)
 
 
 def _stream_export(

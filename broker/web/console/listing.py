@@ -18,7 +18,15 @@ from broker.web.console.rows import RecordRowBuilder
 from broker.web.records.reading import UserTopicReader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
-from ottla.core.text.positions import Position, cursor_text, parse_partitions, selected_timestamps
+from ottla.core.text.positions import (
+    Moment,
+    Position,
+    cursor_text,
+    parse_partitions,
+    resembles_time_of_day,
+    selected_timestamps,
+    time_text,
+)
 from ottla.tools.search import Filter, Scan
 
 FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
@@ -45,12 +53,29 @@ class SearchResult:
     left: int
 
 
+def _include_same_day(start: Position | None, until: Position | None) -> Position | None:
+    """Return `until`, or the end of its day if it is a date and `start` lies within that day.
+
+    A date means 00:00, so such a range would always be empty.
+    """
+    first, end = (position.moment if position else None for position in (start, until))
+    if (
+        first
+        and end
+        and end.next_day_ms
+        and end.timestamp_ms <= first.timestamp_ms < end.next_day_ms
+    ):
+        note = f"read as the end of that day, {time_text(end.next_day_ms)}"
+        return Position("time", moment=Moment(end.next_day_ms, note))
+    return until
+
+
 class RecordListing:
     """Reads the records of a topic that a page's query selects.
 
     The query may have `partition`, `from`, `until`, `format`, `schema` and `FILTER_PARAMETERS`.
     `before` and `after` are the cursors of later pages. `zone` applies to times without a time
-    zone. `columns` has the paths of fields to show.
+    zone. `columns` has the paths of fields to show. With `live`, the newest records come first.
     """
 
     def __init__(self, request: PageRequest, topic: str) -> None:
@@ -69,7 +94,8 @@ class RecordListing:
             request.user, request.shared.schemas, topic, schema, value_format
         )
         *simple_conditions, expression = (query.get(name, "") for name in FILTER_PARAMETERS)
-        self._start, self._until = map(self._position_from_query, ("from", "until"))
+        self._start = self._limit_from_query("from")
+        self._until = _include_same_day(self._start, self._limit_from_query("until"))
         self.filter = Filter(
             self.decoder,
             *simple_conditions,
@@ -78,7 +104,8 @@ class RecordListing:
         )
         self.columns = parse_columns(query.get("columns", ""))
         self.rows = RecordRowBuilder(self.filter, self.columns.values())
-        self.is_oldest_first = bool(query.get("from", "").strip())
+        self.is_live = "live" in query and self._until is None
+        self.is_oldest_first = self._start is not None and not self.is_live
         self.is_partial = False
         """Whether the topic has more partitions than the page reads."""
         self.offline: list[int] = []
@@ -87,7 +114,15 @@ class RecordListing:
             for label, position in (("From", self._start), ("Until", self._until))
             if position and position.note
         ]
-        """Notes on how the times in the query were interpreted."""
+        """Notes on how the query was interpreted."""
+        if "live" in query and not self.is_live:
+            self.notes.append("Live is off, because Until is set.")
+
+    @property
+    def start_time_text(self) -> str | None:
+        """The time in `from` as an absolute time. It is None if `from` is no time."""
+        moment = self._start.moment if self._start else None
+        return None if moment is None else time_text(moment.timestamp_ms)
 
     def ranges(self, partitions_max: int | None = PARTITIONS_PER_PAGE_MAX) -> dict[int, range]:
         """Return the offsets between `from` and `until` in each chosen partition that has
@@ -154,6 +189,19 @@ class RecordListing:
             raise Problem(404, f"partition {index} has no record at offset {offset}")
         return record
 
+    def _limit_from_query(self, field: str) -> Position | None:
+        """Parse `from` or `until`. Raises Problem if the text can be a time as well as a cursor."""
+        text = self._query.get(field, "").strip()
+        position = self._position_from_query(field)
+        if position and position.cursor and resembles_time_of_day(text):
+            ((index, offset),) = position.cursor.items()
+            raise Problem(
+                422,
+                f"'{text}' can be a time or an offset; write 'today {text}' for the time, or "
+                f"write {offset} and choose partition {index}",
+            )
+        return position
+
     def _position_from_query(self, field: str) -> Position | None:
         """Parse an offset, a time or a cursor. A time without a zone is in the query's `zone`.
 
@@ -189,6 +237,8 @@ class RecordListing:
         ):
             if start is not None and stop is not None and stop < start:
                 raise Problem(422, "Until is earlier than From; swap them")
+            if start is not None and stop == start:
+                raise Problem(422, "the list ends before Until, so Until has to be later than From")
 
     def _limit_ranges(
         self, first: Position | None, end: Position | None, ranges: Mapping[int, range]

@@ -13,11 +13,12 @@ from __future__ import annotations
 import re
 import secrets
 import time
+import zlib
 from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
-from urllib.parse import quote_plus
 
+from broker.http.site.messages import BODY_BYTES_MAX
 from broker.http.site.problems import EXPECTED_ERRORS, Problem
 from broker.web.console.listing import RecordListing
 from broker.web.console.page import (
@@ -30,7 +31,7 @@ from broker.web.console.page import (
 )
 from broker.web.records.reading import UserTopicReader
 from broker.web.records.schemas import encode, encoder_for, find_version_following_alias
-from broker.web.records.writing import NewRecord
+from broker.web.records.writing import NewRecord, UnfinishedWrite, partition_with_leader
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import ConfigError
 from ottla.core.security.acls import Operation, ResourceType
@@ -42,8 +43,8 @@ from ottla.tools.search.json_text import is_json
 from ottla.tools.search.key_index import KeyIndex, is_compacted
 
 HEADERS_MAX: Final = 100
-EDITABLE_VALUE_BYTES_MAX: Final = 36 * 1024
-"""The largest value that can be edited, as the browser encodes it. It has to fit into a form
+EDITABLE_VALUE_BYTES_MAX: Final = BODY_BYTES_MAX // 2
+"""The largest value that can be edited, as the browser sends it. It has to fit into a form
 together with the key and the headers.
 """
 SHOWN_HEADER_CHARACTERS_MAX: Final = 100
@@ -79,6 +80,7 @@ def show_form(request: PageRequest) -> TemplateView:
     values = {
         "topic": topic,
         "original": original,
+        "form_bytes_max": BODY_BYTES_MAX,
         "form": request.form
         or (original.form if original else _default_form_values(request, topic.name)),
         # An idempotency key, so that a form that is submitted twice appends one record.
@@ -106,7 +108,7 @@ def _default_form_values(request: PageRequest, topic: str) -> dict[str, str]:
     return form
 
 
-def produce(request: PageRequest) -> Redirect:
+def produce(request: PageRequest) -> Redirect | TemplateView:
     """Produce the form's record.
 
     The field `kind` selects how the value is sent: text, json, hex, schema, null for a tombstone,
@@ -158,16 +160,43 @@ def produce(request: PageRequest) -> Redirect:
         if original and value is not None and kind == "json":
             value = original.prefix + value
     request.user.require(Operation.WRITE, ResourceType.TOPIC, name)
+    idempotency_key = form.get("once") or None
+    if key is None and partition is None and idempotency_key:
+        # The same form selects the same partition, which recognises the repeat.
+        number = zlib.crc32(idempotency_key.encode())
+        partition = partition_with_leader(request.user.topic(name), number)
     record = NewRecord(value, key, tuple(headers), partition)
     records, done = _route_by_key(request, name, record, is_partition_typed=is_partition_typed)
-    idempotency_key = form.get("once") or None
-    partition, offset = request.shared.writer.write(request.user, name, records, idempotency_key)[0]
+    try:
+        places = request.shared.writer.write(request.user, name, records, idempotency_key)
+    except UnfinishedWrite as error:
+        return _show_unfinished(request, record, error)
+    partition, offset = places[0]
     if not request.user.may(Operation.READ, ResourceType.TOPIC, name):
         return Redirect(request.link(done=done))
     # The link reads uncommitted records. Otherwise an earlier open transaction in the partition
     # would hide the new record.
     record_path = f"/topics/{name}/records/{partition}/{offset}"
     return Redirect(link(record_path, uncommitted="on", done=done))
+
+
+def _show_unfinished(
+    request: PageRequest, record: NewRecord, error: UnfinishedWrite
+) -> TemplateView:
+    """Show the form again, so that sending it unchanged stores the record only once."""
+    form = dict(request.form)
+    if error.is_in_doubt:
+        detail = (
+            f"it is unknown whether the record is stored: {error.detail}. Press Produce again "
+            "without a change; the record is then stored only once"
+        )
+        if record.key is None and record.partition is not None:
+            # The choice depends on the leaders, and another partition would store a second copy.
+            form["partition"] = str(record.partition)
+    else:
+        detail = f"{error.detail}. Press Produce again when the partition is available"
+    view = show_form(replace(request, form=form))
+    return replace(view, values={**view.values, "problem": Problem(error.status, detail)})
 
 
 def _route_by_key(
@@ -244,10 +273,7 @@ def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
             schema = {"subject": schema_version.subject, "version": str(schema_version.version)}
     if record.value is None:
         kind = "null"
-    elif (
-        len(value) > EDITABLE_VALUE_BYTES_MAX
-        or len(quote_plus(value)) + 3 * value.count("\n") > EDITABLE_VALUE_BYTES_MAX
-    ):
+    elif len(value.encode()) + value.count("\n") > EDITABLE_VALUE_BYTES_MAX:
         value, kind = "", "same"
     elif is_json_value and kind == "text" and is_json(value.encode()):
         kind = "json"
@@ -296,20 +322,30 @@ def _to_form_text(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
 
 
 def _parse_headers(text: str, original: _OriginalRecord | None) -> tuple[Header, ...]:
-    """Parse lines of `name: value`. An unedited line gets the bytes of the original header."""
+    """Parse lines of `name: value` or `name=value`.
+
+    An unedited line gets the bytes of the original header.
+    """
     original_headers_by_line: dict[str, list[Header]] = {}
     if original:
         for line, header in zip(original.header_lines, original.record.headers, strict=True):
             original_headers_by_line.setdefault(line, []).append(header)
+    original_names = {name for name, _ in original.record.headers} if original else set()
     headers: list[Header] = []
     new_count = 0
     for line in filter(None, map(str.strip, text.split("\n"))):
         if original_headers_by_line.get(line):
             headers.append(original_headers_by_line[line].pop(0))
             continue
-        name, colon, value = line.partition(":")
+        # An original header's name may contain a separator.
+        name = max(
+            (name for name in original_names if line.startswith(f"{name}: ")),
+            key=len,
+            default=re.split("[:=]", line, maxsplit=1)[0],
+        )
+        value = line[len(name) + 1 :]
         new_count += 1
-        if not colon or new_count > HEADERS_MAX:
+        if not name or name == line or new_count > HEADERS_MAX:
             raise Problem(422, f"write up to {HEADERS_MAX} headers as name: value, one on a line")
         headers.append((name.strip(), value.strip().encode()))
     return tuple(headers)
@@ -336,5 +372,7 @@ def _normalize_newlines(text: str) -> str:
 
 
 PAGES: Final = (
-    PageDeclaration("/topics/{topic}/produce", "topics", show_form, {"produce": produce}),
+    PageDeclaration(
+        "/topics/{topic}/produce", "topics", show_form, {"produce": produce}, BODY_BYTES_MAX
+    ),
 )

@@ -30,9 +30,7 @@ def show_records(request: PageRequest) -> TemplateView:
         search_result, next_query = listing.page(ranges)
     except EXPECTED_ERRORS as error:  # the form stays, so that the user can correct it
         return TemplateView("records.html", {**values, "problem": problem_from_exception(error)})
-    is_live = "live" in request.query and not any(
-        request.query.get(name) for name in ("from", "until", "before")
-    )
+    is_live = listing.is_live and not request.query.get("before")
     rows = [listing.rows.row(record) for record in search_result.records]
     values |= {
         "listing": listing,
@@ -41,7 +39,7 @@ def show_records(request: PageRequest) -> TemplateView:
         "column_urls": _column_toggle_urls(request, [*listing.columns], rows),
         "onward_url": request.link(**next_query) if search_result.cursor else None,
         "export_urls": exporting.export_urls(request, topic.name),
-        "follow_url": _live_updates_url(request, {i: r.stop for i, r in ranges.items()})
+        "follow_url": _live_updates_url(request, listing, {i: r.stop for i, r in ranges.items()})
         if is_live
         else None,
     }
@@ -61,7 +59,7 @@ def show_new_records(request: PageRequest) -> TemplateView:
     values = {
         "rows": [listing.rows.row(record) for record in search_result.records],
         "skipped": search_result.left,
-        "follow_url": _live_updates_url(request, next_offsets),
+        "follow_url": _live_updates_url(request, listing, next_offsets),
     }
     return TemplateView("new_records.html", values)
 
@@ -109,8 +107,10 @@ def _column_toggle_urls(
     }
 
 
-def _live_updates_url(request: PageRequest, seen: dict[int, int]) -> str:
+def _live_updates_url(request: PageRequest, listing: RecordListing, seen: dict[int, int]) -> str:
     query = {**request.query, "after": cursor_text(seen), "done": None}
+    # A start such as `latest` or -10s would move with each update, and hide the new records.
+    query["from"] = listing.start_time_text
     return link(f"/topics/{request.path['topic']}/new-records", **query)
 
 

@@ -40,6 +40,15 @@ KEY_BYTES_MAX: Final = 8 * 1024
 """The longest key. Kafka's hash of a key runs in Python, and takes 0.1 ms per kB."""
 IDLE_PRODUCER_IDS_MAX: Final = 10_000
 _PRODUCE_VERSION: Final = 13
+_ERRORS_AFTER_APPEND: Final = (
+    ErrorCode.KAFKA_STORAGE_ERROR,
+    ErrorCode.NETWORK_EXCEPTION,
+    ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.REQUEST_TIMED_OUT,
+    ErrorCode.UNKNOWN_SERVER_ERROR,
+)
+"""The errors that a leader can return for a batch that it has appended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +71,17 @@ class NewRecord:
         return len(self.key or b"") + len(self.value or b"") + headers
 
 
+class UnfinishedWrite(Problem):
+    """A write has failed, and a repeat may succeed. The caller adds how its user repeats it.
+
+    `is_in_doubt` is true if a leader may have stored records that it has not confirmed.
+    """
+
+    def __init__(self, problem: Problem, *, is_in_doubt: bool) -> None:
+        super().__init__(problem.status, problem.detail, problem.code, problem.headers)
+        self.is_in_doubt = is_in_doubt
+
+
 @dataclass(slots=True)
 class _Batch:
     builder: BatchBuilder = field(default_factory=BatchBuilder)
@@ -73,6 +93,8 @@ class _Batch:
     data: bytearray | None = None
     """The encoded batch. It is built for the first attempt, and reused in every later attempt."""
     base_offset: int | None = None
+    is_in_doubt: bool = False
+    """Whether an attempt has ended without showing if the leader has stored the batch."""
 
 
 class IdempotentRecordWriter:
@@ -107,6 +129,7 @@ class IdempotentRecordWriter:
         """Append the records, and return the partition and the offset of each.
 
         The records of one partition keep their order. After an error, some records may be stored.
+        Raises UnfinishedWrite if the time has run out or the outcome is unknown.
         """
         user.require(Operation.WRITE, ResourceType.TOPIC, name)
         topic = user.topic(name, create=True)
@@ -154,7 +177,12 @@ class IdempotentRecordWriter:
             for delta, number in enumerate(batch.numbers)
         }
         if errors:
-            raise _to_problem(errors[0], len(places), len(records))
+            is_in_doubt = any(
+                batch.is_in_doubt and batch.base_offset is None
+                for partition_batches in batches.values()
+                for batch in partition_batches
+            )
+            raise _to_problem(errors[0], len(places), len(records), is_in_doubt=is_in_doubt)
         return [places[number] for number in range(len(records))]
 
     def _encode_batch(self, key: tuple[Uuid, int], batch: _Batch, seed: bytes | None) -> None:
@@ -199,6 +227,19 @@ class IdempotentRecordWriter:
                 self._idle_id_count -= len(self._idle_producer_ids.popitem(last=False)[1])
 
 
+def partition_with_leader(topic: TopicDescription, number: int) -> int:
+    """Return the partition that `number` selects, or another one if that has no leader.
+
+    If no partition has a leader, return the selected one.
+    """
+    selected = topic.partitions[number % len(topic.partitions)]
+    if selected.leader_id is None:
+        available = [partition for partition in topic.partitions if partition.leader_id is not None]
+        if available:
+            selected = available[number // len(topic.partitions) % len(available)]
+    return selected.index
+
+
 def _hash_idempotent_request(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
     """Hash a request.
 
@@ -227,12 +268,10 @@ def _split_into_batches(
     """
     partition_count = len(topic.partitions)
     if seed is not None:
+        # The choice ignores leaders. Only the partition of the first request recognises a repeat.
         keyless_partition = int.from_bytes(seed[-8:]) % partition_count
     else:
-        choices = random.choices(topic.partitions, k=4)
-        keyless_partition = next(
-            (partition for partition in choices if partition.leader_id is not None), choices[0]
-        ).index
+        keyless_partition = partition_with_leader(topic, random.getrandbits(62))
     timestamp_ms = time.time_ns() // 1_000_000
     batches: dict[int, list[_Batch]] = {}
     for number, record in enumerate(records):
@@ -300,6 +339,10 @@ def _send(
             response = leader.receive(pending, ProduceResponse, left_ms)
         except OttlaError as error:
             leader.close()
+            # The node refuses a request, for example for a quota, before it forwards it.
+            is_refused = isinstance(error, Problem) and error.status < 500
+            for index in indexes:
+                batches[index].is_in_doubt |= not is_refused
             failures |= dict.fromkeys(indexes, error)
             continue
         for result in response.responses[0].partition_responses:
@@ -308,6 +351,7 @@ def _send(
                 failures[result.index] = protocol_error(
                     result.error_code, subject, result.error_message
                 )
+                batches[result.index].is_in_doubt |= result.error_code in _ERRORS_AFTER_APPEND
             else:
                 batches[result.index].base_offset = result.base_offset
                 del failures[result.index]
@@ -319,16 +363,18 @@ def _is_retriable(cluster: Cluster, error: OttlaError) -> bool:
     return cluster.may_retry(error) and not is_corrupt
 
 
-def _to_problem(error: OttlaError, stored: int, total: int) -> Problem:
+def _to_problem(error: OttlaError, stored: int, total: int, *, is_in_doubt: bool) -> Problem:
     """Return the HTTP error for a write that has stored `stored` of `total` records."""
     problem = problem_from_exception(error)
     detail, code = problem.detail, problem.code
     if isinstance(error, DeadlineError):
-        detail += "; send the request again, with an Idempotency-Key to avoid duplicates"
         cause = error.__cause__
         code = (
             cause.code if isinstance(cause, ProtocolError) else ErrorCode.REQUEST_TIMED_OUT
         ).name
     if stored:
         detail += f" ({stored} of the {total} records are stored)"
-    return Problem(problem.status, detail, code, problem.headers)
+    problem = Problem(problem.status, detail, code, problem.headers)
+    if is_in_doubt or isinstance(error, DeadlineError):
+        return UnfinishedWrite(problem, is_in_doubt=is_in_doubt)
+    return problem

@@ -130,16 +130,68 @@ def test_an_export_has_every_match_with_its_stored_bytes(cluster, http):
     [
         ("=1+1", "'=1+1"),
         (" @SUM(A1)", "' @SUM(A1)"),
-        ("\t-2+3", "\t'-2+3"),
-        ("a;+1\n=2", "a;'+1\n'=2"),
-        ('a;"=1', "a;'\"=1"),
+        ("\t-2+3", "'\t-2+3"),
+        ("a;+cmd|b!c\n=SUM(A1)", "a;'+cmd|b!c\n'=SUM(A1)"),
+        ('a;"=SUM(A1)', "a;'\"=SUM(A1)"),
+        ("Müller; -Söhne\n- milk", "Müller; -Söhne\n- milk"),
+        ('{"name": "Müller; -Söhne"}', '{"name": "Müller; -Söhne"}'),
+        ('{"name": "Müller; -Söhne (KG)"}', r'{"name": "Müller\u003b -Söhne (KG)"}'),
         ("\0=1\x1b", r"\x00=1\x1b"),
         ("-12.5", "-12.5"),
         ('{"a": -1, "é": "b,c"}', '{"a": -1, "é": "b,c"}'),
     ],
 )
-def test_no_cell_of_an_export_is_a_formula(text, cell):
+def test_an_export_disarms_formulas_and_keeps_other_text_whole(text, cell):
     assert [*csv.reader(io.StringIO(encode_csv_rows([[text]]).decode(), newline=""))] == [[cell]]
+
+
+def test_a_formula_that_continues_in_the_next_cell_is_disarmed():
+    assert encode_csv_rows([["a;=1", "5+SUM(A1)", None]]) == b'"a;\'=1",5+SUM(A1),\r\n'
+
+
+def test_a_time_of_day_is_not_read_as_a_partition_and_an_offset(cluster, http):
+    url = filled(cluster, (b"a", None, ()))
+    for field in ("from", "until"):
+        page = http.get(f"{url}/records", params={field: "1:30"})
+        assert (page.status_code, "write 'today 1:30'" in text_of(page)) == (422, True)
+    assert places(http.get(f"{url}/records?from=0:30,1:0")) == [(1, 0)]
+
+
+def test_from_and_until_on_one_date_select_that_day(cluster, http):
+    topic, midnight_ms = cluster.fresh_topic(partitions=1), 1_774_738_800_000
+    with Producer(cluster.bootstrap) as producer:  # this day has 23 hours in Berlin
+        for delta_ms in (-1, 0, 23 * 3_600_000 - 1, 23 * 3_600_000):
+            producer.send(topic, b"", timestamp_ms=midnight_ms + delta_ms)
+    url = f"/console/topics/{topic}/records?zone=Europe/Berlin&until=2026-03-29"
+    page = http.get(f"{url}&from=2026-03-29")
+    assert places(page) == [(0, 1), (0, 2)]
+    assert "Until is read as the end of that day" in text_of(page)
+    assert places(http.get(f"{url}&from=2026-03-29 12:00")) == [(0, 2)]
+    assert places(http.get(f"{url}&from=2026-03-28")) == [(0, 0)]
+
+
+@pytest.mark.parametrize(("start", "stored"), [("-1h", [1, 0]), ("1", [1]), ("latest", [])])
+def test_a_list_with_a_from_is_live(cluster, http, start, stored):
+    url = filled(cluster, (b"a", None, ()), (b"b", None, ()))
+    page = http.get(f"{url}/records?live=on&from={start}")
+    assert places(page) == [(1, offset) for offset in stored]
+    with Producer(cluster.bootstrap) as producer:
+        producer.send(url.rpartition("/")[2], b"new", partition=1)
+    updates = html.unescape(re.search(r'data-follow="([^"]*)"', page.text)[1])
+    assert places(http.get(updates)) == [(1, 2)]
+    assert "Live is off" in text_of(http.get(f"{url}/records?live=on&until=1"))
+
+
+def test_a_header_line_ends_its_name_at_the_first_colon_or_equals_sign(cluster, http):
+    url = filled(cluster, (b"", None, (("app:id", b"1"),)))
+    address = f"{url}/produce?copy=1:0"
+    lines = "url=http://x.test/a\r\nnext: /b?c=d\r\napp:id: 2"
+    assert http.post(address, data=form_of(http.get(address)) | {"headers": lines}).is_redirect
+    headers = (("url", b"http://x.test/a"), ("next", b"/b?c=d"), ("app:id", b"2"))
+    assert exported(http, url)[1] == (b"", None, headers)
+    records = f"/v1/topics/{url.rpartition('/')[2]}/records"
+    refused = http.post(records, params={"header": "url=http://x.test/a"}, content=b"")
+    assert (refused.status_code, "as name:value" in refused.text) == (422, True)
 
 
 def link_of(page, label):
@@ -159,7 +211,7 @@ def test_a_copy_keeps_the_bytes_that_are_not_edited(cluster, http):
         (b'\0\0\0\0\4{"a": 1.10}', b"\0\xff", ODD_HEADERS),
         (b"\nline\r\nline\r", b"", ()),
         (None, b" k ", ()),
-        (b"\xff" * 100_000, None, ()),
+        (b"\xff" * 400_000, None, ()),
     ]
     url = filled(cluster, *originals)
 

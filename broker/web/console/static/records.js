@@ -1,4 +1,5 @@
 // Lists of records: continues a search, colours and folds JSON, copies values, chooses letters.
+// The form that produces a record: checks its size.
 // Every page also works without this script. Users' text only ever becomes text nodes, and JSON is
 // never parsed, so long numbers and repeated names stay as they are. It needs console.js.
 "use strict";
@@ -8,6 +9,7 @@
   const STEP_MS_MAX = 60000;
   const WHOLE_BYTES_MAX = 100000; // a larger record is loaded only by its link
   const COLOURED_CHARACTERS_MAX = 300000;
+  const FIELD_HEAD_BYTES_MAX = 150; // the boundary and the name before a field of a form
   const TOKEN = /("(?:[^"\\]|\\.)*(?:"|\\?$))(:)?|(-?\d[\d.eE+-]*)|(true|false|null)|\{\}|\[\]|[[\]{},]|[^"\d[\]{},tfn-]+|[^]/g;
 
   const byId = (id) => document.getElementById(id);
@@ -31,11 +33,16 @@
 
   function report(what, error) {
     const isSilent = error instanceof TypeError || error instanceof DOMException;
-    const notice = element("p", "notice bad", `${what} ${isSilent ? "The broker does not respond." : error.message}`);
+    showFailure(`${what} ${isSilent ? "The broker does not respond." : error.message}`, document.querySelector(".listing"));
+  }
+
+  function showFailure(text, place) {
+    const notice = element("p", "notice bad", text);
     notice.id = "failure";
     notice.setAttribute("role", "alert");
     byId("failure")?.remove();
-    document.querySelector(".listing").before(notice);
+    place.before(notice);
+    return notice;
   }
 
   // One record
@@ -145,6 +152,16 @@
     true,
   );
   document.querySelectorAll(".single .body").forEach(prepare);
+
+  // The broker refuses a larger form without reading it, so its response cannot keep the input.
+  document.querySelector("form[data-bytes-max]")?.addEventListener("submit", (event) => {
+    const bytesMax = Number(event.target.dataset.bytesMax);
+    const texts = [...new FormData(event.target).values()].map((text) => text.replaceAll("\n", "\r\n"));
+    if (new Blob(texts).size + texts.length * FIELD_HEAD_BYTES_MAX <= bytesMax) return;
+    event.preventDefault();
+    const advice = `The console sends up to ${bytesMax / 2 ** 20} MiB at once. Shorten the record, or use ottla produce.`;
+    showFailure(`Nothing was sent. ${advice}`, event.target).scrollIntoView({ block: "nearest" });
+  });
   if (!list) return;
 
   // A search in steps. Each response names the next step in its link.
