@@ -6,6 +6,7 @@ The console and the HTTP API share this code, which handles every type of group.
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from broker.http.site.problems import Problem
@@ -15,7 +16,7 @@ from ottla.client.inspection.group_lag import ResetTarget, logs_of, plan_reset
 from ottla.client.inspection.group_progress import Positions, Progress, positions_of, progress_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
-from ottla.core.text.positions import Position, check_offset, parse_partitions, parse_position
+from ottla.core.text.positions import check_offset, parse_partitions, parse_position
 
 RESET_PARTITIONS_MAX = 1_000
 
@@ -46,6 +47,10 @@ class GroupWithOffsets:
         self.rows = [row for row in rows if row.partition < partition_counts.get(row.topic, 0)]
         """The partitions that exist, and that the group has an offset or a member for."""
 
+    @property
+    def offsets(self) -> dict[TopicPartition, int]:
+        return {row.key: row.offset for row in self.rows if row.offset is not None}
+
     def progress(self) -> list[Progress]:
         # The oldest unread record is fetched only from topics that the user may read. A denied
         # fetch would add an entry to the audit log at every refresh of the page.
@@ -67,9 +72,9 @@ class GroupWithOffsets:
         """
         partition_count = None if topic is None else len(self._user.topic(topic).partitions)
         to = parse_position(text, now_ms=round(time.time() * 1000), partitions=partition_count)
-        partition_keys = self._partitions_to_reset(to, topic, partitions)
+        partition_keys = self._partitions_to_reset(to.cursor, topic, partitions)
         logs = logs_of(self._user.admin, partition_keys)
-        offsets = {row.key: row.offset for row in self.rows if row.offset is not None}
+        offsets = self.offsets
         if to.cursor is not None:
             # A cursor is planned as a shift by 0 from the cursor's own offsets.
             starts = {key: to.cursor[key[1]] for key in partition_keys}
@@ -92,26 +97,44 @@ class GroupWithOffsets:
             }
         return plan, to.note, _out_of_range_warning(plan, requested_offsets)
 
+    def plan_skip(self, topic: str | None, partitions: str) -> list[PartitionOffsetReset]:
+        """Plan a reset that skips the oldest unread record of each partition. Raises Problem."""
+        chosen = {*self._partitions_to_reset(None, topic, partitions)}
+        new_offsets = {
+            row.key: row.oldest_offset + 1
+            for row in self.progress()
+            if row.key in chosen and row.oldest_offset is not None
+        }
+        if not new_offsets:
+            raise Problem(409, "nothing is skipped: no unread record that you may read was found")
+        logs, offsets = logs_of(self._user.admin, [*new_offsets]), self.offsets
+        return [
+            PartitionOffsetReset(*key, offsets.get(key), new, logs.lag(key, new) or 0)
+            for key, new in new_offsets.items()
+        ]
+
     def _partitions_to_reset(
-        self, to: Position, topic: str | None, partitions: str
+        self, cursor: Mapping[int, int] | None, topic: str | None, partitions: str
     ) -> list[TopicPartition]:
-        """Return the partitions that a reset to the position `to` changes. Raises Problem."""
+        """Return the partitions that a reset changes. Raises Problem."""
         if topic is not None:
             indexes = parse_partitions(partitions, topic, len(self._user.topic(topic).partitions))
-            if to.cursor is not None:
+            if cursor is not None:
                 if partitions.strip():
                     raise Problem(422, "a cursor names its partitions; leave out the partitions")
-                indexes = sorted(to.cursor)
+                indexes = sorted(cursor)
                 self._user.check_partition(topic, indexes[-1])
             chosen = [(topic, index) for index in indexes]
         elif partitions.strip():
             raise Problem(422, "name the topic of these partitions")
-        elif to.cursor is not None:
+        elif cursor is not None:
             raise Problem(422, "name the topic of this cursor; a time of day is 'today 10:30'")
         else:
             chosen = [row.key for row in self.rows]
         if not chosen:
-            raise Problem(422, f"group '{self.group.group_id}' has no offsets; name a topic")
+            raise Problem(
+                422, f"group '{self.group.group_id}' has no offsets that you may see; name a topic"
+            )
         if len(chosen) > RESET_PARTITIONS_MAX:
             raise Problem(
                 422,

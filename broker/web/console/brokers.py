@@ -6,10 +6,10 @@ from typing import Final
 
 from broker.http.site.messages import DescribeHealth
 from broker.http.site.problems import Problem
+from broker.web.console import reassignments
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.quorum import describe_quorum
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.core.reassignment.progress import Copying, copied
 from ottla.core.security.acls import Operation, ResourceType
 
 
@@ -61,29 +61,8 @@ def show_settings(request: PageRequest) -> TemplateView:
     return TemplateView("broker.html", {"broker_id": broker_id, "entries": entries})
 
 
-def show_reassignments(request: PageRequest) -> TemplateView:
-    user = request.user
-    user.require(Operation.DESCRIBE, ResourceType.CLUSTER)
-    moves = user.admin.list_reassignments()
-    visible_topics = {
-        *user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*{m.topic for m in moves}])
-    }
-    page = request.paginate([move for move in moves if move.topic in visible_topics])
-    sizes = user.log_offsets_and_sizes_of((move.topic, move.index) for move in page.rows).sizes
-    rows = []
-    for move in page.rows:
-        original = tuple(broker for broker in move.replicas if broker not in move.adding)
-        copied_bytes, total_bytes = copied(
-            sizes, Copying(move.topic, move.index, move.adding, original)
-        )
-        rows.append(
-            {"move": move, "original": original, "there": copied_bytes, "whole": total_bytes}
-        )
-    return TemplateView("reassignments.html", {"page": page, "rows": rows})
-
-
 PAGES: Final = (
     PageDeclaration("/brokers", "brokers", show_brokers),
     PageDeclaration("/brokers/{broker}", "brokers", show_settings),
-    PageDeclaration("/reassignments", "reassignments", show_reassignments),
+    PageDeclaration("/reassignments", "reassignments", reassignments.show),
 )

@@ -6,9 +6,12 @@ resolve a path segment such as "..".
 
 from __future__ import annotations
 
+import hashlib
 import time
 from collections import Counter
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -18,13 +21,31 @@ from broker.web.console.group_watch import LagTracker, lag_trend_text
 from broker.web.console.overview import plot
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
 from broker.web.groups import GroupWithOffsets
-from ottla.client.inspection.group_progress import CAUSES, total_lag
+from broker.web.user_request import UserRequest
+from ottla.client.inspection.group_progress import CAUSES, Progress, total_lag
+from ottla.client.model import GroupMember
 from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
+from ottla.tools.search.decoder import OFFSETS_TOPIC
 
 MEMBERS_SHOWN_MAX: Final = 200
+SKIP_ONE: Final = "skip one"
+"""The target of a reset that skips the oldest unread record."""
 _GROUP_RESOURCE: Final = ResourceType.GROUP
 _LAG_TRACKER: Final = LagTracker()
+
+_PlanSteps: TypeAlias = dict[str, list[tuple[int, int | None, int]]]
+"""A reset's plan as its form carries it: (partition, present offset, new offset), by topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberRow:
+    member: GroupMember
+    partitions: Mapping[str, Sequence[int]]
+    hidden_count: int
+    """The number of the member's partitions in topics that the user may not describe."""
+    lag: int | None
+    is_lag_partial: bool
 
 
 def show_groups(request: PageRequest) -> TemplateView:
@@ -48,9 +69,20 @@ def show_groups(request: PageRequest) -> TemplateView:
             "#Lag": lambda row: row[1],
         },
     )
-    return TemplateView(
-        "groups.html", {"page": page, "incomplete": lags.incomplete, "topic": topic}
-    )
+    group_ids = [group.group_id for group, _, _ in page.rows]
+    hidden = {*group_ids}.difference(user.permitted(Operation.DESCRIBE, _GROUP_RESOURCE, group_ids))
+    if topic is None:
+        hidden |= lags.with_hidden_topics
+    lacks_coordinator = any(row.name == OFFSETS_TOPIC and row.offline for row in user.topics())
+    values = {
+        "page": page,
+        "topic": topic,
+        "incomplete": lags.incomplete,
+        "hidden": hidden,
+        # Only the list for a topic depends on the brokers' reports of lags.
+        "may_lack_groups": lacks_coordinator or (topic is not None and lags.may_lack_groups),
+    }
+    return TemplateView("groups.html", values)
 
 
 def show_group(request: PageRequest) -> TemplateView:
@@ -75,15 +107,20 @@ def show_group(request: PageRequest) -> TemplateView:
     if view.is_share and user.may(Operation.DESCRIBE_CONFIGS, _GROUP_RESOURCE, group_id):
         in_flight = user.admin.records_in_flight(group_id, [row.key for row in page.rows])
     lag, is_partial = total_lag(rows)
+    members = _member_rows(user, view, rows)
+    has_hidden_topics = any(row.hidden_count for row in members) or _has_hidden_topics(request)
     rows_with_timestamp = [row for row in rows if row.oldest_timestamp_ms is not None]
     causes = Counter(row.cause for row in rows)
     now_ms = round(time.time() * 1000)
     values = {
         "group": view.group,
-        "members": view.group.members[:MEMBERS_SHOWN_MAX],
+        "members": members,
+        "has_hidden_topics": has_hidden_topics,
+        "offsets_digest": _offsets_digest(view),
+        "skip_one": SKIP_ONE,
         "page": page,
         "lag": lag,
-        "is_partial": is_partial,
+        "is_partial": is_partial or has_hidden_topics,
         "trend": lag_trend_text(samples, lacks_consumer="no consumer" in causes),
         "plot": plot("Lag", samples, {"records": "lag"}, "{:,.0f}".format),
         "oldest": min(
@@ -98,46 +135,108 @@ def show_group(request: PageRequest) -> TemplateView:
     return TemplateView("group.html", values)
 
 
+def _member_rows(
+    user: UserRequest, view: GroupWithOffsets, rows: Sequence[Progress]
+) -> list[MemberRow]:
+    members = view.group.members[:MEMBERS_SHOWN_MAX]
+    topics = {topic for member in members for topic, _ in member.partitions}
+    hidden_topics = topics.difference(
+        user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*topics])
+    )
+    rows_by_key = {row.key: row for row in rows}
+    member_rows = []
+    for member in members:
+        own_rows = [rows_by_key[key] for key in sorted(member.partitions) if key in rows_by_key]
+        partitions: dict[str, list[int]] = {}
+        for row in own_rows:
+            partitions.setdefault(row.topic, []).append(row.partition)
+        hidden_count = sum(topic in hidden_topics for topic, _ in member.partitions)
+        lag, is_partial = total_lag(own_rows)
+        member_rows.append(
+            MemberRow(member, partitions, hidden_count, lag, is_partial or hidden_count > 0)
+        )
+    return member_rows
+
+
 def delete(request: PageRequest) -> Redirect:
+    """Delete the group, unless its offsets differ from those that the page showed."""
     if "confirm" not in request.form:
         raise Problem(422, "confirm that the group's offsets may be deleted")
+    view = GroupWithOffsets(request.user, _group_id(request))
+    # The coordinator rejects a group with members, and its error is the more useful one.
+    if view.group.is_idle and request.form.get("shown") != _offsets_digest(view):
+        raise Problem(
+            409, "the group is not deleted, because its offsets have changed; check them below"
+        )
     request.user.admin.delete_groups([_group_id(request)])
     return Redirect(link("/groups", done="deleted"))
+
+
+def _offsets_digest(view: GroupWithOffsets) -> str:
+    return hashlib.sha256(repr(sorted(view.offsets.items())).encode()).hexdigest()
 
 
 def show_reset(request: PageRequest) -> TemplateView:
     request.user.require(Operation.READ, _GROUP_RESOURCE, _group_id(request))
     view = GroupWithOffsets(request.user, _group_id(request))
     topics = [*dict.fromkeys(row.topic for row in view.rows)]
-    values: dict[str, Any] = {"group": view.group, "topics": topics}
-    values["plan"] = None
+    values: dict[str, Any] = {"group": view.group, "topics": topics, "plan": None}
     if to := request.query.get("to", "").strip():
+        topic = request.query.get("topic", "").strip() or None
+        partitions = request.query.get("partition", "")
+        is_skip = to.lower() == SKIP_ONE
         try:
-            topic = request.query.get("topic", "").strip() or None
-            plan, note, warning = view.plan_reset(to, topic, request.query.get("partition", ""))
+            plan, note, warning = (
+                (view.plan_skip(topic, partitions), None, None)
+                if is_skip
+                else view.plan_reset(to, topic, partitions)
+            )
         except EXPECTED_ERRORS as error:
             return TemplateView("reset.html", {**values, "problem": problem_from_exception(error)})
-        offsets: dict[str, list[tuple[int, int]]] = {}
+        steps: _PlanSteps = {}
         for step in plan:
-            offsets.setdefault(step.topic, []).append((step.partition, step.new_offset))
-        values |= {"plan": plan, "note": note, "warning": warning}
-        values["offsets"] = msgspec.json.encode(offsets).decode()
+            steps.setdefault(step.topic, []).append((step.partition, step.offset, step.new_offset))
+        values |= {
+            "plan": plan,
+            "note": note,
+            "warning": warning,
+            "is_skip": is_skip,
+            "omits_topics": topic is None and _has_hidden_topics(request),
+            "offsets": msgspec.json.encode(steps).decode(),
+        }
     return TemplateView("reset.html", values)
 
 
 def reset(request: PageRequest) -> Redirect:
-    """Set exactly the offsets that the preview showed, even if the logs have grown since."""
+    """Set exactly the offsets that the plan showed, even if the logs have grown since.
+
+    Raises Problem 409 if the group's offsets have changed. The page then shows a new plan.
+    """
     try:
-        plan_json = request.form.get("offsets", "")
-        planned = msgspec.json.decode(plan_json, type=dict[str, list[tuple[int, int]]])
+        steps = msgspec.json.decode(request.form.get("offsets", ""), type=_PlanSteps)
     except (msgspec.DecodeError, ValueError):
         raise Problem(400, "the form has no plan; show the plan again") from None
-    offsets = {(name, index): offset for name, pairs in planned.items() for index, offset in pairs}
-    if not all(0 <= offset < 2**63 for offset in offsets.values()):
+    shown = {(name, index): offset for name in steps for index, offset, _ in steps[name]}
+    planned = {(name, index): offset for name in steps for index, _, offset in steps[name]}
+    if not all(0 <= offset < 2**63 for offset in planned.values()):
         raise Problem(400, "the plan has an impossible offset; show the plan again")
-    GroupWithOffsets(request.user, _group_id(request)).set_offsets(offsets)
+    view = GroupWithOffsets(request.user, _group_id(request))
+    offsets = view.offsets
+    if any(offsets.get(key) != offset for key, offset in shown.items()):
+        raise Problem(
+            409, "nothing is reset, because the group's offsets have changed; check the new plan"
+        )
+    view.set_offsets(planned)
     _LAG_TRACKER.forget((request.user.principal, request.user.groups, _group_id(request)))
     return Redirect(link("/group", id=_group_id(request), done="reset"))
+
+
+def _has_hidden_topics(request: PageRequest) -> bool:
+    """Return whether the group reads topics that the user may not describe."""
+    node = request.user.node
+    if node.request.has_all_rights:
+        return False
+    return _group_id(request) in node.call(DescribeLags()).with_hidden_topics
 
 
 def _group_id(request: PageRequest) -> str:

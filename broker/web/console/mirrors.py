@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from broker.http.site.problems import Problem
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from ottla.core.security.acls import Operation, ResourceType
 
@@ -14,8 +15,10 @@ def show(request: PageRequest) -> TemplateView:
     names = [mirror.name for mirror in user.admin.list_mirrors()]
     if not names:
         return TemplateView("mirrors.html", {"names": names})
-    link_name = request.query.get("link", "")
-    status = user.admin.mirror_status(link_name if link_name in names else names[0])
+    link_name = request.query.get("link") or names[0]
+    if link_name not in names:
+        raise Problem(404, f"the cluster has no mirror link '{link_name}'")
+    status = user.admin.mirror_status(link_name)
     page = request.paginate(
         status.topics,
         sortable={

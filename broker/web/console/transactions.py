@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
-from ottla.client.transactions import TransactionDescription
+from ottla.client.transactions import STATE_TOPIC, TransactionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 
 TRANSACTIONAL_IDS_PER_PAGE: Final = 25
@@ -42,10 +42,15 @@ def show(request: PageRequest) -> TemplateView:
         except ProtocolError as error:
             if error.code is not ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
                 raise
-    now_ms = request.user.node.request.timestamp_ms
-    return TemplateView(
-        "transactions.html", {"page": page, "details": details, "timestamp_ms": now_ms}
-    )
+    values = {
+        "page": page,
+        "details": details,
+        "timestamp_ms": request.user.node.request.timestamp_ms,
+        "lacks_coordinator": any(
+            topic.name == STATE_TOPIC and topic.offline for topic in request.user.topics()
+        ),
+    }
+    return TemplateView("transactions.html", values)
 
 
 PAGES: Final = (PageDeclaration("/transactions", "transactions", show),)

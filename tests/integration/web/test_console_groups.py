@@ -1,0 +1,59 @@
+"""A form of a group's page changes only the state that the page showed, and only once."""
+
+import html
+import re
+
+import pytest
+
+from ottla.client import Admin, Producer
+from tests.support.http import web
+
+
+@pytest.fixture
+def admin(cluster, topic):
+    """The group with the topic's name has read 3 of the 10 records in partition 0."""
+    with Producer(cluster.bootstrap) as producer:
+        for _ in range(10):
+            producer.send(topic, b"x", partition=0)
+    with Admin(cluster.bootstrap) as admin:
+        admin.set_offsets(topic, {(topic, 0): 3})
+        yield admin
+
+
+def hidden_fields(page):
+    form = page.text.partition("<main")[2].partition('<form method="post"')[2]
+    fields = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form)
+    return {name: html.unescape(value) for name, value in fields}
+
+
+@pytest.mark.parametrize("target", ["earliest", "latest", "%2B2", "offset 8", "skip one"])
+def test_a_reset_is_refused_if_the_offsets_have_changed(http, admin, topic, target):
+    url = f"/console/group/reset?id={topic}&to={target}"
+    form = hidden_fields(http.get(url))
+    admin.set_offsets(topic, {(topic, 0): 6})
+    refusal = http.post(url, data=form)
+    assert refusal.status_code == 409
+    assert f"{topic} 0 6 " in web.text_of(refusal)
+    assert admin.committed_offsets(topic) == {(topic, 0): 6}
+
+
+def test_a_plan_that_is_sent_twice_skips_one_record(http, admin, topic):
+    url = f"/console/group/reset?id={topic}&to=skip one"
+    form = hidden_fields(http.get(url))
+    assert [http.post(url, data=form).status_code for _ in range(2)] == [303, 303]
+    assert admin.committed_offsets(topic) == {(topic, 0): 4}
+
+
+def test_nothing_is_skipped_if_the_group_has_read_to_the_end(http, admin, topic):
+    url = f"/console/group/reset?id={topic}&to=skip one"
+    form = hidden_fields(http.get(url))
+    admin.set_offsets(topic, {(topic, 0): 10})
+    assert "Nothing is skipped" in web.text_of(http.post(url, data=form))
+    assert admin.committed_offsets(topic) == {(topic, 0): 10}
+
+
+def test_a_deletion_that_is_sent_twice_succeeds(http, admin, topic):
+    url = f"/console/group?id={topic}"
+    form = {**hidden_fields(http.get(url)), "confirm": "on"}
+    assert [http.post(url, data=form).status_code for _ in range(2)] == [303, 303]
+    assert topic not in [group.group_id for group in admin.list_groups()]
