@@ -597,10 +597,11 @@ groups:
         # A group that reads old records again is catching up if their age falls. The step at its
         # start looks like growth for 10 minutes, so `for` must be longer. A new coordinator may
         # not know the age for 15 minutes: the last value then counts, as long as records wait.
+        # An ottla-dlt group only marks retried dead letters, and must not be deleted as unused.
         expr: >-
           (
-            max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds)
-            or max by (job, namespace, cluster, group, topic) (last_over_time(ottla_group_oldest_unread_seconds[20m]))
+            max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds{group!~"ottla-dlt[.].*"})
+            or max by (job, namespace, cluster, group, topic) (last_over_time(ottla_group_oldest_unread_seconds{group!~"ottla-dlt[.].*"}[20m]))
               and max by (job, namespace, cluster, group, topic) (max_over_time(ottla_group_lag_records[2m])) > 0
           ) > 300
           unless max by (job, namespace, cluster, group, topic) (ottla_group_oldest_unread_seconds)

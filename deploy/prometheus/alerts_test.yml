@@ -227,6 +227,7 @@ tests:
     input_series:
       - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="stopped",topic="t"}', values: "0+60x70"}
       - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="idle",topic="t"}', values: "0x70"}
+      - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="ottla-dlt.t",topic="t"}', values: "0+60x70"}
       - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="replay",topic="t"}', values: "0x10 864000-600x58"}
       - {series: 'ottla_group_oldest_unread_seconds{instance="a",group="resumed",topic="t"}', values: "0+60x25 0x44"}
       # The new coordinator has no replica, and learns the age after 15 minutes.

@@ -25,6 +25,7 @@ from broker.http.site.logs import BROKER_QUERY_TIMEOUT_SECONDS, query_all_broker
 from broker.http.site.samples import ClusterTrafficSample, sample_between
 from controller.generated.control_pb2 import DescribeQuorumResponse
 from ottla.core.errors import ProtocolError
+from ottla.core.identifiers import RETRY_GROUP_PREFIX
 from storage.process.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
@@ -107,7 +108,11 @@ class ClusterSampler:
         previous = self._latest
         snapshot = await Work(partial(_build_snapshot, taken_seconds, pulses, [*responses], quorum))
         if previous is not None:
-            lag = sum(sum(topics.values()) for topics in snapshot.lags.values())
+            lag = sum(
+                sum(topics.values())
+                for group_id, topics in snapshot.lags.items()
+                if not group_id.startswith(RETRY_GROUP_PREFIX)  # it only marks retried letters
+            )
             seconds = snapshot.taken_seconds - previous.taken_seconds
             self.samples.append(
                 sample_between(previous.pulses, pulses, seconds, taken_seconds, lag)

@@ -16,6 +16,9 @@ from broker.http.site.messages import DescribeHealth, DescribeLags
 from broker.http.site.samples import ClusterTrafficSample
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.waiting_letters import DeadLetterCounter
+from ottla.core.dead_letter_topics import source_topic
+from ottla.core.identifiers import RETRY_GROUP_PREFIX
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import bytes_text
 
 PLOT_WIDTH: Final = 300
@@ -87,13 +90,19 @@ def show(request: PageRequest) -> TemplateView:
     health, lags = user.node.call(DescribeHealth()), user.node.call(DescribeLags())
     topics = user.topics()
     internal = [topic for topic in topics if topic.internal]
-    totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
+    totals = [
+        (group_id, sum(topics.values()))
+        for group_id, topics in lags.by_group.items()
+        if not group_id.startswith(RETRY_GROUP_PREFIX)  # it only marks retried letters
+    ]
     lagging = heapq.nlargest(LAGGING_GROUPS_SHOWN_MAX, totals, key=lambda total: total[1])
     # A silent broker is unfenced but does not respond.
     is_silent = any(broker.state == "silent" for broker in health.brokers)
     lacks_coordinator = any(topic.offline for topic in internal)
     counts = _DEAD_LETTER_COUNTER.count(user, topics, can_read=not (is_silent or lacks_coordinator))
     waiting = sorted((count for count in counts if count.letters), key=lambda count: -count.letters)
+    letter_topics = [topic.name for topic in topics if source_topic(topic.name)]
+    readable = letter_topics and user.permitted(Operation.READ, ResourceType.TOPIC, letter_topics)
     return TemplateView(
         "overview.html",
         {
@@ -101,13 +110,15 @@ def show(request: PageRequest) -> TemplateView:
             "letters": waiting[:DEAD_LETTER_TOPICS_SHOWN_MAX],
             "more_letter_topics": len(waiting[DEAD_LETTER_TOPICS_SHOWN_MAX:]),
             "uncounted_topics": sum(count.has_more and not count.letters for count in counts),
+            "unreadable_topics": len(letter_topics) - len(readable),
             "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
             "topics": len(topics) - len(internal),
             "internal_topics": len(internal),
             # Internal partitions are included, to match the numbers in the health findings.
             "partitions": sum(topic.partitions for topic in topics),
             "internal_partitions": sum(topic.partitions for topic in internal),
-            "groups": len(lags.by_group),
+            "groups": len(totals),
+            "incomplete": {group_id for group_id, _ in totals} & lags.incomplete,
             "plots": None if health.samples is None else [*_plots(health.samples)],
             "lagging": [total for total in lagging if total[1]],
         },

@@ -5,7 +5,8 @@ dead letter topic. Letters are counted by reading them, because transaction mark
 records have offsets too.
 
 The overview refreshes itself. Each request therefore counts only for a short time, and the next
-request continues with the topics whose counts are oldest.
+request continues with the topics whose counts are oldest. Reads show as traffic in the overview's
+plots, so a letter is read again only after a retry, a deletion, or `COUNT_LIFETIME_SECONDS`.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import math
 import threading
 import time
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from broker.http.site.messages import TopicRow
@@ -34,7 +35,33 @@ FIRST_LETTER_SEARCH_SECONDS: Final = 1.0
 """How long the partitions of one topic are searched for a first letter."""
 RECOUNT_INTERVAL_SECONDS: Final = 30.0
 """A topic in which no letter was found is read again after this time, or when it changes."""
+COUNT_LIFETIME_SECONDS: Final = 3_600.0
+"""Counted letters are read again after this time, because compaction changes no offsets."""
 CACHED_USERS_MAX: Final = 64
+
+_Parts = Sequence[tuple[int, range]]
+"""Ranges of offsets that are not retried, each with the index of its partition."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Coverage:
+    """The offsets that a count is about. `has_more` is true if only some of them were read."""
+
+    parts: _Parts
+    expires_at: float
+    has_more: bool = False
+
+    def added_in(self, parts: _Parts) -> _Parts | None:
+        """Return the offsets of `parts` that are new. Returns None if `parts` lacks known ones."""
+        stops = {(index, part.start): part.stop for index, part in self.parts}
+        added = []
+        for index, part in parts:
+            start = stops.pop((index, part.start), part.start)
+            if start > part.stop:
+                return None
+            if start < part.stop:
+                added.append((index, range(start, part.stop)))
+        return None if stops else added
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +75,7 @@ class DeadLetterCount:
     offsets: int | None = None
     """The number of offsets in the topic when it was counted."""
     counted_at: float = -math.inf
+    coverage: _Coverage | None = None
 
 
 class DeadLetterCounter:
@@ -83,7 +111,11 @@ class DeadLetterCounter:
             self._by_user[key] = counts
             if len(self._by_user) > CACHED_USERS_MAX:
                 del self._by_user[next(iter(self._by_user))]
-        return [count for count in counts.values() if count.offsets != 0]
+        return [
+            replace(count, has_more=True) if rows[name].offline else count
+            for name, count in counts.items()
+            if count.offsets != 0 or rows[name].offline
+        ]
 
 
 def _update_counts(
@@ -103,37 +135,59 @@ def _update_counts(
             counts[name] = DeadLetterCount(name)
             topics_to_count.append(name)
         elif (
-            earlier_count.letters or began_at > earlier_count.counted_at + RECOUNT_INTERVAL_SECONDS
+            earlier_count.letters
+            or (earlier_count.has_more and earlier_count.coverage)
+            or began_at > earlier_count.counted_at + RECOUNT_INTERVAL_SECONDS
         ):
             topics_to_count.append(name)
     for name in sorted(topics_to_count, key=lambda name: counts[name].counted_at):
-        sees_retries = user.may_describe(ResourceType.GROUP, retry_group(name))
         try:
-            letters, has_more = _count_letters(user, name, sees_retries=sees_retries)
+            count = _recount(user, counts[name])
         except EXPECTED_ERRORS:
-            letters, has_more = 0, True
-        counts[name] = DeadLetterCount(
-            name, letters, has_more, sees_retries, offset_counts[name], time.monotonic()
-        )
+            count = DeadLetterCount(name)
+        counts[name] = replace(count, offsets=offset_counts[name], counted_at=time.monotonic())
         if time.monotonic() > began_at + COUNTING_TIME_LIMIT_SECONDS:
             break
 
 
-def _count_letters(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
-    """Return the number of waiting letters, and whether there may be more."""
+def _recount(user: UserRequest, earlier: DeadLetterCount) -> DeadLetterCount:
+    """Count the waiting letters of a topic. Those that `earlier` has counted are not read again."""
+    topic, now = earlier.topic, time.monotonic()
+    sees_retries = user.may_describe(ResourceType.GROUP, retry_group(topic))
     reader = UserTopicReader(user, topic)
     retried = read_progress(user.cluster, topic) if sees_retries else {}
     ranges = reader.ranges(range(len(reader.partitions)))
-    letters, began_at = 0, time.monotonic()
-    for index, offsets in ranges.items():
-        for part in _unretried_ranges(offsets, retried.get((topic, index), Progress())):
-            seconds_max = COUNTING_TIME_LIMIT_SECONDS if letters else FIRST_LETTER_SEARCH_SECONDS
-            if letters >= COUNTED_LETTERS_MAX or time.monotonic() > began_at + seconds_max:
-                return letters, True
-            scan = Scan(reader, {index: part})
-            letters += len(scan.step(COUNTED_LETTERS_MAX - letters))
-            if not scan.is_done:
-                return letters, True
+    unread = [
+        (index, part)
+        for index, offsets in ranges.items()
+        for part in _unretried_ranges(offsets, retried.get((topic, index), Progress()))
+    ]
+    known, letters = earlier.coverage, 0
+    if known and now < known.expires_at and (added := known.added_in(unread)) is not None:
+        coverage, letters, unread = replace(known, parts=unread), earlier.letters, added
+    else:
+        coverage = _Coverage(unread, expires_at=now + COUNT_LIFETIME_SECONDS)
+    letters, has_more = _count_letters(reader, unread, letters)
+    if has_more:
+        coverage = replace(coverage, has_more=True)
+        if letters < COUNTED_LETTERS_MAX:  # the time was too short
+            expires_at = min(coverage.expires_at, now + RECOUNT_INTERVAL_SECONDS)
+            coverage = replace(coverage, expires_at=expires_at)
+    has_more = coverage.has_more or bool(reader.held_back)
+    return DeadLetterCount(topic, letters, has_more, sees_retries, coverage=coverage)
+
+
+def _count_letters(reader: UserTopicReader, parts: _Parts, letters: int) -> tuple[int, bool]:
+    """Return `letters` plus the number of letters in `parts`, and whether there may be more."""
+    began_at = time.monotonic()
+    for index, part in parts:
+        seconds_max = COUNTING_TIME_LIMIT_SECONDS if letters else FIRST_LETTER_SEARCH_SECONDS
+        if letters >= COUNTED_LETTERS_MAX or time.monotonic() > began_at + seconds_max:
+            return letters, True
+        scan = Scan(reader, {index: part})
+        letters += len(scan.step(COUNTED_LETTERS_MAX - letters))
+        if not scan.is_done:
+            return letters, True
     return letters, False
 
 

@@ -36,6 +36,7 @@ def test_the_metric_counts_from_the_arrival_and_the_doctor_names_only_the_stoppe
         admin.set_offsets("stopped", {(topic, 0): 1})
         admin.set_offsets("done", {(topic, 0): 2})  # only the marker is left
         admin.set_offsets("recent", {(topic, 1): 0})
+        admin.set_offsets(f"ottla-dlt.{topic}", {(topic, 0): 1})  # it only marks retried letters
 
         wait_until(lambda: ages(cluster)["stopped"] > 0)
         assert ages(cluster)["stopped"] <= time.time() - began

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.client.inspection.group_progress import Positions, Progress, lags_of, progress_of
 from ottla.core.health.lag import LONG_WAIT_MS, age_text
+from ottla.core.identifiers import RETRY_GROUP_PREFIX
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -38,12 +39,13 @@ def waiting_records(
     """Return up to GROUPS_SHOWN_MAX groups with an unread record of at least LONG_WAIT_MS.
 
     The rows of `groups` must have their lags. A group without lag costs no fetch. Partitions
-    without a commit, and topics that the user may not read, are left out.
+    without a commit, and topics that the user may not read, are left out. So are the groups that
+    only mark retried dead letters: if one is deleted as unused, its letters wait again.
     """
     lagging = [
         replace(group, rows=[row for row in group.rows if row.lag and row.offset is not None])
         for group in groups
-        if not group.is_share
+        if not group.is_share and not group.group.group_id.startswith(RETRY_GROUP_PREFIX)
     ]
     since_ms = timestamp_ms - LONG_WAIT_MS
     first_recent = admin.list_offsets({row.key: since_ms for g in lagging for row in g.rows})
