@@ -13,17 +13,25 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.http.site.messages import PLACEHOLDER_BOOTSTRAP_ADDRESS
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.console.listing import FILTER_PARAMETERS, RecordListing
-from broker.web.console.page import PageDeclaration, PageRequest, TemplateView, link
+from broker.web.console.page import (
+    PageDeclaration,
+    PageRequest,
+    PageResult,
+    Redirect,
+    TemplateView,
+    link,
+    parse_number,
+)
+from broker.web.console.retry_plan import PlanChangedError, execute_plan, plan_retry
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import retry_group, source_topic
 from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.reader import read_progress, starting_at
-from ottla.dead_letters.retry import Report, Selection, retry
+from ottla.dead_letters.retry import Report, Selection
 
 TOPICS_PER_PAGE: Final = 20
 COUNTED_LETTERS_MAX: Final = 100
@@ -35,31 +43,49 @@ _PARTITION_OFFSET_PATTERN: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
 def show_topics(request: PageRequest) -> TemplateView:
     user = request.user
     names = [topic.name for topic in user.topics() if source_topic(topic.name)]
-    names = user.permitted(Operation.READ, ResourceType.TOPIC, names)
     page = request.paginate(sorted(names), TOPICS_PER_PAGE)
     rows = []
     for name in page.rows:
-        listing = RecordListing(request, name)
-        # Subtracting offsets would give a wrong count, because transaction markers have offsets
-        # too. The letters are therefore read.
-        unretried = _UnretriedLetters(request, listing)
-        search_result = listing.search(
-            unretried.ranges(), True, COUNTED_LETTERS_MAX + unretried.retried_count_max
-        )
-        letters = [*filter(unretried.is_waiting, search_result.records)]
-        latest = letters[0] if letters else None
-        rows.append(
-            {
-                "topic": name,
-                "waiting": len(letters),
-                "has_more": search_result.cursor is not None
-                or listing.is_partial
-                or listing.offline,
-                "timestamp": None if latest is None else latest.timestamp,
-                "failure": None if latest is None else read_failure(latest.headers),
-            }
-        )
+        try:
+            rows.append(_topic_row(request, name))
+        except EXPECTED_ERRORS as error:
+            problem = problem_from_exception(error)
+            if problem.status == 503:  # each further topic could wait for the same broker
+                raise
+            rows.append({"topic": name, "unknown_because": problem.detail})
     return TemplateView("dead_letters.html", {"page": page, "rows": rows})
+
+
+def _topic_row(request: PageRequest, name: str) -> dict[str, object]:
+    listing = RecordListing(request, name)
+    # Subtracting offsets would give a wrong count, because transaction markers have offsets too.
+    # The letters are therefore read.
+    unretried = _UnretriedLetters(request, listing)
+    search_result = listing.search(
+        unretried.ranges(), True, COUNTED_LETTERS_MAX + unretried.retried_count_max
+    )
+    letters = [*filter(unretried.is_waiting, search_result.records)]
+    latest = letters[0] if letters else None
+    return {
+        "topic": name,
+        "unknown_because": None,
+        "waiting": len(letters),
+        "has_more": search_result.cursor is not None or _omits_letters(listing),
+        "sees_retries": unretried.sees_retries,
+        "timestamp": None if latest is None else latest.timestamp,
+        "failure": None if latest is None else read_failure(latest.headers),
+    }
+
+
+def _omits_letters(listing: RecordListing) -> bool:
+    """Return whether a search has left out letters that it could not read or check."""
+    return bool(
+        listing.is_partial
+        or listing.offline
+        or listing.reader.held_back
+        or listing.filter.too_large
+        or listing.decoder.warning
+    )
 
 
 def show_dead_letters(request: PageRequest) -> TemplateView:
@@ -89,6 +115,8 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         "onward_url": request.link(**next_query) if search_result.cursor else None,
         "retry_url": link(f"/dead-letters/{name}/retry", **conditions),
         "is_filtered": bool(conditions),
+        "omits_letters": _omits_letters(listing),
+        "hidden_group": None if unretried.sees_retries else group,
         "may_retry": request.user.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, group)
         and request.user.may(Operation.READ, ResourceType.GROUP, group),
     }
@@ -96,43 +124,82 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
 
 
 def show_retry_plan(request: PageRequest) -> TemplateView:
-    return _retry(request, execute=False)
-
-
-def execute_retry(request: PageRequest) -> TemplateView:
-    return _retry(request, execute=True)
-
-
-def _retry(request: PageRequest, *, execute: bool) -> TemplateView:
-    """Plan the retry that the query selects, carry it out if `execute`, and show the report."""
+    """Show the plan of the retry that the query selects, or the result that the query reports."""
     name = request.user.topic(request.path["topic"]).name
+    if "sent" in request.query:
+        counts = {
+            field: parse_number(request.query.get(field, ""), "the count") or 0
+            for field in ("sent", "skipped")
+        }
+        return TemplateView("retried.html", {"name": name, **counts})
     chosen_offsets, conditions = _selected_offsets(request.query), _filter_parameters(request)
-    selection = Selection(
-        name,
+    places = [
+        f"{i}:{offset}"
+        for i, offsets in (chosen_offsets or {}).items()
+        for offset in sorted(offsets)
+    ]
+    listing = RecordListing(request, name)
+    selection = replace(
+        _selection(request, name, chosen_offsets), matches=_matcher(listing) if conditions else None
+    )
+    values: dict[str, Any] = {
+        "name": name,
+        "places": places,
+        "conditions": conditions,
+        "listing": listing,
+        "letters_max": LETTERS_PER_RETRY_MAX,
+        "plan": None,
+    }
+    try:
+        values["plan"] = plan_retry(request.user.options, selection, listing.decoder)
+    except EXPECTED_ERRORS as error:  # the page keeps its fields, which may remove the cause
+        values["problem"] = problem_from_exception(error)
+    return TemplateView("retry.html", values)
+
+
+def execute_retry(request: PageRequest) -> PageResult:
+    """Carry out the plan in the form. The query's filter is not applied again."""
+    name = request.user.topic(request.path["topic"]).name
+    offsets = _selected_offsets({"letters": request.form.get("letters", "")})
+    selection, report = _selection(request, name, offsets), Report()
+    try:
+        execute_plan(request.user.options, selection, request.form.get("plan", ""), report)
+    except PlanChangedError:
+        sent = report.sent.total()
+        outcome = (
+            f"Records sent before the change: {sent:,}" if sent else "Nothing was sent this time"
+        )
+        raise Problem(
+            409,
+            "letters of this plan are already retried, or something else has changed since the "
+            f"plan was shown. {outcome}. The new plan is below.",
+        ) from None
+    except EXPECTED_ERRORS as error:
+        values = {
+            "name": name,
+            "problem": problem_from_exception(error),
+            "sent": report.sent.total(),
+            "unconfirmed": report.unconfirmed,
+            "plan_url": request.link(),
+        }
+        return TemplateView("retried.html", values)
+    skipped = report.skipped_superseded + (report.unsendable if selection.skip_unsendable else 0)
+    return Redirect(
+        link(f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=skipped or None)
+    )
+
+
+def _selection(request: PageRequest, topic: str, offsets: dict[int, set[int]] | None) -> Selection:
+    return Selection(
+        topic,
         letters_max=LETTERS_PER_RETRY_MAX,
         allowed_topics=request.query.get("allow", "").replace(",", " ").split(),
         skip_unsendable="skip" in request.query,
         include_old="old" in request.query,
         include_superseded="superseded" in request.query,
         skip_superseded="skip-superseded" in request.query,
-        offsets=chosen_offsets,
-        matches=_matcher(RecordListing(request, name)) if conditions else None,
+        offsets=offsets,
     )
-    report = Report()
-    values: dict[str, Any] = {"name": name, "report": report, "is_executed": execute}
-    places = [
-        f"{i}:{offset}"
-        for i, offsets in (chosen_offsets or {}).items()
-        for offset in sorted(offsets)
-    ]
-    values |= {"places": places, "conditions": conditions}
-    try:
-        retry(
-            PLACEHOLDER_BOOTSTRAP_ADDRESS, request.user.options, selection, report, execute=execute
-        )
-    except EXPECTED_ERRORS as error:  # the report still lists the letters already retried
-        values["problem"] = problem_from_exception(error)
-    return TemplateView("retry.html", {**values, "letters_max": LETTERS_PER_RETRY_MAX})
 
 
 def _filter_parameters(request: PageRequest) -> dict[str, str]:
@@ -178,7 +245,8 @@ class _UnretriedLetters:
         self._listing = listing
         self._progress: dict[int, Progress] = {}
         name = listing.reader.topic
-        if request.user.may_describe(ResourceType.GROUP, retry_group(name)):
+        self.sees_retries = request.user.may_describe(ResourceType.GROUP, retry_group(name))
+        if self.sees_retries:
             stored_progress = read_progress(request.user.cluster, name)
             self._progress = {index: progress for (_, index), progress in stored_progress.items()}
 

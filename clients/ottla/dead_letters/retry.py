@@ -30,10 +30,11 @@ from ottla.client.administration.features import finalized_level
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.consuming.fetcher import ConsumerRecord
-from ottla.client.errors import ProducerFencedError, TransactionAbortableError
+from ottla.client.errors import DeliveryError, ProducerFencedError, TransactionAbortableError
 from ottla.client.inspection.survey import topic_settings
 from ottla.client.model import GroupMetadata, IsolationLevel
 from ottla.client.options import ClientOptions
+from ottla.client.producing.transaction_state import meaning_of_lost_records
 from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
@@ -238,10 +239,15 @@ class Report:
     held_back: int = 0
     """The number of letters that keep waiting because their keys may have newer values."""
     skipped_superseded: int = 0
+    unconfirmed: int = 0
+    """The number of records in a last transaction whose outcome is unknown. `sent` omits them.
+
+    Either all of them are sent and their letters are finished, or all their letters still wait.
+    """
 
 
 @dataclass(frozen=True, slots=True)
-class _RetryStep:
+class RetryStep:
     """One step of a retry, which commits `progress` for partitions of the dead letter topic."""
 
     progress: Mapping[TopicPartition, Progress]
@@ -250,6 +256,8 @@ class _RetryStep:
     duplicates: int = 0
     is_held_back: bool = False
     is_skipped_superseded: bool = False
+    finished_letter: tuple[int, int] | None = None
+    """The partition and offset of the selected letter that this step sends or skips."""
 
 
 @dataclass(slots=True)
@@ -262,9 +270,20 @@ class _Siblings:
 
 
 def retry(
-    bootstrap: str, options: ClientOptions, selection: Selection, report: Report, *, execute: bool
+    bootstrap: str,
+    options: ClientOptions,
+    selection: Selection,
+    report: Report,
+    *,
+    execute: bool,
+    before_commit: Callable[[list[RetryStep]], None] | None = None,
+    delivery_seconds: float = 120.0,
 ) -> None:
-    """Retry the waiting letters. `report` is valid after an exception too."""
+    """Retry the waiting letters. `report` is valid after an exception too.
+
+    `before_commit` receives the steps of each transaction, also in a dry run. If it raises an
+    exception, that transaction does not begin.
+    """
     if selection.include_superseded and selection.skip_superseded:
         raise OttlaError("superseded letters can be included or skipped, but not both")
     with ExitStack() as stack:
@@ -289,7 +308,11 @@ def retry(
         if execute:
             # A record may fit its topic only if it is compressed. Every client can read gzip.
             producer = TransactionalProducer(
-                bootstrap, transactional_id=group, compression="gzip", options=options
+                bootstrap,
+                transactional_id=group,
+                compression="gzip",
+                delivery_seconds=delivery_seconds,
+                options=options,
             )
             stack.enter_context(producer).init_transactions()
         retried = reader.progress(selection.topic, require_stable=execute)
@@ -302,8 +325,10 @@ def retry(
             admin, selection, retried, survey_reader, originals_reader, uncommitted_reader
         )
         for steps in _group_into_transactions(planner.steps(reader, ranges)):
+            if before_commit is not None:
+                before_commit(steps)
             if producer is not None and any(step.progress for step in steps):
-                _commit(producer, group, steps)
+                _commit(producer, group, steps, report)
             _add_to_report(report, steps)
             planner.newest_values.expire()
 
@@ -363,7 +388,7 @@ class _Planner:
         self._siblings: dict[bytes, _Siblings] = {}
         self.newest_values = NewestValues(*self._source_readers)
 
-    def steps(self, reader: Reader, ranges: Mapping[TopicPartition, range]) -> Iterator[_RetryStep]:
+    def steps(self, reader: Reader, ranges: Mapping[TopicPartition, range]) -> Iterator[RetryStep]:
         """Yield a step for each selected waiting letter, and one at the end of each partition.
 
         A letter that cannot be sent ends the work on its partition, unless the selection skips such
@@ -389,7 +414,7 @@ class _Planner:
                 progress_after = progress.with_done(range(done_from, letter.offset + 1))
                 if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
                     problem = Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
-                    yield _RetryStep({key: progress}, problem=problem)
+                    yield RetryStep({key: progress}, problem=problem)
                     break
                 try:
                     step = self._step(letter, progress_after)
@@ -398,14 +423,15 @@ class _Planner:
                     if not selection.skip_unsendable:
                         if not done_from:
                             self._progress[key] = progress.with_done(range(letter.offset))
-                        yield _RetryStep({key: self._progress[key]}, problem=problem)
+                        yield RetryStep({key: self._progress[key]}, problem=problem)
                         break
-                    step = _RetryStep({key: progress_after}, problem=problem)
+                    step = RetryStep({key: progress_after}, problem=problem)
                 self._progress |= step.progress
                 if step.is_held_back:
                     done_from = letter.offset + 1
                 else:
                     letter_count += 1
+                    step = replace(step, finished_letter=(letter.partition, letter.offset))
                 yield step
             else:
                 # Commit once more at the end of the partition. This moves the offset past a final
@@ -413,7 +439,7 @@ class _Planner:
                 if not done_from:
                     end = max(offsets.start, offsets.stop)
                     self._progress[key] = self._progress[key].with_done(range(end))
-                yield _RetryStep({key: self._progress[key]})
+                yield RetryStep({key: self._progress[key]})
             del remaining[key]
 
     def _survey(self, ranges: Mapping[TopicPartition, range]) -> None:
@@ -434,7 +460,7 @@ class _Planner:
                 group = read_failure(letter.headers).group
                 siblings.letters.append((letter.partition, letter.offset, group))
 
-    def _step(self, letter: ConsumerRecord, progress_after: Progress) -> _RetryStep:
+    def _step(self, letter: ConsumerRecord, progress_after: Progress) -> RetryStep:
         """Return the step for a letter. Raises UnsendableError.
 
         `progress_after` is the progress of the letter's partition if the letter is finished.
@@ -444,7 +470,7 @@ class _Planner:
         siblings = self._siblings.get(_identity(letter), _Siblings())
         groups = [read_failure(letter.headers).group]
         if groups[0] in siblings.sent_for:
-            return _RetryStep(progress, duplicates=1)
+            return RetryStep(progress, duplicates=1)
         record = self._originals.restore(letter)
         if (step := self._step_if_superseded(letter, record, progress)) is not None:
             return step
@@ -457,13 +483,13 @@ class _Planner:
                 progress[other] = after
                 groups.append(group)
         siblings.sent_for += tuple(groups)
-        return _RetryStep(
+        return RetryStep(
             progress, self._addressed(letter, record, groups), duplicates=len(groups) - 1
         )
 
     def _step_if_superseded(
         self, letter: ConsumerRecord, record: Original, progress: Mapping[TopicPartition, Progress]
-    ) -> _RetryStep | None:
+    ) -> RetryStep | None:
         """Return the step for a record whose key may have a newer value, or else None."""
         if record.key is None or not self._needs_check(record):
             return None
@@ -475,7 +501,7 @@ class _Planner:
             ):
                 return None
             if self._selection.skip_superseded and self._cleanup_policy(topic) is not None:
-                return _RetryStep(progress, is_skipped_superseded=True)
+                return RetryStep(progress, is_skipped_superseded=True)
         except UncheckedError as error:
             reason = f"its key may have a newer value, which cannot be checked: {error}"
         if self._cleanup_policy(topic) is None:
@@ -484,7 +510,7 @@ class _Planner:
                 f"compacted, you need describe-configs on topic:{topic}"
             )
         problem = Problem(letter.partition, letter.offset, reason)
-        return _RetryStep({}, problem=problem, is_held_back=True)
+        return RetryStep({}, problem=problem, is_held_back=True)
 
     def _addressed(
         self, letter: ConsumerRecord, record: Original, groups: list[str | None]
@@ -539,12 +565,12 @@ def _identity(letter: ConsumerRecord) -> bytes:
     return hashlib.sha256(repr((place, content)).encode()).digest()
 
 
-def _group_into_transactions(steps: Iterable[_RetryStep]) -> Iterator[list[_RetryStep]]:
+def _group_into_transactions(steps: Iterable[RetryStep]) -> Iterator[list[RetryStep]]:
     """Yield the steps of each transaction as a list.
 
     The steps are collected first, so that no transaction stays open while letters are read.
     """
-    collected: list[_RetryStep] = []
+    collected: list[RetryStep] = []
     size_bytes = 0
     for step in steps:
         collected.append(step)
@@ -558,7 +584,10 @@ def _group_into_transactions(steps: Iterable[_RetryStep]) -> Iterator[list[_Retr
         yield collected
 
 
-def _commit(producer: TransactionalProducer, group: str, steps: list[_RetryStep]) -> None:
+def _commit(
+    producer: TransactionalProducer, group: str, steps: list[RetryStep], report: Report
+) -> None:
+    """Commit the steps in one transaction. Sets `report.unconfirmed` if the outcome is unknown."""
     try:
         producer.begin()
         # Send the offsets first. If the user lacks the permission for the group, the transaction
@@ -575,17 +604,25 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_RetryStep]
                 producer.send(
                     topic, record.value, record.key, partition=partition, headers=record.headers
                 )
+        try:
+            producer.flush()  # a failure up to here leaves no doubt
+        except DeliveryError as error:
+            raise meaning_of_lost_records(error) from error
+        report.unconfirmed = sum(step.record is not None for step in steps)
         producer.commit()
+        report.unconfirmed = 0
     except ProducerFencedError as error:
         raise OttlaError(
             "another 'ottla dlt retry' has taken over this topic, or the transaction timed out; "
             "'ottla dlt show' prints the letters that still wait"
         ) from error
     except TransactionAbortableError as error:
+        if report.unconfirmed:
+            raise OttlaError(error.problem) from error
         raise OttlaError(f"{error.problem}; the letters of this transaction still wait") from error
 
 
-def _add_to_report(report: Report, steps: list[_RetryStep]) -> None:
+def _add_to_report(report: Report, steps: list[RetryStep]) -> None:
     for step in steps:
         report.duplicates += step.duplicates
         report.held_back += step.is_held_back

@@ -18,6 +18,7 @@ from ottla.dead_letters.reader import Reader
 from ottla.dead_letters.redelivery import read_redelivery
 from ottla.testing import Cluster
 from tests.support.http import web
+from tests.support.http.console_records import confirmation_of
 from tests.support.shares.queue_commands import ottla
 from tests.support.waiting import async_wait_until, wait_until
 
@@ -196,7 +197,7 @@ def test_the_console_holds_a_superseded_letter_back_until_it_is_told(cluster, ta
     url = f"/console/dead-letters/{table.dead}/retry"
     with web.client(cluster) as http:
         assert "1 letters keep waiting" in web.text_of(http.get(url))
-        form = {"action": "retry", "token": web.token_of(http.get(f"{url}?superseded=on"))}
+        form = confirmation_of(http.get(f"{url}?superseded=on"))
         http.post(url, data=form)
         assert (table.values(), table.waiting()) == ([b"10", b"12"], 1)
         http.post(f"{url}?superseded=on", data=form)

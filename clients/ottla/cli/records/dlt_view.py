@@ -117,6 +117,7 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
             {
                 "executed": executed,
                 "sent": [{"topic": t, "partition": p, "records": n} for (t, p), n in sent],
+                "unconfirmed": report.unconfirmed,
                 "without_headers": report.without_headers,
                 "duplicates": report.duplicates,
                 "unsendable": report.unsendable,
@@ -134,6 +135,11 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
         say(f"Cannot send {place}: {printable(problem.reason)}")
     send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
     say(f"{send} {_count_with_noun(report.sent.total(), 'record')}.")
+    if report.unconfirmed:
+        say(
+            f"The outcome is unknown for {_count_with_noun(report.unconfirmed, 'further record')}. "
+            "Run the command again: it sends only what still waits."
+        )
     if report.without_headers:
         say(f"{send} {report.without_headers} of them without headers: the original is deleted.")
     if report.duplicates:
