@@ -118,7 +118,9 @@ def show(request: PageRequest) -> TemplateView:
             "partitions": sum(topic.partitions for topic in topics),
             "internal_partitions": sum(topic.partitions for topic in internal),
             "groups": len(totals),
-            "incomplete": {group_id for group_id, _ in totals} & lags.incomplete,
+            "incomplete": {group_id for group_id, _ in totals}
+            & (lags.incomplete | lags.with_hidden_topics),
+            "may_lack_groups": lags.may_lack_groups,
             "plots": None if health.samples is None else [*_plots(health.samples)],
             "lagging": [total for total in lagging if total[1]],
         },

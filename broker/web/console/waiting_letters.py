@@ -157,7 +157,7 @@ def _recount(user: UserRequest, earlier: DeadLetterCount) -> DeadLetterCount:
     reader = UserTopicReader(user, topic)
     retried = read_progress(user.cluster, topic) if sees_retries else {}
     ranges = reader.ranges(range(len(reader.partitions)))
-    unread = [
+    unread: _Parts = [
         (index, part)
         for index, offsets in ranges.items()
         for part in _unretried_ranges(offsets, retried.get((topic, index), Progress()))
