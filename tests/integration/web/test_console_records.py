@@ -16,7 +16,7 @@ from ottla.record.json_format import parse_record
 from ottla.testing import Cluster
 from tests.support.cluster.shell import User
 from tests.support.http import web
-from tests.support.http.console_records import all_places, dead_letters, places
+from tests.support.http.console_records import all_places, confirmation_of, dead_letters, places
 from tests.support.http.shop import PAYMENT, avro, registered
 from tests.support.http.web import text_of, token_of
 from tests.support.waiting import wait_until
@@ -250,8 +250,8 @@ def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster
     url = f"/console/dead-letters/{topic}.dlt"
 
     def send(address):
-        form = {"action": "retry", "token": token_of(http.get(f"/console/topics/{topic}/produce"))}
-        assert http.post(address, data=form).status_code == 200
+        form = confirmation_of(http.get(address))
+        assert [http.post(address, data=form).status_code for _ in range(2)] == [303, 409]
 
     def wait_for(waiting):
         wait_until(lambda: places(http.get(url)) == [(0, n) for n in reversed(waiting)])
@@ -259,8 +259,7 @@ def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster
         pattern = rf'(\S+) in <a href="{url}"'
         wait_until(lambda: re.findall(f"<li>{pattern}", http.get("/console/").text) == counts)
 
-    for _ in range(2):
-        send(link_of(http.get(f"{url}?text=gateway"), "Retry matching"))
+    send(link_of(http.get(f"{url}?text=gateway"), "Retry matching"))
     wait_for([0, 2, 4])
     assert http.get(f"{url}/retry?letters=").status_code == 422
     send(f"{url}/retry?letters=0:3&0:4=on")
