@@ -113,7 +113,7 @@ def test_a_group_is_deleted_only_with_the_offsets_that_were_shown(page, expect, 
     expect(page.get_by_role("cell", name="77", exact=True)).to_be_visible()
     page.get_by_label("Its offsets may be lost").check()
     page.get_by_role("button", name="Delete").click()
-    expect(page.get_by_role("main")).to_contain_text("It is deleted")
+    expect(page.get_by_role("main")).to_contain_text("The group is deleted")
     assert "old" not in [group.group_id for group in admin.list_groups()]
 
 
@@ -142,6 +142,8 @@ def test_hidden_topics_and_groups_are_not_shown_as_none(log_in, expect, admin):
         expect(main).to_contain_text("at least 5")
         page.goto("/console/topics/invoices/consumers")
         expect(main).to_contain_text("No group that you may describe reads this topic")
+        page.goto("/console/")
+        expect(main).to_contain_text("cover only the topics and groups that you may describe")
 
 
 def test_members_with_long_ids_show_their_partitions_and_lag(page, expect, cluster, admin):

@@ -128,7 +128,7 @@ def test_a_double_click_on_create_or_delete_succeeds(page, expect, name):
         pause.click()
     page.get_by_label("Type its name to delete it").fill(name)
     click_twice("Delete")
-    expect(page.get_by_role("main")).to_contain_text("It is deleted")
+    expect(page.get_by_role("main")).to_contain_text("The topic is deleted")
 
 
 @with_and_without_script
@@ -238,3 +238,19 @@ def test_a_size_without_a_dead_brokers_partition_is_marked(page, expect, admin, 
         expect(page.locator(".figures")).to_contain_text("Sizeat least")
     finally:
         cluster.start(2)
+
+
+def test_records_that_arrive_after_the_confirmation_is_typed_stay(page, expect, admin, cluster):
+    admin.create_topic("confirmed", 3)
+    visit(page, "topics/confirmed")
+    page.get_by_label("Type its name to delete it").fill("confirmed")
+    produce(cluster, "confirmed", 3)
+    expect(page.locator("#shown-ends")).to_contain_text("Offsets to delete: 3.")
+    expect(page.locator("[name=shown_empty]")).to_have_count(1)
+    page.get_by_label("Type its name to empty it").fill("confirmed")
+    produce(cluster, "confirmed", 6)
+    offsets = page.locator("#partitions dd").nth(1)
+    expect(offsets).to_have_text("9")
+    expect(page.locator("#shown-ends")).to_contain_text("Offsets to delete: 3.")
+    press(page, "Empty")
+    expect(offsets).to_have_text("6")

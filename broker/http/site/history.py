@@ -108,17 +108,22 @@ class ClusterSampler:
         previous = self._latest
         snapshot = await Work(partial(_build_snapshot, taken_seconds, pulses, [*responses], quorum))
         if previous is not None:
-            lag = sum(
-                sum(topics.values())
-                for group_id, topics in snapshot.lags.items()
-                if not group_id.startswith(RETRY_GROUP_PREFIX)  # it only marks retried letters
-            )
+            lag = await Work(partial(total_lag, snapshot)) if self._has_all_coordinators() else None
             seconds = snapshot.taken_seconds - previous.taken_seconds
             self.samples.append(
                 sample_between(previous.pulses, pulses, seconds, taken_seconds, lag)
             )
         self._latest = snapshot
         self._has_snapshot.set()
+
+    def _has_all_coordinators(self) -> bool:
+        """Return whether each partition of the internal topics has a leader."""
+        return all(
+            partition.leader_id is not None
+            for topic in self._gateway.broker.services.metadata.state.topics.values()
+            if topic.internal
+            for partition in topic.partitions
+        )
 
     async def _describe_quorum(self) -> DescribeQuorumResponse | None:
         broker = self._gateway.broker
@@ -131,6 +136,19 @@ class ClusterSampler:
                 )
         except (ProtocolError, TimeoutError):
             return None
+
+
+def total_lag(snapshot: ClusterPollResult) -> int | None:
+    """Return the sum of the reported lags. Returns None if a broker or a partition is missing."""
+    entries = [
+        entry
+        for pulse in snapshot.pulses.values()
+        for entry in paced(pulse.lags)
+        if not entry.group_id.startswith(RETRY_GROUP_PREFIX)  # it only marks retried letters
+    ]
+    if snapshot.silent or any(entry.unknown_partitions for entry in entries):
+        return None
+    return sum(entry.lag for entry in entries)
 
 
 def _build_snapshot(

@@ -128,6 +128,8 @@ class TopicRow(Struct, gc=False, array_like=True):
     """Partitions without a leader."""
     behind: int
     """Partitions with a replica that is not in sync."""
+    moving: int = 0
+    """Partitions that are being reassigned."""
 
 
 class LogOffsetsAndSizes(Struct):

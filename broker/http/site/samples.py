@@ -22,7 +22,7 @@ class ClusterTrafficSample:
     """The cluster's rates, latencies and lag at one moment.
 
     Rates are per second. Latencies are those of Produce in ms, and are None if there was no
-    request.
+    request. The lag is None if a part of it is unknown.
     """
 
     taken_seconds: float
@@ -32,7 +32,7 @@ class ClusterTrafficSample:
     bytes_out: float
     mean_ms: float | None
     p99_ms: float | None
-    lag: int
+    lag: int | None
 
 
 def sample_between(
@@ -40,7 +40,7 @@ def sample_between(
     later: Mapping[int, Pulse],
     seconds: float,
     taken_seconds: float,
-    lag: int,
+    lag: int | None,
 ) -> ClusterTrafficSample:
     """Return the sample for the time between two rounds of pulses.
 

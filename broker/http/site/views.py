@@ -319,6 +319,8 @@ def _topic_row(topic: TopicMetadata) -> TopicRow:
             row.offline += 1
         if lagging_replicas(partition):
             row.behind += 1
+        if partition.is_reassigning:
+            row.moving += 1
     return row
 
 

@@ -283,7 +283,7 @@ def delete_acl(request: PageRequest) -> Redirect:
     if not matching:
         raise Problem(404, "this entry does not exist any more")
     admin.delete_acls([AclFilter(*astuple(acl)) for acl in matching])
-    return Redirect(request.link(edit=None, done="deleted"))
+    return Redirect(request.link(edit=None, done="right-deleted"))
 
 
 def _acl_id(entry: Acl) -> str:

@@ -85,6 +85,7 @@ _SENTENCES: Final = {
 _PHRASES: Final = {
     "cluster": "the cluster",
     "offset": "{} partition {} to {}",
+    "below": "partition {} below offset {}",
     "unset": "{} unset",
     "right": "{} {} to {} on {} {}",
     "prefix": " as a prefix",
@@ -195,6 +196,9 @@ def _details(entry: Mapping[str, Any], change: Mapping[str, Any], key: str) -> I
                 yield _PHRASES["offset"].format(
                     topic["name"], partition["partition_index"], partition["committed_offset"]
                 )
+    elif key == "DELETE_RECORDS":
+        for partition in _objects(change["partitions"]):
+            yield _PHRASES["below"].format(partition["partition_index"], partition["offset"])
     elif key == "no password":
         yield change["deletions"]["mechanism"].replace("_", "-")
     elif key == "CREATE_ACLS":

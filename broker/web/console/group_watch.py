@@ -100,7 +100,7 @@ def lag_trend_text(
 ) -> str | None:
     """Describe how the lag has changed within TREND_SECONDS.
 
-    Returns None before the second sample.
+    Returns None before the second sample, or if the lag is unknown.
     """
     if len(samples) < 2:
         return None
@@ -111,6 +111,8 @@ def lag_trend_text(
         if last.taken_seconds - sample.taken_seconds <= TREND_SECONDS
     )
     first = next(recent, samples[-2])
+    if first.lag is None or last.lag is None:
+        return None
     rate = (last.lag - first.lag) / (last.taken_seconds - first.taken_seconds)
     if not last.lag:
         return "up to date"

@@ -169,7 +169,7 @@ def delete(request: PageRequest) -> Redirect:
             409, "the group is not deleted, because its offsets have changed; check them below"
         )
     request.user.admin.delete_groups([_group_id(request)])
-    return Redirect(link("/groups", done="deleted"))
+    return Redirect(link("/groups", done="group-deleted"))
 
 
 def _offsets_digest(view: GroupWithOffsets) -> str:

@@ -120,7 +120,10 @@ def show(request: PageRequest) -> TemplateView:
             "groups": len(totals),
             "incomplete": {group_id for group_id, _ in totals}
             & (lags.incomplete | lags.with_hidden_topics),
-            "may_lack_groups": lags.may_lack_groups,
+            "may_lack_groups": lags.may_lack_groups or lacks_coordinator,
+            "is_restricted": not all(
+                user.may_describe(kind, "*") for kind in (ResourceType.TOPIC, ResourceType.GROUP)
+            ),
             "plots": None if health.samples is None else [*_plots(health.samples)],
             "lagging": [total for total in lagging if total[1]],
         },

@@ -5,7 +5,8 @@ With `copy=PARTITION:OFFSET` in the query, the form starts from that record, the
 a consumer could not process.
 
 A form cannot carry every byte, and browsers change line breaks. A key, a value or a header line
-that the user has not edited is therefore sent with the bytes of the original.
+that the user has not edited is therefore sent with the bytes of the original. An edited value
+keeps its line ends if they are all of one kind.
 """
 
 from __future__ import annotations
@@ -66,6 +67,8 @@ class _OriginalRecord:
     header_lines: list[str]
     prefix: bytes
     """The schema registry's prefix before a JSON value, or empty."""
+    line_end: str | None
+    """The line end that the value's text uses, or None if the text mixes several kinds."""
 
 
 def show_form(request: PageRequest) -> TemplateView:
@@ -156,7 +159,8 @@ def produce(request: PageRequest) -> Redirect | TemplateView:
         version = parse_number(form.get("version", ""), "the version")
         value = encoded("value", "subject", version, VALUE_HEADER)
     else:
-        value = _parse_form_bytes(form.get("value", ""), kind, "value")
+        line_end = (original and original.line_end) or "\n"
+        value = _parse_form_bytes(form.get("value", "").replace("\n", line_end), kind, "value")
         if original and value is not None and kind == "json":
             value = original.prefix + value
     request.user.require(Operation.WRITE, ResourceType.TOPIC, name)
@@ -287,7 +291,9 @@ def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
         lines.append(_INVALID_IN_TEXT_INPUT.sub(lambda found: ascii(found[0])[1:-1], line).strip())
     form = {"key": key, "key_kind": key_kind, "value": _normalize_newlines(value), "kind": kind}
     form |= {"headers": "\n".join(lines), **schema}
-    return _OriginalRecord(record, partition, form, lines, prefix)
+    line_ends = set(re.findall("\r\n?|\n", value)) or {"\n"}
+    line_end = line_ends.pop() if len(line_ends) == 1 else None
+    return _OriginalRecord(record, partition, form, lines, prefix, line_end)
 
 
 def _json_encodes_to_same_value(

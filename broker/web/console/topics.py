@@ -47,7 +47,7 @@ def show_topics(request: PageRequest) -> TemplateView:
             "#Replicas": lambda topic: topic.replication_factor,
             "#Offsets": lambda topic: facts.records.get(topic.name),
             "#Size": lambda topic: facts.leader_bytes.get(topic.name),
-            "State": lambda topic: (-topic.offline, -topic.behind),
+            "State": lambda topic: (-topic.offline, -topic.behind, -topic.moving),
         },
     )
     if not is_by_logs:
@@ -172,7 +172,7 @@ def delete(request: PageRequest) -> Redirect:
         if facts.records.get(topic.name):
             raise Problem(412, "the topic has received records meanwhile, so it was not deleted")
     topics.delete_topic(request.user, topic.name)
-    return Redirect(link("/topics", done="deleted"))
+    return Redirect(link("/topics", done="topic-deleted"))
 
 
 def delete_shown_records(request: PageRequest) -> Redirect:

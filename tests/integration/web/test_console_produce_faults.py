@@ -66,6 +66,10 @@ def test_a_record_without_a_key_avoids_the_partitions_without_a_leader(cluster, 
     offline = next(index for index in range(3) if cluster.leader("degraded", index) == 3)
     cluster.stop(3)
     wait_until(lambda: "without a leader" in text_of(http.get(f"{url}/records")))
+    text = text_of(http.get(f"{url}/records"))
+    assert f"without a leader (partition {offline})" in text
+    assert "It is unknown whether there are records" in text
+    assert "No record matches" not in text_of(http.get(f"{url}/records?text=paid"))
     for _ in range(20):
         assert http.post(f"{url}/produce", data=form_of(http.get(f"{url}/produce"))).is_redirect
         ok(http.post("/v1/topics/degraded/records", content=b"paid"))

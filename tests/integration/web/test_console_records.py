@@ -229,6 +229,19 @@ def test_a_copy_keeps_the_bytes_that_are_not_edited(cluster, http):
     assert exported(http, url, partition=1) == [*originals, *originals, edited]
 
 
+@pytest.mark.parametrize(
+    ("value", "sent"),
+    [(b"a\r\nb", b"A\r\nb"), (b"a\rb", b"A\rb"), (b"a\nb", b"A\nb"), (b"a\r\nb\n", b"A\nb\n")],
+)
+def test_an_edited_value_keeps_its_line_ends_or_the_form_warns(cluster, http, value, sent):
+    url = filled(cluster, (value, None, ()))
+    page = http.get(f"{url}/produce?copy=1:0")
+    assert ("mixes different line ends" in page.text) == (sent.lower() != value)
+    form = form_of(page)
+    assert http.post(page.url, data=form | {"value": form["value"].replace("a", "A")}).is_redirect
+    assert exported(http, url, partition=1)[-1][0] == sent
+
+
 def test_the_overview_counts_neither_markers_nor_aborted_or_deleted_letters(cluster, http):
     with Admin(cluster.bootstrap) as admin:
         admin.create_topic("counted.dlt", 2)

@@ -177,13 +177,13 @@ def test_the_audit_log_has_logins_and_reads_with_the_address_of_the_client(clust
 def test_an_action_has_the_name_of_the_user_and_the_rights_of_its_group(cluster, provider, browser):
     browser.log_in("clerk", groups=["pay"])
     wait_until(lambda: browser.statuses("/topics/payments") == {200})
-    form = {"action": "empty", "token": token_of(browser.send("/"))}
+    form = {"action": "empty", "ends": "0 0", "token": token_of(browser.send("/"))}
     assert browser.send("/topics/payments", {**form, "confirm": "payments"}).is_redirect
     assert browser.send("/topics/salaries", {**form, "confirm": "salaries"}).status_code == 403
     auditor = Browser(cluster, provider)
     login = {"user": cluster.security.user, "password": cluster.security.password}
     auditor.send("/login", {**login, "token": token_of(auditor.send("/login"))})
-    sentence = "User:oidc:clerk deleted records of topic payments."
+    sentence = "User:oidc:clerk deleted records of topic payments: partition 0 below offset 0"
     wait_until(lambda: sentence in text_of(auditor.send("/audit", text="clerk")))
 
 

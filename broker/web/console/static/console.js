@@ -1,5 +1,6 @@
 // Keeps the live parts of a page up to date. Every page also works without this script.
-//   data-live      the element is replaced by the one with its id in a fresh copy of the page
+//   data-live      the element is replaced by the one with its id in a fresh copy of the page,
+//                  unless it is in a form that the user has begun to fill in
 //   data-announce  a screen reader is told when the element's text changes
 //   data-follow    the address of newer items for this list; each response names the next one
 //   #plan          is hidden, with its button, while #plan-fields differ from what it was made for
@@ -54,8 +55,18 @@ async function load(url) {
   return page;
 }
 
+function isEdited(container) {
+  return [...container.querySelectorAll("input, textarea, option")].some((one) => {
+    if (one.matches("option")) return one.defaultSelected && !one.selected;
+    return one.type === "checkbox" ? one.checked !== one.defaultChecked : one.value !== one.defaultValue;
+  });
+}
+
 function refresh(page) {
   for (const old of document.querySelectorAll("[data-live]")) {
+    // What a form applies must not change after the user has begun to confirm it.
+    const form = old.closest("form");
+    if (form && isEdited(form)) continue;
     const fresh = page.getElementById(old.id);
     const selection = getSelection();
     const isSelected = !selection.isCollapsed && selection.containsNode(old, true);
@@ -159,12 +170,9 @@ addEventListener("input", ({ target }) => {
 });
 
 function hideOutdatedPlan() {
-  const isEdited = [...document.querySelectorAll("#plan-fields :is(input, textarea, option)")].some((one) => {
-    if (one.matches("option")) return one.defaultSelected && !one.selected;
-    return one.type === "checkbox" ? one.checked !== one.defaultChecked : one.value !== one.defaultValue;
-  });
-  document.getElementById("plan").hidden = isEdited;
-  document.getElementById("plan-outdated").hidden = !isEdited;
+  const isOutdated = [...document.querySelectorAll("#plan-fields")].some(isEdited);
+  document.getElementById("plan").hidden = isOutdated;
+  document.getElementById("plan-outdated").hidden = !isOutdated;
 }
 
 if (document.getElementById("plan")) {

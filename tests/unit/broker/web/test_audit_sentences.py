@@ -54,6 +54,9 @@ SENTENCES = {
     "added a right on topic x-: deny Group:ops to read on topic x- as a prefix.": line(
         "CREATE_ACLS", "TOPIC", "x-", ACL | {"resource_pattern_type": "PREFIXED"}
     ),
+    "deleted records of topic x: partition 1 below offset 7.": line(
+        "DELETE_RECORDS", "TOPIC", "x", {"partitions": [{"partition_index": 1, "offset": 7}]}
+    ),
     "removed rights: none matched.": line("DELETE_ACLS", "ANY", None, {"operation": "ANY"}),
     "changed the settings of topic {x}: a=1, b unset.": line(
         "INCREMENTAL_ALTER_CONFIGS", "TOPIC", "{x}", {"configs": SETTINGS}
