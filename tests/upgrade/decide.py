@@ -22,9 +22,9 @@ SNAPSHOT, COMMAND = b"S", b"C"
 
 def answer(source: BinaryIO, target: BinaryIO) -> None:
     with contextlib.suppress(ImportError):  # the first release has its packages at the top
-        from ottla_server import open_rooms
+        import ottla_server
 
-        open_rooms()
+        (getattr(ottla_server, "add_to_path", None) or ottla_server.open_rooms)()  # as in 0.2.0
     from controller.generated import metadata_pb2 as pb
 
     try:

@@ -29,7 +29,6 @@ from ottla.app.late_start import LateRunner, reach_cluster
 from ottla.app.listener import Listener, consumed_dead_letter_topics
 from ottla.app.log import LogFormat, LogLevel, set_up_log
 from ottla.app.queues.runner import QueueRunner
-from ottla.app.router import Handler as Handler
 from ottla.app.router import Router
 from ottla.app.sending import Template
 from ottla.app.serving.hosts import Block, Host, TestHost, block_host

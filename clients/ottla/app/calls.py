@@ -36,8 +36,7 @@ from ottla.app.isolation import Tasks
 from ottla.app.listener import Listener
 from ottla.app.outputs import ANY_PARTITION, Output, Outputs, Source
 from ottla.app.records import Answer, Record, header_list, headers_of, key_bytes
-from ottla.app.staging import Stage as Stage
-from ottla.app.staging import current_stage as current_stage
+from ottla.app.staging import Stage, current_stage
 from ottla.app.stalls import STALL_SECONDS, NeedsRestart
 from ottla.core.errors import ConfigError
 

@@ -15,9 +15,6 @@ from typing import Final
 
 from confluent_kafka import Message
 
-from ottla.app.causes import Cause, cause_of
-from ottla.app.causes import is_final as is_final
-from ottla.app.causes import retry_delay as retry_delay
 from ottla.app.codecs import UndecodableError
 from ottla.app.dispatch import Dispatch
 from ottla.app.error_texts import describe_error
@@ -139,8 +136,3 @@ def _truncate_header(name: str, text: bytes) -> bytes:
     size = _SHORT_HEADER_BYTES_MAX
     part = text[-size:] if name.endswith("stacktrace") else text[:size]
     return part.decode("utf-8", "ignore").encode()
-
-
-def is_connection_error(error: BaseException) -> bool:
-    """Return whether the error indicates an outage. This function is part of the API of 0.3.0."""
-    return cause_of(error, None) is Cause.OUTAGE

@@ -204,8 +204,6 @@ class Listener:
             annotation = _unwrap_annotation(annotation, (list, Sequence))
         return _unwrap_annotation(annotation, (Answer,))
 
-    returned = answer_annotation  # the name in releases up to 0.6.0
-
     def _option_error(self) -> str | None:
         """Return what is wrong with the options, or None."""
         return self._topic_error() or self._option_value_error() or self._option_conflict_error()

@@ -238,9 +238,3 @@ class Breaker:
         """End the outage, if there is one."""
         if self.is_open:
             self.is_open, self._closed_at, self._probe_started_at = False, now, None
-
-
-# These names are part of the API of 0.3.0.
-Case = FailureHistory
-Detector = Breaker
-PLAUSIBLE_KEYS = THRESHOLD_KEYS_MIN = 2

@@ -33,7 +33,6 @@ __all__ = [
     "ConfigResource",
     "ResourceKind",
     "alter_configs",
-    "altered",  # a module alias that the first release exported
     "describe_configs",
     "describe_own_configs",
 ]

@@ -349,9 +349,3 @@ def _check_against_metaschema(document: Any, draft: int, what: str) -> None:
         path = "".join(f"/{step}" for step in error.instance_path)
         reason = error.message if len(error.message) < 200 else f"… {error.message[-150:]}"
         raise InvalidSchema(f"{what} breaks draft {draft} at #{path[-200:]}: {reason}") from None
-
-
-in_place = same_value_nodes  # its name in earlier releases
-ONE_SCHEMA = SINGLE_SCHEMA_KEYWORDS  # its name in earlier releases
-NAMED_SCHEMAS = SCHEMA_MAP_KEYWORDS  # its name in earlier releases
-LISTED_SCHEMAS = SCHEMA_LIST_KEYWORDS  # its name in earlier releases

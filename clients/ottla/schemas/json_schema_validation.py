@@ -377,11 +377,3 @@ def is_multiple(number: float, factor: float) -> bool:
         return Fraction(str(number)) % Fraction(str(factor)) == 0
     except ValueError:  # infinity
         return False
-
-
-def validate(root: Subschema, patterns: Patterns, value: Any, size_bytes: int) -> None:
-    """Validate one value.
-
-    This function is part of the API of 0.3.0. A `Validator` is faster for several values.
-    """
-    Validator(root, patterns).validate(value, size_bytes)

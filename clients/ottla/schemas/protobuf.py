@@ -26,7 +26,6 @@ from ottla.schemas.protobuf_compiler import TOO_LARGE
 from ottla.schemas.protobuf_files import Files
 from ottla.schemas.protobuf_repair import compact
 from ottla.schemas.protobuf_text import to_text
-from ottla.schemas.protobuf_values import DECODED_FIELDS_MAX as DECODED_FIELDS_MAX
 from ottla.schemas.protobuf_values import ProtobufValues
 
 

@@ -192,6 +192,3 @@ def _prepare_free_form(value: Any, path: str) -> Any:
         if isinstance(value, str):
             raise InvalidValue(f"{path}: a Value cannot be {value}; write it as a string")
     return value
-
-
-exact = prepare_message  # its name in earlier releases

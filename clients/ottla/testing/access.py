@@ -226,6 +226,3 @@ def _explain_rejected_timestamp(topic: str, timestamp_ms: int) -> str:
         "setting log.message.timestamp.after.max.ms=9223372036854775807, as in ottla_settings. "
         "A topic's limits are message.timestamp.after.max.ms and message.timestamp.before.max.ms"
     )
-
-
-Access = HelperClient  # its name in earlier releases

@@ -261,7 +261,3 @@ def _expected_fetches(groups: Collection[GroupDescription]) -> Counter[tuple[str
         for member in group.members
         for partition in member.partitions
     )
-
-
-Assignment = AssignmentWatcher  # its name in earlier releases
-assigned = assigned_partitions  # its name in earlier releases

@@ -258,6 +258,3 @@ def _read_end_offsets(control: Control) -> dict[TopicPartition, tuple[tuple[str,
     return {
         (topic, index): ((topic_id, index), end) for topic, topic_id, index, end in sorted(replicas)
     }
-
-
-Boundary = EndOffsetSnapshot  # its name in earlier releases

@@ -245,7 +245,3 @@ def clear(
             if monotonic() > deadline:
                 raise OttlaError(f"cannot reset the cluster: {error}") from None
         sleep(_RETRY_SECONDS)
-
-
-clients_held = blocking_other_clients  # its name in earlier releases
-newest = newest_status  # its name in earlier releases

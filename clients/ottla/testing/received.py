@@ -112,7 +112,3 @@ class RecordSearch:
             f", besides {returned_count} that earlier waits have returned" if returned_count else ""
         )
         return f"topic {topic!r} has {records}{self.expected}{besides}"
-
-
-Received = ReceivedRecords  # its name in earlier releases
-Search = RecordSearch  # its name in earlier releases

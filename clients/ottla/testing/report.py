@@ -120,6 +120,3 @@ def _describe_groups(access: HelperClient, starts: Mapping[TopicPartition, int])
         yield f"Group {group.group_id!r}: {group.state}, {members}, {lag or 'no partitions'}"
     if len(groups) > GROUPS_MAX:
         yield f"The cluster has {len(groups) - GROUPS_MAX} more groups."
-
-
-activity = describe_activity  # its name in earlier releases

@@ -12,7 +12,6 @@ from typing import Any, Final, ParamSpec, TypeVar
 from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
 from ottla.core.errors import ConfigError, OttlaError, ProtocolError
 from ottla.tools.local.unpatched import CLOCK as CLOCK
-from ottla.tools.local.unpatched import RealClock as RealClock
 
 POLL_SECONDS: Final = 0.02
 SECONDS_MAX: Final = 3_600
@@ -110,6 +109,3 @@ def blocks_event_loop() -> bool:
     except (KeyError, RuntimeError):
         return False
     return True
-
-
-reason = describe_error  # its name in earlier releases

@@ -59,6 +59,3 @@ def main() -> None:
         from broker.main import main
 
     main()
-
-
-open_rooms = add_to_path  # its name in 0.2.0

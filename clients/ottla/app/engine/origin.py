@@ -108,6 +108,3 @@ class StartPositions:
         """
         is_same_topic = topic_id in (None, self._ids.get(partition[0]))
         return self._ends.get(partition, 0) if is_same_topic else 0
-
-
-Origin = StartPositions  # its name in earlier releases

@@ -338,6 +338,3 @@ def _order_key(record: FetchedRecord) -> OrderKey:
 
 def _constant_order_key(_: FetchedRecord) -> OrderKey:
     return b""
-
-
-Stored = FetchedRecord  # its name in earlier releases

@@ -360,6 +360,3 @@ class Writer:
                 self._replacements,
             )
         return self._producers[transactional]
-
-
-Wave = CommitBatch  # the name of the class in 0.2.0

@@ -415,6 +415,3 @@ class Delivery:
 def _is_due(job: Job) -> bool:
     """Return whether the job's retry delay has passed."""
     return job.progress.due_timestamp_ms <= 1000 * time.time()
-
-
-Workplace = QueueContext  # its name in earlier releases

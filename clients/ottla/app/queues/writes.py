@@ -120,6 +120,3 @@ class QueueWriter:
             logger.warning("listener %s: %s; trying again", self._listener.name, error)
         self.trouble = str(error)
         await asyncio.sleep(_BACKOFF_SECONDS)
-
-
-Writes = QueueWriter  # its name in earlier releases

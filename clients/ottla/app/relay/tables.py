@@ -104,8 +104,6 @@ class NewEvent:
             row.wait_sync()
         return row
 
-    row_sync = build_row_blocking  # the name in releases up to 0.6.0
-
     async def row(self) -> dict[str, Any]:
         """Return the parameters of `INSERT`, like `build_row_blocking` but without blocking the
         loop.

@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Annotated, Any, NoReturn
 
 import typer
 
-from ottla.cli.nodes.watch import REFRESH_SECONDS as REFRESH_SECONDS
 from ottla.cli.nodes.watch import watch_until_interrupted
 from ottla.cli.options.common import JsonOption, SettingsOption
 from ottla.cli.options.folder import DEFAULT_DATA, DataOption

@@ -7,18 +7,13 @@ folder.
 
 from __future__ import annotations
 
-import os
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from ottla.client.settings.target import DEFAULT_BOOTSTRAP, Target, find_target
-from ottla.client.settings.target import DEFAULT_FOLDER as DEFAULT_FOLDER
-from ottla.client.settings.target import STATE_FILE as STATE_FILE
 
 if TYPE_CHECKING:
-    from ssl import SSLContext
-
     from ottla.client.admin import Admin
     from ottla.client.options import ClientOptions
     from ottla.client.security import Security
@@ -60,18 +55,3 @@ def client_options(
     from ottla.client.options import ClientOptions
 
     return ClientOptions.make(timeout_seconds, on_retry=RetryReporter(), security=security)
-
-
-def resolve_bootstrap(given: str | None) -> str:
-    """Return the bootstrap addresses to use. This is kept for programs written for Ottla 0.1.0."""
-    return find_target(given).bootstrap
-
-
-def tls_context() -> SSLContext | None:
-    """Return the TLS context that the environment variables describe.
-
-    This is kept for programs written for Ottla 0.1.0.
-    """
-    from ottla.client.settings.cluster_settings import _tls_context, from_variables
-
-    return _tls_context(from_variables(os.environ))

@@ -39,7 +39,6 @@ from ottla.core.text.positions import (
     selected_timestamps,
 )
 from ottla.core.text.text_files import read_text_file
-from ottla.record.json_format import record_json as record_json
 
 if TYPE_CHECKING:
     from ottla.cli.records.schema_source import TopicDecoders

@@ -456,14 +456,3 @@ def _signed_text(value: int | None) -> str:
 def number(value: int | None) -> str:
     """Format a number for a table. None becomes "-"."""
     return "-" if value is None else str(value)
-
-
-def ends_of(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
-    """Return the end offset of each partition.
-
-    This is kept for programs written for Ottla 0.1.0.
-    """
-    from ottla.client.model import OffsetSpec
-
-    listed = admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))
-    return {partition: result.offset or 0 for partition, result in listed.items()}

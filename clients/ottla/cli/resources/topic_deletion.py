@@ -571,6 +571,3 @@ def _count_with_noun(count: int, noun: str) -> str:
 
 def _time_text(timestamp_ms: int) -> str:
     return time_text(timestamp_ms // 1000 * 1000)
-
-
-NameArgument = TopicArgument  # An alias for programs written for Ottla 0.3.0.

@@ -125,6 +125,3 @@ def _probe_ottla_call_support(connection: Connection) -> bool:
     if not lowest <= _OTTLA_CALL_VERSION <= highest:
         return False
     return not _exchange(connection, OttlaCallRequest(PROBE, validate_only=True), None).error_code
-
-
-call = old_form.call  # releases up to 0.5.0 defined `call` in this module

@@ -626,7 +626,3 @@ class Change:
     def was_made(self, code: int) -> bool:
         """Return whether `code` means that an earlier attempt made the change."""
         return self._is_response_lost and code == self._done_code
-
-
-Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0
-LOYALTY_MS = SWITCH_BROKER_AFTER_MS  # its name in earlier releases

@@ -365,6 +365,3 @@ def _error_code(body: bytearray, position: int) -> int:
         raise DecodeError("a response to ApiVersions is too short for an error code")
     (code,) = _INT16_STRUCT.unpack_from(body, position)
     return int(code)
-
-
-Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0

@@ -98,6 +98,3 @@ class GroupCoordinatorLink:
         if self._connection is not None:
             self._connection.close()
         self._connection = None
-
-
-Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0

@@ -215,7 +215,3 @@ class Witnesses:
             return None
         self._failed_ms.pop(address, None)
         return view if view.brokers else None
-
-
-Each = MapFunction  # its name in earlier releases
-HURRIED_CONNECT_MS = SHORT_CONNECT_TIMEOUT_MS  # its name in earlier releases

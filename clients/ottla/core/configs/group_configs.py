@@ -260,13 +260,3 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
                 f"with {session} and {heartbeat}, a member would be late at once"
             )
     return None
-
-
-def effective_group_configs(*layers: Mapping[str, str]) -> dict[str, str]:
-    """Return every setting with the value that applies. `layers` are in order of precedence, the
-    highest first.
-    """
-    return {
-        name: next((layer[name] for layer in layers if name in layer), config.default)
-        for name, config in GROUP_CONFIGS.items()
-    }

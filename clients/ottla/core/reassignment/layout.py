@@ -200,6 +200,3 @@ class Layout:
                     key=lambda n: (disk_space[n] < size, disk_space[n]),
                 )
             disk_space[partition.disks[broker]] -= size
-
-
-Planned = PlannedPartition  # its name in earlier releases

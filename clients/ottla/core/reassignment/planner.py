@@ -21,8 +21,6 @@ from dataclasses import dataclass, field
 
 from ottla.core.errors import ConfigError
 from ottla.core.health.steps import Action, Step, manual_step, remedy_text
-from ottla.core.reassignment.balancing import SWAPS_MAX as SWAPS_MAX
-from ottla.core.reassignment.balancing import UNEVEN_BYTES as UNEVEN_BYTES
 from ottla.core.reassignment.balancing import balance_leaders, balance_replicas
 from ottla.core.reassignment.filling import balance_within_topics, fill_leaders, fill_replicas
 from ottla.core.reassignment.layout import Broker as Broker

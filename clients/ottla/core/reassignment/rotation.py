@@ -295,7 +295,3 @@ class SpreadOptimizer:
         per_rack = Counter(self._rack[broker] for broker in copies)
         crowding = sum(count * count for count in per_rack.values())
         return self._crowding_weight * crowding + item.cost * len(copies - item.origin)
-
-
-Spread = SpreadOptimizer  # its name in earlier releases
-Permits = MovePredicate  # its name in earlier releases

@@ -132,8 +132,6 @@ class AclFilter:
             self.permission,
         )
 
-    only_match = as_exact_acl  # the name in releases up to 0.6.0
-
     def candidates(self, acls: Collection[Acl]) -> list[Acl]:
         """Return a part of `acls`, in their order, that includes every entry that matches.
 

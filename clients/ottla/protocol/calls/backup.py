@@ -12,14 +12,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TypeVar
-
-from ottla.core.text import typed_json
-
-# Earlier releases define these names in this module, so they stay importable.
-T = TypeVar("T")
-as_json = typed_json.as_json
-from_json = typed_json.from_json
 
 
 class Action(StrEnum):

@@ -252,8 +252,6 @@ class LocalCluster:
             for path in directory.glob("*-[0-9]*")
         )
 
-    holds_partitions = has_partition_logs  # the name in releases up to 0.6.0
-
     def check_ports_free(self) -> None:
         """Raise ConfigError if another program uses a port of a stopped node."""
         for node in self.plan.nodes:
@@ -264,8 +262,6 @@ class LocalCluster:
         """Return whether another program uses a port of a node that is stopped."""
         stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
         return not all(port_is_free(port) for node in stopped for port in node.ports)
-
-    has_taken_port = has_port_conflict  # the name in releases up to 0.6.0
 
     def start(
         self,

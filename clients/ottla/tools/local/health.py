@@ -54,7 +54,6 @@ from ottla.client.security import Security
 from ottla.client.transactions import STATE_TOPIC, has_hidden_owner
 from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import OttlaError
-from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.left_out_series import LACKS_TOKEN_SETTING, LEFT_OUT_SETTING
@@ -90,7 +89,6 @@ from ottla.tools.local.isolation import (
 from ottla.tools.local.lost_voters import lost_voters
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.probes import brokers_seen as brokers_seen
-from ottla.tools.local.probes import cluster_at as cluster_at
 from ottla.tools.local.reachability import DialFailure
 from ottla.tools.local.readiness import problems_at, read_node_problems, why_not_ready
 

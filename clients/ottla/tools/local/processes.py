@@ -19,7 +19,6 @@ from pathlib import Path
 from ottla.core.errors import OttlaError
 from ottla.core.system import operating_system
 from ottla.core.system.installation import library_folders
-from ottla.core.system.operating_system import LOCKS_FILE as LOCKS_FILE
 from ottla.core.system.operating_system import is_locked as is_locked
 from ottla.core.system.operating_system import process_started as process_started
 from ottla.core.system.separate_server import ServerMissing, server_python
