@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import TracebackType
 
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
-from ottla.client.errors import ConnectionLostError, UnsupportedApiError
+from ottla.client.errors import ConnectionLostError
 from ottla.client.model import (
     BrokerDescription,
     ClusterDescription,
@@ -21,6 +21,9 @@ from ottla.client.model import (
 from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
 from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.reassignment.plan_file import Targets
+from ottla.core.reassignment.planner import Change
+from ottla.protocol.calls.moves import Goal, Holdings, MoveStatus, Progress
 
 STEP_BYTES = 400
 Key = tuple[str, int]
@@ -41,7 +44,7 @@ class MovingCluster:
         self.configs: dict[tuple[ResourceKind, str], dict[str, str]] = {}
         self.calls: list[tuple[str, object]] = []
         self.uncancellable: dict[Key, ProtocolError] = {}
-        self.refusal: ProtocolError | None = None
+        self.rate: int | None = None
         self.elected: dict[Key, ProtocolError | None] = {}
         self.moving = True
 
@@ -64,10 +67,17 @@ class MovingCluster:
     # ---- what is there
 
     def has_goals(self) -> bool:
-        return False
+        return True
 
-    def broker_holdings(self, broker_id: int) -> None:
-        raise UnsupportedApiError("the broker is of an earlier release")
+    def broker_holdings(self, broker_id: int) -> Holdings:
+        hosted = [key for key, replicas in sorted(self.replicas.items()) if broker_id in replicas]
+        return Holdings(broker_id in self.brokers, tuple(f"{topic}-{i}" for topic, i in hosted))
+
+    def move_status(self) -> MoveStatus:
+        return MoveStatus((), Progress())
+
+    def withdraw_goals(self, topics: Sequence[str], *, validate_only: bool) -> list[Goal]:
+        return []
 
     def describe_cluster(self) -> ClusterDescription:
         described = tuple(
@@ -130,6 +140,19 @@ class MovingCluster:
     def list_reassignments(self) -> list[OngoingReassignment]:
         return [self.ongoing[key] for key in sorted(self.ongoing)]
 
+    def reassign(
+        self, targets: Targets, *, rate: int | None, validate_only: bool = False
+    ) -> list[Change]:
+        changes = [
+            Change(*key, before, target, self.sizes[before[0]].get(key, 0))
+            for key, target in sorted(targets.items())
+            if (before := self.replicas[key]) != target
+        ]
+        if not validate_only:
+            self.alter_reassignments(targets)
+            self.rate = rate
+        return changes
+
     def cancel_reassignments(self, partitions: Collection[Key]) -> dict[Key, ProtocolError]:
         refused = {key: error for key, error in self.uncancellable.items() if key in partitions}
         self.alter_reassignments({key: None for key in partitions if key not in refused})
@@ -137,8 +160,6 @@ class MovingCluster:
 
     def alter_reassignments(self, targets: Mapping[Key, Sequence[int] | None]) -> None:
         self.calls.append(("reassign", dict(targets)))
-        if self.refusal is not None:
-            raise self.refusal
         for key, target in targets.items():
             one = self.ongoing.pop(key, None)
             before = self.replicas[key]

@@ -86,7 +86,7 @@ def _read_levels(admin: Admin) -> Levels:
         },
         finalized,
         latest,
-        _why_cannot_finalize(admin, nodes, latest) if latest > finalized else None,
+        _why_cannot_finalize(admin, latest) if latest > finalized else None,
     )
 
 
@@ -105,20 +105,8 @@ def _unresponsive_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
     }
 
 
-def _why_cannot_finalize(
-    admin: Admin, nodes: Mapping[int, BrokerLevels | NodeLevels], level: int
-) -> str | None:
-    """Return why `level` cannot be finalized, or None.
-
-    Normally a dry run on the active controller returns the reason. An active controller that runs
-    Ottla's first release does not recognize later levels, so this function first checks the highest
-    level of each node itself.
-    """
-    outdated_ids = [node for node, levels in nodes.items() if levels.level_max < level]
-    if outdated_ids:
-        return (
-            f"nodes {outdated_ids} run a release that does not support level {level}: upgrade them"
-        )
+def _why_cannot_finalize(admin: Admin, level: int) -> str | None:
+    """Return why `level` cannot be finalized, or None. The active controller runs a dry run."""
     try:
         admin.finalize_level(level, validate_only=True)
     except ProtocolError as error:
@@ -174,7 +162,7 @@ def status(
         )
         return
     rows = [
-        [str(node), levels.version or "0.1.0", f"{levels.level_min} to {levels.level_max}"]
+        [str(node), levels.version or "unknown", f"{levels.level_min} to {levels.level_max}"]
         for node, levels in cluster_levels.nodes.items()
     ]
     rows += [[str(node), state, ""] for node, state in cluster_levels.absent.items()]

@@ -2,8 +2,7 @@
 
 To *drain* a broker is to move all replicas off it, and to *fill* it is to move a fair share of the
 replicas onto it. These commands submit a *goal*: a desired placement that the controller stores and
-pursues by itself. If the cluster does not support goals, drain and fill plan the moves in this
-process instead (own_mover.py). A broker's `Holdings` list the data that it still stores.
+pursues by itself. A broker's `Holdings` list the data that it still stores.
 """
 
 from __future__ import annotations
@@ -93,12 +92,9 @@ def remove(
 
       ottla broker remove 4 --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import require_goal_support
-
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        require_goal_support(admin, "use 'ottla broker drain' and 'ottla broker unregister'")
         if any(voter.node_id == broker_id for voter in admin.describe_quorum().voters):
             note(
                 f"Node {broker_id} is also a controller. If it is to stop for good, also run "
@@ -132,12 +128,11 @@ def unregister(
 
       ottla broker unregister 3
     """
-    from ottla.cli.moves.cluster_layout import read_broker_replicas
     from ottla.core.health.problems import named
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        holdings = read_broker_replicas(admin, broker_id)
+        holdings = admin.broker_holdings(broker_id)
         if execute:
             admin.unregister_broker(broker_id)
         elif holdings.is_registered and holdings.refusal is not None:
@@ -178,14 +173,7 @@ def _move_replicas(
     from ottla.cli.moves.goals import require_goal_support, run_goal
     from ottla.protocol.calls.moves import Goal
 
-    if detach:
-        require_goal_support(admin, "leave --detach out")
-    if not admin.has_goals():
-        is_drain = kind == "drain"
-        _move_with_client_side_plan(
-            admin, broker_id, rate, is_drain=is_drain, dry_run=dry_run, json_output=json_output
-        )
-        return
+    require_goal_support(admin)
     if kind != "fill":
         holdings = admin.broker_holdings(broker_id)
         _warn_of_deleted_topics(broker_id, holdings)
@@ -193,38 +181,6 @@ def _move_replicas(
     run_goal(
         admin, Goal(kind, broker_id), rate, dry_run=dry_run, detach=detach, json_output=json_output
     )
-
-
-def _move_with_client_side_plan(
-    admin: Admin,
-    broker_id: int,
-    rate: int | None,
-    *,
-    is_drain: bool,
-    dry_run: bool,
-    json_output: bool,
-) -> None:
-    """Plan a drain or a fill in this process and run it, for a cluster that has no goals."""
-    from ottla.cli.moves.cluster_layout import read_broker_replicas
-    from ottla.cli.moves.move_progress import MoveError
-    from ottla.cli.moves.moving import carry_out
-    from ottla.cli.moves.own_mover import plan_drain_or_fill
-    from ottla.cli.moves.plan_output import show_done
-    from ottla.core.health.problems import named
-
-    targets = plan_drain_or_fill(
-        admin, broker_id, is_drain=is_drain, dry_run=dry_run, json_output=json_output
-    )
-    if dry_run:
-        return
-    moved_bytes = carry_out(admin, targets, rate) if targets else 0
-    if is_drain and (remaining := read_broker_replicas(admin, broker_id).partitions):
-        raise MoveError(
-            f"broker {broker_id} still has replicas of {named('partition', remaining)}: drain it "
-            "again"
-        )
-    if targets or json_output:
-        show_done(len(targets), moved_bytes, json_output=json_output)
 
 
 def _warn_of_diverged_folders(broker_id: int, holdings: Holdings) -> None:

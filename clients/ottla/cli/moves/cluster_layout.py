@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from ottla.cli.terminal.output import note
-from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
     from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes
     from ottla.core.reassignment.progress import Sizes
-    from ottla.protocol.calls.moves import Holdings
 
 
 ANSWER_MS_MAX: Final = 2_000
@@ -158,33 +157,6 @@ def layout_of(admin: Admin) -> ClusterLayout:
     )
 
 
-def read_broker_replicas(admin: Admin, broker_id: int) -> Holdings:
-    """Return whether a broker is registered, and which replicas it has.
-
-    For a cluster older than release 0.5.0, the result covers only the topics that the user may
-    describe.
-    """
-    from ottla.client.errors import UnsupportedApiError
-    from ottla.protocol.calls.moves import Holdings
-
-    try:
-        return admin.broker_holdings(broker_id)
-    except UnsupportedApiError:
-        pass
-    # An older broker mistakes this request for a change of settings, and may deny it.
-    except ProtocolError as error:
-        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-            raise
-    partitions = [
-        f"{topic.name}-{partition.index}"
-        for topic in admin.list_topics(internal=True)
-        for partition in topic.partitions
-        if broker_id in partition.replicas
-    ]
-    registered = {broker.broker_id for broker in admin.describe_cluster().brokers}
-    return Holdings(broker_id in registered, tuple(partitions))
-
-
 def check_all_topics_visible(
     admin: Admin, layout: ClusterLayout, broker_ids: Collection[int]
 ) -> None:
@@ -197,7 +169,7 @@ def check_all_topics_visible(
         if broker_id in layout.sizes:
             topics = {topic for topic, _ in layout.sizes[broker_id]}
         else:
-            partitions = read_broker_replicas(admin, broker_id).partitions
+            partitions = admin.broker_holdings(broker_id).partitions
             topics = layout.undescribable_topics | {name.rpartition("-")[0] for name in partitions}
         if not topics <= visible_topics:
             raise ConfigError(

@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 0.5
 
 
-def require_goal_support(admin: Admin, instead: str) -> None:
-    """Raise MoveError if the cluster does not support goals. `instead` is the error's advice."""
+def require_goal_support(admin: Admin) -> None:
+    """Raise MoveError if the cluster does not support goals."""
     if not admin.has_goals():
         raise MoveError(
-            f"this needs Ottla 0.5.0 and metadata.version {Level.GOALS} "
-            f"('ottla upgrade status'); until then, {instead}"
+            f"this command needs an Ottla cluster with metadata.version {Level.GOALS} or higher: "
+            "see 'ottla upgrade status'. For Apache Kafka, use kafka-reassign-partitions"
         )
 
 

@@ -4,9 +4,7 @@ A *move* is the reassignment of one partition, and its *target* is the list of r
 partition should end up with. The command can be stopped at any time and run again. The cluster
 continues the moves meanwhile, and the next run skips the moves that are done.
 
-A `Copying` describes one move: its partition, the replicas that it adds, and the original ones. A
-cluster *has goals* if its controller can throttle the moves by itself. Otherwise this process does
-that (own_mover.py).
+A `Copying` describes one move: its partition, the replicas that it adds, and the original ones.
 """
 
 from __future__ import annotations
@@ -14,10 +12,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Final
 
-from ottla.cli.moves import own_mover
 from ottla.cli.moves.cluster_layout import latest_sizes
 from ottla.cli.moves.move_progress import MoveError, move_progress
-from ottla.cli.terminal.progress import LINE_EVERY_SECONDS as LINE_EVERY_SECONDS
 from ottla.core.health.problems import named
 from ottla.core.reassignment.progress import Copying, Measure
 
@@ -36,12 +32,8 @@ def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
     The progress goes to standard error. Raises MoveError if a partition ends up elsewhere.
     """
     copying = _pending_moves(admin, targets)
-    if admin.has_goals():
-        admin.reassign(targets, rate=rate)
-        moved_bytes = _wait_for_moves(admin, copying, explains=True)
-    else:
-        with own_mover.moves(admin, targets, copying, rate):
-            moved_bytes = _wait_for_moves(admin, copying, explains=False)
+    admin.reassign(targets, rate=rate)
+    moved_bytes = _wait_for_moves(admin, copying)
     _check_targets_reached(admin, targets)
     return moved_bytes
 
@@ -90,11 +82,10 @@ def _check_targets_reached(admin: Admin, targets: Targets) -> None:
     )
 
 
-def _wait_for_moves(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
+def _wait_for_moves(admin: Admin, copying: list[Copying]) -> int:
     """Show the progress until all moves have ended. Return the number of copied bytes.
 
-    If `explains` is true, this also asks the controller why moves are delayed, and prints the
-    reasons.
+    This also asks the controller why moves are delayed, and prints the reasons.
     """
     # A `Measure` tracks one move. `there` is its copied bytes, and `whole` its total bytes.
     measures = [Measure(move) for move in copying]
@@ -118,6 +109,6 @@ def _wait_for_moves(admin: Admin, copying: list[Copying], *, explains: bool) -> 
                 polls_left -= 1
                 if polls_left == 0 or all(measure.is_measured for measure in measures):
                     return copied_bytes
-            elif explains:
+            else:
                 display.explain([admin.move_status().moves])
             time.sleep(POLL_SECONDS)

@@ -1,8 +1,7 @@
 """`ottla reassign rebalance | plan | apply | status | cancel | disks | give-up`.
 
 A *move* is the reassignment of one partition. A *goal* is a desired placement, such as "rebalance"
-or "drain broker 3", for which the controller plans and runs the moves by itself. Apache Kafka and
-older Ottla clusters have no goals.
+or "drain broker 3", for which the controller plans and runs the moves by itself.
 
 Before a move removes a replica, another replica must prove that it has all committed records. If
 none can, the move is blocked. `give-up` accepts the possible loss, so that the move can end.
@@ -17,8 +16,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.cli.moves.plan_output import ids_text as ids_text
-from ottla.cli.moves.plan_output import plan_json, show_done, show_plan
+from ottla.cli.moves.plan_output import ids_text, plan_json, show_done, show_plan
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import (
@@ -96,7 +94,7 @@ def rebalance(
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        require_goal_support(admin, "use 'ottla reassign plan' and 'ottla reassign apply'")
+        require_goal_support(admin)
         run_goal(
             admin, Goal("rebalance"), rate, dry_run=dry_run, detach=detach, json_output=json_output
         )
@@ -209,7 +207,7 @@ def apply(
 
       ottla reassign apply plan.json --throttle 50MB/s
     """
-    from ottla.cli.moves.own_mover import plan_changes
+    from ottla.cli.moves.goals import require_goal_support
     from ottla.core.health.problems import named
     from ottla.core.reassignment.plan_file import parse_plan
     from ottla.core.text.text_files import read_text_file
@@ -218,10 +216,8 @@ def apply(
     targets = parse_plan(read_text_file(file))
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        if admin.has_goals():
-            changes = admin.reassign(targets, rate=rate, validate_only=True)
-        else:
-            changes = plan_changes(admin, targets)
+        require_goal_support(admin)
+        changes = admin.reassign(targets, rate=rate, validate_only=True)
     if shrinking := [
         f"{change.topic}-{change.index}"
         for change in changes
@@ -396,22 +392,20 @@ def cancel(
       ottla reassign cancel --topic orders --partition 0
     """
     from ottla.cli.moves.disk_moves import note_disk_moves, read_broker_logs
-    from ottla.cli.moves.move_throttle import MoveThrottle
+    from ottla.cli.moves.goals import require_goal_support
 
     if indexes and len(topics or ()) != 1:
         raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        has_goals = admin.has_goals()
+        require_goal_support(admin)
         if unmoving_topics := set(topics or ()) - {
             topic for topic, _ in _moving_partitions(admin, topics)
         }:
             admin.describe_topics(
                 sorted(unmoving_topics)
             )  # Raises an error if a topic's name is mistyped.
-        if not has_goals:
-            goals = []
-        elif indexes:
+        if indexes:
             goals = _active_goals(admin)
         else:
             goals = admin.withdraw_goals(topics or (), validate_only=not execute)
@@ -427,8 +421,6 @@ def cancel(
         cancelled = [key for key in ongoing if key not in refused]
         if cancelled and execute:
             _check_moves_stay_cancelled(admin, cancelled)
-            if not has_goals:
-                MoveThrottle(admin, cancelled).end()
         disk_moves = read_broker_logs(admin).moves_of(topics or (), indexes or ())
     note_disk_moves(disk_moves)
     if json_output:
@@ -602,7 +594,7 @@ def give_up(
 
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
-        require_goal_support(admin, "no move waits for a proof")
+        require_goal_support(admin)
         losses = [
             loss for loss in admin.move_losses(broker_id) if not topics or loss.topic in topics
         ]

@@ -87,8 +87,7 @@ def retire(cluster: Cluster, cluster_id: str, validate_only: bool) -> int:
 def preview_retirement(cluster: Cluster, cluster_id: str) -> list[str]:
     selection = Selection(cluster_id=cluster_id, lists_losses=True)
     losses = _send_backup_call(cluster, table.ARCHIVE_RETIRE, selection)
-    if isinstance(losses, int):  # a broker of 0.3.0 ignores `lists_losses` and returns a count
-        return ["The broker does not report what only that cluster has; see 'ottla backup list'."]
+    assert not isinstance(losses, int)  # only a call without `lists_losses` returns a count
     return [*losses]
 
 

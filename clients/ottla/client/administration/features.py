@@ -36,7 +36,7 @@ METADATA_VERSION: Final = "metadata.version"
 class BrokerLevels:
     """The software version of one broker, its supported levels, and the finalized level.
 
-    `version` is None if the broker does not report it, as in Ottla's first release.
+    `version` is None if the broker does not report it.
     """
 
     version: str | None
@@ -106,11 +106,7 @@ def _fetch_broker_version(connection: Connection, broker_id: int) -> str | None:
 def describe_controller_levels(
     cluster: Cluster, node_ids: Iterable[int]
 ) -> Mapping[int, NodeLevels]:
-    """Return the levels of controllers, which brokers learn from the active controller.
-
-    Brokers and active controllers of the first release do not know these levels. The result then
-    lacks the controllers.
-    """
+    """Return the levels of controllers, which brokers learn from the active controller."""
     controller_ids = list(node_ids)
 
     def attempt() -> dict[int, NodeLevels]:

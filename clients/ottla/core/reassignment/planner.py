@@ -16,7 +16,7 @@ plan of a balanced cluster is empty.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from ottla.core.errors import ConfigError
@@ -122,21 +122,6 @@ def plan(
         Change(place.topic, place.index, place.replicas, planned_replicas[place], place.size_bytes)
         for place in partitions
         if planned_replicas.get(place, place.replicas) != place.replicas
-    ]
-
-
-def changes_to(
-    partitions: Iterable[PartitionPlace], targets: Mapping[tuple[str, int], tuple[int, ...]]
-) -> list[Change]:
-    """Return the changes that `targets` would make. Raises ConfigError for an unknown partition."""
-    places = {(place.topic, place.index): place for place in partitions}
-    if missing := sorted(targets.keys() - places.keys()):
-        topic, index = missing[0]
-        raise ConfigError(f"there is no partition {topic}-{index}")
-    return [
-        Change(*key, places[key].replicas, target, places[key].size_bytes)
-        for key, target in sorted(targets.items())
-        if places[key].replicas != target
     ]
 
 

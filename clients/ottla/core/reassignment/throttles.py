@@ -6,7 +6,7 @@ parameter `lists` maps each topic to the values of these settings.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -18,7 +18,6 @@ from ottla.core.configs.broker_configs import (
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
 from ottla.core.health.steps import Step, command_step
-from ottla.core.reassignment.progress import Copying
 
 RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
 """The settings of brokers that limit the rates."""
@@ -44,43 +43,6 @@ def resume_copying_step(setting: str, broker_id: int) -> Step:
     """
     assignment = f"{setting}={HEALING_RATE.default}"
     return command_step("to continue, run {}", "config", "set", assignment, "--broker", broker_id)
-
-
-def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:
-    """Return the throttled replica entries that Kafka's tool would set for these moves.
-
-    Existing replicas are listed as leaders, and added replicas as followers.
-    """
-    senders: dict[str, list[str]] = {}
-    receivers: dict[str, list[str]] = {}
-    for partition in copying:
-        if partition.adding:
-            senders.setdefault(partition.topic, []).extend(
-                f"{partition.index}:{b}" for b in partition.others
-            )
-            receivers.setdefault(partition.topic, []).extend(
-                f"{partition.index}:{b}" for b in partition.adding
-            )
-    return [
-        ListEntries(topic, name, tuple(by_topic[topic]))
-        for topic in receivers
-        for name, by_topic in zip(LISTS, (senders, receivers), strict=True)
-    ]
-
-
-def missing_entries(
-    wanted: Iterable[ListEntries], lists: Mapping[str, Mapping[str, str]]
-) -> list[ListEntries]:
-    """Return the entries of `wanted` that are not in the topics' `lists` yet. ``*`` includes every
-    entry.
-    """
-    missing = []
-    for wanted_list in wanted:
-        present = split_list(lists.get(wanted_list.topic, {}).get(wanted_list.name, ""))
-        entries = tuple(entry for entry in wanted_list.entries if entry not in present)
-        if entries and _ALL_REPLICAS not in present:
-            missing.append(ListEntries(wanted_list.topic, wanted_list.name, entries))
-    return missing
 
 
 def entries_of(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.cli.moves import moving
 from ottla.cli.options import common
+from ottla.client.configs import ResourceKind
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 
@@ -16,7 +16,6 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> MovingCluster:
     for index in range(4):
         cluster.add("t", index, tuple((index + n) % 4 + 1 for n in range(3)), 1_000)
     monkeypatch.setattr(common, "admin", lambda bootstrap: cluster)
-    monkeypatch.setattr(moving, "POLL_SECONDS", 0.0)
     return cluster
 
 
@@ -63,47 +62,18 @@ def test_a_broker_is_described(ottla: CommandLine, cluster: MovingCluster) -> No
     assert (missing.code, "broker 9 is not live" in missing.errors) == (1, True)
 
 
-def test_one_is_drained_and_filled_again(ottla: CommandLine, cluster: MovingCluster) -> None:
-    before = dict(cluster.replicas)
-    planned = ottla("broker", "drain", "4", "--dry-run")
-    assert "changes 3 partitions" in planned.text
-    assert cluster.replicas == before
-    done = ottla("broker", "drain", "4", "--throttle", "1MB/s")
-    assert done.lines[-1] == "Done: 3 partitions reassigned, 3.0 kB moved."
-    assert all(4 not in replicas for replicas in cluster.replicas.values())
-    assert cluster.replicas["t", 0] == before["t", 0]  # it was not on 4, and is not touched
-    assert [own for own in cluster.configs.values() if own] == [{"ottla.broker.drained": "true"}]
-    filled = ottla("broker", "fill", "4", "--json").json
-    assert not any(cluster.configs.values())
-    assert filled["bytes_moved"] == 3_000
-    assert sum(4 in replicas for replicas in cluster.replicas.values()) == 3
-    assert ottla("broker", "fill", "4", "--json").json == {"partitions": 0, "bytes_moved": 0}
-
-
 def test_other_plans_leave_a_drained_broker_empty(
     ottla: CommandLine, cluster: MovingCluster
 ) -> None:
-    ottla("broker", "drain", "4")
+    cluster.config(ResourceKind.BROKER, 4)["ottla.broker.drained"] = "true"
+    for key in cluster.replicas:
+        cluster.add(*key, (1, 2, 3))
     assert "Broker 4 is drained" in ottla("broker", "list").text
     assert not any(4 in one["after"] for one in ottla("reassign", "plan", "--json").json)
     assert ottla("reassign", "plan", "--brokers", "1,2,3,4", "--json").json
-    cluster.calls.clear()
-    done = ottla("broker", "drain", "3")
+    done = ottla("reassign", "plan", "--drain", "3")
     assert (done.code, cluster.calls) == (1, [])
     assert "ottla broker fill 4" in done.errors
-
-
-def test_a_drain_includes_moves_that_have_begun(ottla: CommandLine, cluster: MovingCluster) -> None:
-    cluster.add("t", 1, (2, 3, 4), 4_000)
-    cluster.alter_reassignments({("t", 0): (1, 2, 4), ("t", 1): (2, 3, 1)})
-    assert "1 partitions are moving already" in ottla("broker", "drain", "4").text
-    assert all({*replicas} == {1, 2, 3} for replicas in cluster.replicas.values())
-
-
-def test_a_drain_without_space_changes_nothing(ottla: CommandLine, cluster: MovingCluster) -> None:
-    cluster.add("t", 1, (2, 3, 4), 4_600)
-    done = ottla("broker", "drain", "4")
-    assert (done.code, "lack the space" in done.errors, cluster.calls) == (1, True, [])
 
 
 def test_a_wrong_rate_moves_nothing(ottla: CommandLine, cluster: MovingCluster) -> None:
@@ -121,23 +91,7 @@ def test_unregistering_names_the_replicas_that_are_left(ottla, cluster):
     assert "3 partitions (t-0, t-1, t-2)" in ottla("broker", "unregister", "3").errors
 
 
-def test_a_drain_without_goals_refuses_a_broker_with_hidden_topics(ottla, cluster):
+def test_the_plan_of_a_drain_refuses_a_broker_with_hidden_topics(ottla, cluster):
     cluster.sizes[4]["payments", 0] = 1
-    done = ottla("broker", "drain", "4")
+    done = ottla("reassign", "plan", "--drain", "4")
     assert (done.code, "may not describe" in done.errors, cluster.calls) == (1, True, [])
-
-
-@pytest.mark.parametrize("event", ["cancellation", "new topic"])
-def test_a_drain_without_goals_reads_its_result_back(ottla, cluster, event):
-    begin = cluster.alter_reassignments
-
-    def begin_and_disturb(targets):
-        begin(targets)
-        if event == "cancellation":
-            begin(dict.fromkeys(targets))
-        else:
-            cluster.add("late", 0, (4,))
-
-    cluster.alter_reassignments = begin_and_disturb
-    done = ottla("broker", "drain", "4")
-    assert (done.code, "Done" in done.text) == (1, False)

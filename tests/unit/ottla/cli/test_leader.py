@@ -125,7 +125,6 @@ def test_an_unclean_election_adds_an_empty_replica_only_for_a_broker_that_is_emp
     cluster.add("only", 0, (4,))
     cluster.dead = {4}
     cluster.describe_topics, cluster.elect_leaders = describe_topics, elect_leaders
-    cluster.has_goals = lambda: True
     cluster.move_status = lambda: SimpleNamespace(goals=[goal])
     words = ("leader", "elect", "--unclean", "--topic", "only", "--json")
     assert (ottla(*words, "--dry-run").code, cluster.ongoing) == (int(not is_elected), {})
@@ -140,7 +139,6 @@ def test_an_unclean_election_names_the_consent_that_a_move_from_a_dead_broker_ne
     cluster.add("only", 0, (4,))
     cluster.alter_reassignments({("only", 0): (1,)})
     cluster.dead, cluster.elected = {4} if is_dead else set(), {("only", 0): None}
-    cluster.has_goals = lambda: True
     cluster.describe_configs = lambda *_: []
     cluster.backup_status = lambda: SimpleNamespace(refusal="")
     done = ottla("leader", "elect", "--unclean", "--topic", "only")

@@ -8,9 +8,8 @@ from typing import Any, cast
 import pytest
 
 from ottla.cli.moves import moving
+from ottla.cli.moves.move_progress import MoveError
 from ottla.cli.moves.moving import carry_out
-from ottla.client.configs import ResourceKind
-from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.plan_file import Targets
 from tests.support.client.moving_cluster import MovingCluster
 
@@ -20,7 +19,6 @@ TARGETS: Targets = {("t", 0): (2, 3, 4), ("t", 1): (3, 4, 1)}
 @pytest.fixture(autouse=True)
 def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(moving, "POLL_SECONDS", 0.0)
-    monkeypatch.setattr(moving, "LINE_EVERY_SECONDS", 0.0)
 
 
 @pytest.fixture
@@ -66,7 +64,7 @@ def test_what_is_appended_after_the_end_is_not_moved(
 
 def test_what_is_there_already_moves_nothing(cluster: MovingCluster) -> None:
     assert carry(cluster, targets={("t", 0): (1, 2, 3)}) == 0
-    assert cluster.calls == []
+    assert not cluster.ongoing
 
 
 def test_other_leaders_move_no_bytes(cluster: MovingCluster) -> None:
@@ -74,37 +72,12 @@ def test_other_leaders_move_no_bytes(cluster: MovingCluster) -> None:
     assert cluster.replicas["t", 0] == (3, 2, 1)
 
 
-def test_taken_up_again_it_is_not_begun_again(cluster: MovingCluster) -> None:
+def test_a_second_run_follows_the_moves_that_have_begun(cluster: MovingCluster) -> None:
     cluster.alter_reassignments(TARGETS)
-    cluster.calls.clear()
     assert carry(cluster) == 14_000
-    assert cluster.calls == []
 
 
-def test_another_target_replaces_what_is_under_way(cluster: MovingCluster) -> None:
-    cluster.moving = False
-    cluster.alter_reassignments({("t", 0): (1, 2, 4)})
-    cluster.moving = True
-    carry(cluster)
-    assert cluster.replicas == TARGETS
-
-
-def test_a_throttle_is_there_meanwhile_and_gone_in_the_end(cluster: MovingCluster) -> None:
-    carry(cluster, rate=50)
-    done = [kind for kind, _ in cluster.calls]
-    assert done.index("reassign") > done.index("SET") > done.index("APPEND")
-    assert done.index("SUBTRACT") > done.index("DELETE") > done.index("reassign")
-    assert all(not own for own in cluster.configs.values())
-
-
-def test_a_refusal_leaves_no_throttle_behind(cluster: MovingCluster) -> None:
-    cluster.refusal = ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, "no broker 9")
-    with pytest.raises(ProtocolError, match="no broker 9"):
-        carry(cluster, rate=50)
-    assert all(not own for own in cluster.configs.values())
-
-
-def test_an_interrupt_leaves_the_throttle_with_the_move(
+def test_an_interrupt_leaves_the_moves_running(
     cluster: MovingCluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupt(_: float) -> None:
@@ -115,11 +88,13 @@ def test_an_interrupt_leaves_the_throttle_with_the_move(
         carry(cluster, rate=50)
     assert "The cluster continues by itself" in capsys.readouterr().out
     assert cluster.ongoing
-    assert cluster.config(ResourceKind.BROKER, 1)
-    monkeypatch.undo()
-    monkeypatch.setattr(moving, "POLL_SECONDS", 0.0)
-    carry(cluster)
-    assert all(not own for own in cluster.configs.values())
+    assert cluster.rate == 50
+
+
+def test_a_move_that_somebody_cancels_is_an_error(cluster, monkeypatch):
+    monkeypatch.setattr(time, "sleep", lambda _: cluster.cancel_reassignments(TARGETS))
+    with pytest.raises(MoveError, match="cancelled or replaced"):
+        carry(cluster)
 
 
 @pytest.mark.parametrize("is_known_dead", [True, False])

@@ -5,13 +5,11 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
 
 from ottla.cli.moves import moving
-from ottla.cli.moves.move_throttle import MoveThrottle
-from ottla.cli.moves.reassign import ids_text, plan_json, show_plan
+from ottla.cli.moves.plan_output import ids_text, plan_json, show_plan
 from ottla.cli.options import common
 from ottla.client.configs import ResourceKind
 from ottla.client.reassignments import LogDirectoryDescription
@@ -19,7 +17,6 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import PROBLEMS_SETTING, Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.reassignment.planner import Change
-from ottla.core.reassignment.progress import Copying
 from ottla.protocol.calls.moves import Loss
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
@@ -165,19 +162,17 @@ def test_status_tells_the_bytes(ottla: CommandLine, cluster: MovingCluster) -> N
     assert row.split() == ["t", "0", "1,", "2,", "4", "4", "3", "250", "B", "1.0", "kB"]
 
 
-def test_cancel_calls_off_and_takes_the_throttle_away(
+def test_cancel_ends_the_moves_of_one_topic_or_of_all(
     ottla: CommandLine, cluster: MovingCluster
 ) -> None:
     balanced(cluster)
     cluster.add("u", 0, (1, 2, 3))
     cluster.moving = False
     cluster.alter_reassignments({("t", 0): (1, 2, 4), ("u", 0): (1, 2, 4)})
-    MoveThrottle(cast(Any, cluster), [("t", 0)]).begin([Copying("t", 0, (4,), (1, 2, 3))], 50)
     done = ottla("reassign", "cancel", "--topic", "t")
     assert done.lines == ["Cancelled the move of 1 partition."]
     assert cluster.replicas["t", 0] == (1, 2, 3)
     assert [*cluster.ongoing] == [("u", 0)]
-    assert all(not own for own in cluster.configs.values())
     assert ottla("reassign", "cancel", "--json").json == [{"topic": "u", "partition": 0}]
     assert ottla("reassign", "cancel").lines == ["No partition is being reassigned."]
 
@@ -374,7 +369,6 @@ def test_disks_counts_the_reserve_and_the_running_moves(
 def test_give_up_mentions_waiting_consumers_only_for_damage(
     ottla, cluster, records, consumers_wait
 ):
-    cluster.has_goals = lambda: True
     cluster.move_losses = lambda _: [Loss("t", 0, records)]
     cluster.give_up_replicas = lambda *_, validate_only: None
     cluster.broker_holdings = lambda _: SimpleNamespace(partitions=[])
@@ -391,3 +385,24 @@ def test_disks_refuses_a_target_that_the_broker_reports_as_full(
     cluster.configs[ResourceKind.BROKER, "1"] = {PROBLEMS_SETTING: report}
     done = ottla("reassign", "disks", "1", "--to", "/b", "--topic", "t")
     assert ("/b is full" in done.errors, not disk_requests) == (is_refused, is_refused)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "broker drain 4",
+        "broker fill 4",
+        "reassign apply PLAN",
+        "reassign cancel",
+        "reassign give-up 4",
+        "reassign rebalance",
+    ],
+)
+def test_a_cluster_without_goals_is_refused_and_nothing_moves(ottla, cluster, tmp_path, command):
+    spread(cluster)
+    file = str(tmp_path / "plan.json")
+    ottla("reassign", "plan", "--out", file)
+    cluster.has_goals = lambda: False
+    done = ottla(*(file if word == "PLAN" else word for word in command.split()))
+    assert (done.code, cluster.calls) == (1, [])
+    assert "kafka-reassign-partitions" in done.errors

@@ -74,26 +74,23 @@ def test_the_status_shows_each_node_and_that_the_upgrade_can_be_finalized(
     assert cluster.finalized == []
 
 
-def test_an_older_broker_or_the_controller_keeps_the_cluster_from_the_next_level(
+def test_the_controllers_refusal_keeps_the_cluster_from_the_next_level(
     ottla: CommandLine, cluster: Cluster
 ) -> None:
     cluster.refusal = "node 9 is stopped"
-    assert ottla("upgrade", "status", "--json").json["obstacle"] == "node 9 is stopped"
     cluster.brokers = {1: NEW, 2: OLD}
     found = ottla("upgrade", "status", "--json").json
-    assert "nodes [2] run a release" in found["obstacle"]
+    assert found["obstacle"] == "node 9 is stopped"
     assert (found["finalized_level"], found["latest_level"]) == (25, 26)
     refused = ottla("upgrade", "finalize")
     assert refused.code == 1
-    assert "nodes [2] run a release" in refused.errors
+    assert "node 9 is stopped" in refused.errors
 
 
-def test_a_controller_of_an_older_release_keeps_the_cluster_from_the_next_level(
+def test_the_status_as_json_has_the_state_of_each_node(
     ottla: CommandLine, cluster: Cluster
 ) -> None:
-    cluster.controllers = {9: NodeLevels("0.1.0", 7, 25)}
     found = ottla("upgrade", "status", "--json").json
-    assert "nodes [9] run a release" in found["obstacle"]
     assert {one["node"]: one["state"] for one in found["nodes"]} == {
         1: "running",
         2: "running",
