@@ -69,11 +69,9 @@ x-certificates: &certificates
   OTTLA_INTERNAL_SSL_KEY_LOCATION: /certificates/node.key
   OTTLA_INTERNAL_SSL_CA_LOCATION: /certificates/ca.pem
   OTTLA_INTERNAL_SSL_NODE_NAME_REQUIRED: "true"
-  OTTLA_INTERNAL_SSL_MIGRATION: ${OTTLA_INTERNAL_SSL_MIGRATION:-none} # only change-to-tls.sh sets it
 
 x-controller: &controller
   OTTLA_PROCESS_ROLES: controller
-  OTTLA_ALLOW_PLAINTEXT: ${OTTLA_CONTROLLERS_ALLOW_PLAINTEXT:-false} # only change-to-tls.sh sets it
   OTTLA_INTERNAL_LISTENER: 0.0.0.0:19092
   OTTLA_RAFT_LISTENER: 0.0.0.0:29092
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import subprocess
 import time
 from collections.abc import Iterator, Mapping
@@ -19,21 +18,17 @@ from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.topics import create_topic
 from tests.support.paths import ROOT
 from tests.support.security.node_calls import calls_as
+from tests.upgrade.releases import RELEASES
 
-RELEASE = "cc8873f"
-"""0.1.0, whose nodes connect without TLS."""
+RELEASE = RELEASES[-1]
 STEP_SECONDS_MAX = 180.0
 SCRIPT_SECONDS_MAX = 900.0
 CLUSTER_ID = "b3R0bGEtY29tcG9zZS0wMQ"
 """The default of docker-compose.yml."""
-
-
-def ways() -> list[str]:
-    """The two scripts of the page: with a pause, and without one."""
-    page = (ROOT / "docs/operate/upgrading.md").read_text("utf-8")
-    section = page.partition("### docker compose from 0.1.0")[2].partition("\n##")[0]
-    with_pause, without_pause = re.findall(r"```sh\n(.*?)```", section, re.S)
-    return [with_pause, without_pause]
+WITH_PAUSE = "docker compose stop\ndocker compose up -d --wait"
+NODE_BY_NODE = "\n".join(
+    f"docker compose up -d --wait --no-deps {node}" for node in (*CONTROLLERS, *BROKERS)
+)
 
 
 @pytest.fixture
@@ -45,7 +40,7 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
     subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
     stack = Stack(f"ottla-upgrade-{os.getpid()}", tuple(free_ports(7)), engine, folder=tmp_path)
     try:
-        stack.build(BROKERS[0])  # in this release, every service builds the same tag
+        stack.build(BROKERS[0])
         stack.docker(*START, seconds_max=STEP_SECONDS_MAX)
         yield stack
     finally:
@@ -55,12 +50,12 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
 @pytest.mark.parametrize(
     ("way", "patience_ms"),
     [
-        pytest.param(0, 120_000, id="with-pause"),
-        pytest.param(1, 30_000, id="without-pause"),
+        pytest.param(WITH_PAUSE, 120_000, id="with-pause"),
+        pytest.param(NODE_BY_NODE, 30_000, id="without-pause"),
     ],
 )
 def test_a_released_stack_with_its_volumes_becomes_this_one(
-    released: Stack, way: int, patience_ms: int
+    released: Stack, way: str, patience_ms: int
 ) -> None:
     stack = released
     create_topic(stack.outside, "orders")
@@ -68,7 +63,7 @@ def test_a_released_stack_with_its_volumes_becomes_this_one(
     with SteadyProducer(stack.outside, "orders", per_second=100, settings=patience) as producer:
         producer.wait_every_key_after(time.monotonic(), 60)
         stack.folder = ROOT
-        stack.shell(ways()[way], seconds_max=SCRIPT_SECONDS_MAX)
+        stack.shell(f"docker compose build\n{way}", seconds_max=SCRIPT_SECONDS_MAX)
         stack.wait_ready(*CONTROLLERS, *BROKERS)
         producer.wait_every_key_after(time.monotonic(), 60)
         ledger = producer.finish()

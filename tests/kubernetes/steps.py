@@ -9,8 +9,9 @@ import time
 
 from deploy.helm.render import CHART, HELM, KUSTOMIZE
 from tests.kubernetes.namespace import HERE, STATE, eventually, is_ready, run
+from tests.upgrade.releases import RELEASES
 
-RELEASE = "6a00cea"  # 0.3.0
+RELEASE = RELEASES[-1]
 VALUES = ("-f", HELM / "small.yaml", "-f", HERE / "values.yaml")
 WATCH_SECONDS = 45
 """How long a step watches that something does not happen. Longer than probes and the DNS cache."""
@@ -249,7 +250,6 @@ def install_released(space):
     space.create()
     run(folder / "certificates.sh", space.name, STATE / "certs")
     run(folder / "secure/secrets.sh", space.name, STATE / "listener-certs")
-    _apply_overlay(space, folder, "secure-first-start", "released")
     _apply_overlay(space, folder, "secure", "released")
     space.start_client()
     space.kubectl("exec client -- ottla topic create orders --partitions 12")

@@ -1,4 +1,4 @@
-"""Ottla's own calls between this release and 0.5.0, with a command of each family."""
+"""Ottla's own calls between this checkout and the last release, with a command of each family."""
 
 import json
 import subprocess
@@ -7,14 +7,12 @@ import pytest
 
 from tests.support.cluster.shell import first_port, plain_environment
 from tests.upgrade.mixed_cluster import COMMAND_SECONDS_MAX, run_command
-from tests.upgrade.releases import PRESENT, released
+from tests.upgrade.releases import PRESENT, RELEASES, released
 
 
-@pytest.mark.parametrize(
-    ("client", "server"), [("0.5.0", "present"), ("present", "0.5.0"), ("present", "present")]
-)
+@pytest.mark.parametrize(("client", "server"), [("released", "present"), ("present", "released")])
 def test_the_command_line_of_one_release_works_against_the_other(tmp_path, client, server):
-    programs = {"0.5.0": released("c46c308"), "present": PRESENT}
+    programs = {"released": released(RELEASES[-1]), "present": PRESENT}
     port, audit, data = first_port(1), tmp_path / "audit.log", f"--data={tmp_path / 'cluster'}"
 
     def ottla(command, code=0):
@@ -52,9 +50,8 @@ def test_the_command_line_of_one_release_works_against_the_other(tmp_path, clien
     finally:
         run_command(programs[server], "down", data)
     entries = [json.loads(line) for line in audit.read_text().splitlines()]
-    api = "OTTLA_CALL" if client == server else "INCREMENTAL_ALTER_CONFIGS"
     assert {(one["api"], one["resource_type"], one["resource_name"]) for one in entries} >= {
-        (api, "ARCHIVE", "/archive/create"),
-        (api, "MIRROR", "/mirror/pause"),
-        (api, "USER", "ann"),
+        ("OTTLA_CALL", "ARCHIVE", "/archive/create"),
+        ("OTTLA_CALL", "MIRROR", "/mirror/pause"),
+        ("OTTLA_CALL", "USER", "ann"),
     }

@@ -138,8 +138,6 @@ def api(tmp_path_factory):
         api.run(KUBERNETES / "certificates.sh", NAMESPACE, home / "certs")
         api.run(KUBERNETES / "secure" / "secrets.sh", NAMESPACE, home / "listener")
         assert (api.secret("ottla-admin"), api.secret("ottla-metrics")) == before
-        api.kubectl("apply", "-k", KUBERNETES / "secure-first-start")
-        assert container_of(api, "controller")[1]["args"] == ["--initialize"]
         api.kubectl("apply", "-k", KUBERNETES / "secure")
         assert "args" not in container_of(api, "controller")[1]
         yield api

@@ -293,14 +293,8 @@ def test_ports_between_nodes_are_open_to_nodes_alone() -> None:
     assert inside["from"][0]["podSelector"]["matchLabels"] == {"app.kubernetes.io/name": "ottla"}
 
 
-def test_only_the_first_start_initializes() -> None:
+def test_no_pod_formats_its_folders_by_an_argument() -> None:
     for kind in KINDS:
         assert "args" not in container(kind)
-    (first,) = documents(KUBERNETES / "first-start" / "kustomization.yaml")
-    assert first["components"] == ["../initialize"]
-    (initialize,) = documents(KUBERNETES / "initialize" / "kustomization.yaml")
-    (patch,) = initialize["patches"]
-    assert patch["target"]["name"] == "ottla-controller"
-    assert "[--initialize]" in patch["patch"]
     (small,) = documents(KUBERNETES / "small" / "kustomization.yaml")
     assert "components" not in small

@@ -48,8 +48,6 @@ class Action(StrEnum):
     REPAIR_ARCHIVE = "repair_archive"
     ADD_BROKER = "add_broker"
     CHANGE_CLIENTS = "change_clients"
-    CANCEL_DISK_MOVE = "cancel_disk_move"
-    """Cancel the moves to a log directory. Brokers of 0.7.0 report this instead of a command."""
     WAIT = "wait"
     """Do nothing. The problem ends by itself, or when another reported problem is solved."""
     INVESTIGATE = "investigate"

@@ -292,8 +292,8 @@ class LinkStatus:
 
     @property
     def findings(self) -> list[Difference]:
-        """The differences. For a broker of release 0.4, they are built from the sentences that it
-        reports.
+        """The differences. A user who may not see their details receives only sentences, so they
+        are then built from these.
         """
         return [*self.differences] or [
             *(
