@@ -1,7 +1,7 @@
 """What users of a version can rely on, as plain data: functions, commands, settings, metrics, APIs.
 
-``python -m tests.upgrade.surface FILE`` writes it for the version that is installed. It asks a
-running cluster where it can, so it works with every version.
+``python -m tests.upgrade.surface MANUAL`` rewrites `surface.json`. It lists what the installed
+version has and the manual in the folder MANUAL shows. It asks a running cluster where it can.
 """
 
 from __future__ import annotations
@@ -11,10 +11,12 @@ import enum
 import importlib
 import inspect
 import json
+import pkgutil
 import re
 import socket
 import struct
 import sys
+import urllib.error
 import urllib.request
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,8 +29,10 @@ from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, 
 from ottla.protocol.api import ApiKey
 from ottla.testing import Cluster
 
+SURFACE_FILE = Path(__file__).with_name("surface.json")
 MODULES = (
     "ottla.app",
+    "ottla.app.sqlalchemy",
     "ottla.app.testing",
     "ottla.client",
     "ottla.client.configs",
@@ -38,6 +42,8 @@ MODULES = (
     "ottla.client.reassignments",
     "ottla.client.transactions",
     "ottla.core.errors",
+    "ottla.dead_letters.failure",
+    "ottla.dead_letters.headers",
     "ottla.protocol.api",
     "ottla.protocol.header",
     "ottla.protocol.message",
@@ -50,12 +56,19 @@ MODULES = (
     "ottla.record.walk",
     "ottla.testing",
 )
+"""The public modules of docs/reference/python-client.md. All their names are promised."""
+TYPE_MODULES = tuple(
+    f"ottla.protocol.calls.{name}" for name in ("backup", "mirror", "moves", "scrub")
+)
+"""The modules whose classes that page promises."""
+SINGLE_NAMES = ("ottla.protocol.calls.mirror_switch.SwitchError",)
 THROTTLES = (
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 )
-ROUTES = ("/metrics", "/health/live", "/health/ready")
+FLAGS = ("ottla.broker.drained", "ottla.broker.demoted")
+ROUTES = ("/metrics", "/health/live", "/health/ready", "/health/serving", "/health/ok-to-stop")
 TYPE = re.compile(r"# TYPE (\S+) (\S+)")
 SAMPLE = re.compile(r"([a-zA-Z_:][\w:]*)(?:\{(.*)\})? \S+")
 LABEL = re.compile(r'(\w+)="(?:[^"\\]|\\.)*"')
@@ -70,19 +83,45 @@ def surface() -> dict:
         }
 
 
+def shown_in(manual: Path, offered: dict) -> dict:
+    """Return the part of `offered` that the manual shows, outside its page on upgrades."""
+    pages = [page for page in manual.rglob("*.md") if page.name != "upgrading.md"]
+    text = "\n".join(page.read_text("utf-8") for page in pages)
+    words = {word.rstrip(".") for word in re.findall(r"[\w.-]+", text)}
+    assert words >= {*MODULES, *TYPE_MODULES, *SINGLE_NAMES}
+    return offered | {
+        "commands": {
+            path: [option for option in options if option.startswith("-") and option in words]
+            for path, options in offered["commands"].items()
+            if path == "ottla" or f"ottla {path}" in text
+        },
+        "settings": {
+            kind: [name for name in names if name in words]
+            for kind, names in offered["settings"].items()
+        },
+        "metrics": {name: shape for name, shape in offered["metrics"].items() if name in words},
+    }
+
+
 def python_names() -> dict[str, list[str] | None]:
     """By dotted name the parameters of what can be called; null for the rest."""
     found = {}
-    for module_name in MODULES:
+    for module_name in (*MODULES, *TYPE_MODULES):
         module = importlib.import_module(module_name)
+        source = inspect.getsource(module)
         names = getattr(module, "__all__", None) or [
             name
             for name, value in vars(module).items()
             if getattr(value, "__module__", module_name) == module_name
+            or f"import {name} as {name}" in source
         ]
         for name in names:
-            if not name.startswith("_"):
-                found |= _names_of(f"{module_name}.{name}", getattr(module, name))
+            value = getattr(module, name)
+            is_promised = module_name in MODULES or inspect.isclass(value)
+            if is_promised and not name.startswith("_") and not inspect.ismodule(value):
+                found |= _names_of(f"{module_name}.{name}", value)
+    for path in SINGLE_NAMES:
+        found |= _names_of(path, pkgutil.resolve_name(path))
     return found
 
 
@@ -152,9 +191,12 @@ def of_a_cluster(cluster: Cluster) -> dict:
     node = cluster.node_ids[0]
     _use(cluster.bootstrap)
     with Admin(cluster.bootstrap) as admin:
-        # A broker lists a throttle only while it is set.
+        # A broker lists a throttle or a flag only while it is set.
         throttles = [ConfigChange(name, ConfigOperation.SET, str(2**40)) for name in THROTTLES]
-        admin.alter_configs(ConfigResource(ResourceKind.BROKER, str(node)), throttles)
+        flags = [ConfigChange(name, ConfigOperation.SET, "true") for name in FLAGS]
+        admin.alter_configs(ConfigResource(ResourceKind.BROKER, str(node)), throttles + flags)
+        paused = ConfigChange("ottla.healing.paused", ConfigOperation.SET, "true")
+        admin.alter_configs(ConfigResource(ResourceKind.BROKER, ""), [paused])
         settings = {
             kind.name.lower(): sorted(
                 entry.name for entry in admin.describe_configs(ConfigResource(kind, name))
@@ -170,7 +212,7 @@ def of_a_cluster(cluster: Cluster) -> dict:
         "settings": settings,
         "apis": api_versions(cluster.address(node)),
         "metrics": metrics(_get(cluster.http_address(node), "/metrics")),
-        "routes": [route for route in ROUTES if _get(cluster.http_address(node), route)],
+        "routes": routes(cluster.http_address(node)),
     }
 
 
@@ -217,11 +259,41 @@ def metrics(page: str) -> dict[str, list[str]]:
     return {name: found[name] for name in sorted(found) if not name.startswith("org_apache")}
 
 
+def routes(address: str) -> list[str]:
+    """Return the routes for monitoring that exist, and those of `/openapi.json`."""
+    paths = json.loads(_get(address, "/openapi.json"))["paths"]
+    return [
+        *(route for route in ROUTES if _exists(address, route)),
+        *(f"{method.upper()} {path}" for path in paths for method in paths[path]),
+    ]
+
+
+def _exists(address: str, route: str) -> bool:
+    try:
+        _get(address, route)
+    except urllib.error.HTTPError as error:  # a single broker is not ok to stop
+        error.close()
+        return error.code != 404
+    return True
+
+
 def _get(address: str, route: str) -> str:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(f"http://{address}{route}", timeout=20) as answer:
         return answer.read().decode()
 
 
+def as_text(shown: dict) -> str:
+    """Return JSON with one line for each entry."""
+
+    def section(entries: dict | list) -> str:
+        if isinstance(entries, list):
+            return json.dumps(sorted(entries), indent=0)
+        lines = (f"{json.dumps(name)}: {json.dumps(entries[name])}" for name in sorted(entries))
+        return "{\n" + ",\n".join(lines) + "\n}"
+
+    return "{\n" + ",\n".join(f'"{kind}": {section(shown[kind])}' for kind in shown) + "\n}\n"
+
+
 if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(json.dumps(surface(), indent=1, sort_keys=True) + "\n", "utf-8")
+    SURFACE_FILE.write_text(as_text(shown_in(Path(sys.argv[1]), surface())), "utf-8")

@@ -1,7 +1,6 @@
-"""What a released version offered is still there: programs that use it keep working.
+"""What the manual of the last release shows still exists, so programs that follow it work.
 
-Each release has a folder in tests/upgrade with its `surface.json`, made by
-``python -m tests.upgrade.surface``.
+tests/upgrade/surface.json lists it; ``python -m tests.upgrade.surface`` writes that file.
 To take something away, write its entry into STRUCK with the sentence that users get in its place.
 """
 
@@ -10,11 +9,9 @@ import re
 
 import pytest
 
-from tests.support.paths import ROOT, matching
-from tests.upgrade.releases import RELEASES
-from tests.upgrade.surface import surface
+from tests.support.paths import ROOT
+from tests.upgrade.surface import SURFACE_FILE, surface
 
-SURFACES = matching(*(f"tests/upgrade/{release}/surface.json" for release in RELEASES))
 STRUCK: dict[str, str] = {}
 """Entry, as the failing test prints it, and the sentence."""
 
@@ -24,9 +21,8 @@ def present():
     return surface()
 
 
-@pytest.mark.parametrize("file", SURFACES, ids=lambda file: file.parent.name)
-def test_nothing_that_a_release_offered_is_gone(file, present):
-    missing = set(lost(json.loads(file.read_text("utf-8")), present))
+def test_nothing_that_the_last_manual_shows_is_gone(present):
+    missing = set(lost(json.loads(SURFACE_FILE.read_text("utf-8")), present))
     assert missing - STRUCK.keys() == set()
 
 

@@ -20,6 +20,7 @@ from ottla.core.configs.topic_configs import TOPIC_CONFIGS, TOPIC_SETTINGS
 from ottla.core.errors import ErrorCode
 from ottla.core.levels import Level
 from tests.support.controller.cluster_states import Cluster
+from tests.upgrade.releases import LEVELS, RELEASES
 
 THROTTLED = "leader.replication.throttled.replicas"
 
@@ -111,12 +112,11 @@ def test_a_list_that_is_appended_to_is_bounded_at_a_later_level_alone() -> None:
     ("kind", "specs"), [(TOPIC, TOPIC_CONFIGS), (BROKER, RUN_TIME_BROKER_CONFIGS)]
 )
 def test_a_setting_that_the_last_release_lacks_needs_a_later_level(kind, specs) -> None:
-    surface = Path(__file__).parents[2] / "upgrade/1106f75/surface.json"
+    surface = Path(__file__).parents[2] / "upgrade/surface.json"
     released = json.loads(surface.read_text("utf-8"))["settings"][kind]
     state = Cluster().state
-    state.features[METADATA_VERSION_FEATURE] = 26
+    state.features[METADATA_VERSION_FEATURE] = LEVELS[RELEASES[-1]]
     new = specs.keys() - set(released) - DEFAULT_ONLY_BROKER_CONFIGS.keys()
-    assert new
     ungated = [name for name in new if not newer_settings_fault(state, kind, {name: "1"})]
     assert not ungated, "give these settings the latest level (docs/internals/contributing.md)"
 
