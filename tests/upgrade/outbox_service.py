@@ -7,10 +7,8 @@ import asyncio
 import os
 import sys
 
-from ottla.app.engine.batch_producer import BatchProducer
-
 from ottla.app import App
-from ottla.app.relay import runner
+from ottla.app.relay import publisher, runner
 from ottla.app.relay.tables import Tables
 
 
@@ -50,7 +48,8 @@ def with_sqlalchemy(app, database, topic):
 
 
 def die_before(step):
-    setattr({"commit": BatchProducer, "delete": Tables}[step], step, lambda *_: os._exit(9))
+    owner = {"commit": publisher.BatchProducer, "delete": Tables}[step]  # 0.3.0 has both here
+    setattr(owner, step, lambda *_: os._exit(9))
 
 
 def main(library, database, name, topic):

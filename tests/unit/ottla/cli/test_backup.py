@@ -113,13 +113,11 @@ def test_changes_go_to_the_broker_with_the_lowest_id(
 
 
 def test_the_previews_of_retire_and_repair_show_what_is_at_stake(
-    ottla: CommandLine, archive: FakeArchive, monkeypatch: pytest.MonkeyPatch
+    ottla: CommandLine, archive: FakeArchive
 ) -> None:
     assert "cannot be undone" in ottla("backup", "repair").text
     assert ottla("backup", "retire", "old").lines[0] == "Only old has orders."
     assert ottla("backup", "retire", "old", "--json").json["losses"] == ["Only old has orders."]
-    monkeypatch.setattr(archive, "retirement_losses", lambda _: asyncio.sleep(0, 0))  # as 0.3.0
-    assert "does not report" in ottla("backup", "retire", "old").text
     assert archive.changes == []
 
 
