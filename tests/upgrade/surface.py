@@ -67,7 +67,6 @@ THROTTLES = (
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 )
-FLAGS = ("ottla.broker.drained", "ottla.broker.demoted")
 ROUTES = ("/metrics", "/health/live", "/health/ready", "/health/serving", "/health/ok-to-stop")
 TYPE = re.compile(r"# TYPE (\S+) (\S+)")
 SAMPLE = re.compile(r"([a-zA-Z_:][\w:]*)(?:\{(.*)\})? \S+")
@@ -191,12 +190,9 @@ def of_a_cluster(cluster: Cluster) -> dict:
     node = cluster.node_ids[0]
     _use(cluster.bootstrap)
     with Admin(cluster.bootstrap) as admin:
-        # A broker lists a throttle or a flag only while it is set.
+        # A broker lists a throttle only while it is set.
         throttles = [ConfigChange(name, ConfigOperation.SET, str(2**40)) for name in THROTTLES]
-        flags = [ConfigChange(name, ConfigOperation.SET, "true") for name in FLAGS]
-        admin.alter_configs(ConfigResource(ResourceKind.BROKER, str(node)), throttles + flags)
-        paused = ConfigChange("ottla.healing.paused", ConfigOperation.SET, "true")
-        admin.alter_configs(ConfigResource(ResourceKind.BROKER, ""), [paused])
+        admin.alter_configs(ConfigResource(ResourceKind.BROKER, str(node)), throttles)
         settings = {
             kind.name.lower(): sorted(
                 entry.name for entry in admin.describe_configs(ConfigResource(kind, name))

@@ -116,7 +116,8 @@ def test_a_setting_that_the_last_release_lacks_needs_a_later_level(kind, specs) 
     released = json.loads(surface.read_text("utf-8"))["settings"][kind]
     state = Cluster().state
     state.features[METADATA_VERSION_FEATURE] = LEVELS[RELEASES[-1]]
-    new = specs.keys() - set(released) - DEFAULT_ONLY_BROKER_CONFIGS.keys()
+    not_in_manual = {"ottla.broker.demoted", "ottla.broker.drained", "ottla.healing.paused"}
+    new = specs.keys() - set(released) - not_in_manual - DEFAULT_ONLY_BROKER_CONFIGS.keys()
     ungated = [name for name in new if not newer_settings_fault(state, kind, {name: "1"})]
     assert not ungated, "give these settings the latest level (docs/internals/contributing.md)"
 
