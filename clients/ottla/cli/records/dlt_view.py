@@ -73,7 +73,7 @@ def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
                 summary.topic,
                 f"{summary.waiting}{'+' if summary.has_more else ''}",
                 _timestamp_text(summary.oldest_timestamp_ms),
-                printable(summary.latest_error, _BRIEF_CHARACTERS_MAX),
+                printable(summary.latest_error),
             ]
             for summary in summaries
         ]
