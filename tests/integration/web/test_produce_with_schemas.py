@@ -44,12 +44,8 @@ def test_an_array_is_encoded_with_keys_from_a_field(cluster, topic):
     assert printed == '9007199254740993\t{"id":9007199254740993}\n2\t{"id":2}\n'
 
 
-@pytest.mark.parametrize("records_max", [1_000, 0], ids=["topic", "registry"])
-def test_plain_json_causes_one_warning_if_the_subject_has_a_schema(
-    cluster, topic, monkeypatch, records_max
-):
+def test_plain_json_causes_one_warning_if_the_subject_has_a_schema(cluster, topic, monkeypatch):
     monkeypatch.setattr(plain_json, "LOOKUP_SECONDS", 60)
-    monkeypatch.setattr(plain_json, "_SCHEMA_RECORDS_MAX", records_max)
     assert ottla(cluster, f"produce {topic}", '{"id": 1}\n{"id": 2}').errors.count("--encode") == 1
     assert ottla(cluster, f"produce {topic}", "[INFO] text").errors == ""
     assert ottla(cluster, f"produce {cluster.fresh_topic()}", '{"id": 1}').errors == ""

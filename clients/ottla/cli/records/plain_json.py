@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 LOOKUP_SECONDS: Final = 1.5
 """The longest time that the first JSON value waits for the lookup of its subject."""
 _SCHEMAS_TOPIC: Final = "_schemas"
-_SCHEMA_RECORDS_MAX: Final = 1_000
-"""If the registry's topic has more records than this, a request to the registry is cheaper."""
 _EXAMINED_VALUES_MAX: Final = 100
 
 
@@ -63,6 +61,7 @@ class PlainJsonWarning:
             )
 
     def _may_have_schemas(self) -> bool:
+        """Return False if the registry has no topic. That saves a broker its web process."""
         try:
             failure = self._cluster.refresh([_SCHEMAS_TOPIC]).get(_SCHEMAS_TOPIC)
         except OttlaError:
@@ -70,10 +69,7 @@ class PlainJsonWarning:
         return failure is None or failure.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
     def _look_up(self, url: str | None) -> None:
-        """Set `_has_schema`.
-
-        The registry's topic comes first, because a request makes a broker start its web process.
-        """
+        """Set `_has_schema`."""
         from ottla.client.administration.registry_address import find_registry
         from ottla.client.connections.cluster import Cluster
         from ottla.client.options import ClientOptions
@@ -82,26 +78,6 @@ class PlainJsonWarning:
             if url is None:
                 options = ClientOptions.make(LOOKUP_SECONDS, security=self._target.security)
                 with Cluster(self._target.bootstrap, options) as cluster:
-                    if self._look_up_in_topic(cluster):
-                        return
                     url = find_registry(cluster).url
             registry_of(self._target, url).version(self._subject)
             self._has_schema = True
-
-    def _look_up_in_topic(self, cluster: Cluster) -> bool:
-        """Set `_has_schema` from the registry's topic. Return False if that is not possible."""
-        from ottla.tools.search import Schemas, TopicLog
-        from ottla.tools.search.shown import FormatError
-
-        schemas = Schemas(_SCHEMAS_TOPIC)
-        try:
-            if len(TopicLog(cluster, _SCHEMAS_TOPIC).ranges([0])[0]) > _SCHEMA_RECORDS_MAX:
-                return False
-            schemas.refresh(cluster)
-        except (OttlaError, FormatError):
-            return False
-        self._has_schema = any(
-            version.subject == self._subject and not version.deleted
-            for version in schemas.all_versions()
-        )
-        return True
