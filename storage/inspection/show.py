@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 
+from ottla.core.text.units import bytes_text
 from storage.inspection.compare import ReplicaComparison
 from storage.inspection.report import DirectoryReport, Finding, Findings, LogReport, Severity
 from storage.recovery.verdict import Verdict
@@ -37,7 +38,7 @@ def table_rows(directory: DirectoryReport) -> list[list[str]]:
             str(log.segments),
             str(log.batches),
             str(log.records),
-            size_text(log.size),
+            bytes_text(log.size),
             str(log.first_offset if log.log_start_offset is None else log.log_start_offset),
             "?" if log.recovery_point is None else str(log.recovery_point),
             str(log.log_end_offset),
@@ -122,16 +123,6 @@ def findings_summary(log: LogReport) -> str:
     return ", ".join(parts) or "sound"
 
 
-def size_text(size: int) -> str:
-    """Format a size with one decimal and a unit."""
-    value = float(size)
-    for unit in ("B", "kB", "MB", "GB"):
-        if value < 1000:
-            return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
-        value /= 1000
-    return f"{value:.1f} TB"
-
-
 def replica_agreement_line(comparisons: Sequence[ReplicaComparison]) -> str:
     """Return a line that reports how many pairs of replicas agree."""
     agreeing_count = sum(not comparison.differs for comparison in comparisons)
@@ -145,7 +136,7 @@ def summary_line(directories: Sequence[DirectoryReport], differences: int) -> st
     for findings in [log.findings for log in logs] + [d.findings for d in directories]:
         for severity, count in findings.counts.items():
             counts[severity] += count
-    size = size_text(sum(log.size for log in logs))
+    size = bytes_text(sum(log.size for log in logs))
     text = f"{len(logs)} logs, {size}: "
     text += f"{counts[Severity.ERROR]} errors, {counts[Severity.WARNING]} warnings"
     if differences:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
+from http import HTTPStatus
 from typing import Annotated
 
 import typer
@@ -71,24 +71,16 @@ def console(
 
 
 def _why_unavailable(address: str) -> str | None:
-    """Return why the broker does not serve the console, or None if it does.
+    """Return why the broker does not serve the console, or None if it does."""
+    from ottla.tools.local.http_get import http_get
 
-    The request bypasses any HTTP proxy, like the requests to /health/ready.
-    """
-    import http.client
-
-    host, _, port = address.rpartition(":")
     try:
-        connection = http.client.HTTPConnection(host.strip("[]"), int(port), _RESPONSE_SECONDS_MAX)
-        with contextlib.closing(connection):
-            connection.request("GET", "/console")
-            response = connection.getresponse()
-            body = response.read(4096)
-    except (OSError, ValueError, http.client.HTTPException):
+        status, body = http_get(address, "/console", _RESPONSE_SECONDS_MAX)
+    except OSError:
         return "it does not respond"
-    if response.status == http.client.TEMPORARY_REDIRECT:
+    if status == HTTPStatus.TEMPORARY_REDIRECT:
         return None
     try:
         return str(json.loads(body)["detail"])
     except (ValueError, KeyError, TypeError):
-        return f"it responds with status {response.status}"
+        return f"it responds with status {status}"

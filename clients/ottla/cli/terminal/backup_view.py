@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from ottla.cli.terminal.output import print_table, say, suggest
-from ottla.core.text.units import bytes_text, time_text
+from ottla.core.text.units import bytes_text, duration_text
 
 if TYPE_CHECKING:
     from ottla.protocol.calls.backup import (
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     )
 
 NEWEST_SHOWN: Final = 10
-_DAY_MS: Final = 86_400_000
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
@@ -48,15 +47,15 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
     latest = "none yet"
     if (point := status.latest_point) is not None:
         age_ms = max(status.timestamp_ms - point.timestamp_ms, 0)
-        latest = f"{moment(point.timestamp_ms)}, {_duration_text(age_ms)} ago"
+        latest = f"{moment(point.timestamp_ms)}, {duration_text(age_ms)} ago"
     points_text = f"{status.point_count:,}"
     if status.oldest_point is not None:
         points_text += f", since {moment(status.oldest_point.timestamp_ms)}"
     if status.retention_ms >= 0:
-        points_text += f"; those without a name expire after {_duration_text(status.retention_ms)}"
+        points_text += f"; those without a name expire after {duration_text(status.retention_ms)}"
     say(f"archive         {status.url}")
     say(f"cluster         {status.cluster_id}")
-    say(f"latest point    {latest} (ottla.archive.lag.max.ms: {_duration_text(status.lag_ms_max)})")
+    say(f"latest point    {latest} (ottla.archive.lag.max.ms: {duration_text(status.lag_ms_max)})")
     say(f"restore points  {points_text}")
     if status.expired_points:
         say(f"expired points  {len(status.expired_points):,} can still be undeleted")
@@ -98,12 +97,6 @@ def expiry_text(expired: Expired | None) -> str:
     if (unknown := expired.partition_count - expired.examined_count) > 0:
         text += f", but no leader reports on {counted(unknown, 'partition')}"
     return f"{text} ({', '.join(expired.settings) or 'no limit'})"
-
-
-def _duration_text(duration_ms: int) -> str:
-    if duration_ms >= 2 * _DAY_MS:
-        return f"{duration_ms / _DAY_MS:.0f} days"
-    return f"{duration_ms} ms" if duration_ms < 1000 else time_text(duration_ms / 1000)
 
 
 def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:

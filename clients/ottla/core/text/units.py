@@ -185,8 +185,14 @@ def time_text(seconds: float | None) -> str:
     return f"{whole // 60} min {whole % 60:02} s" if whole >= 60 else f"{whole} s"
 
 
+def duration_text(duration_ms: int) -> str:
+    """Format a duration as '7 days' or '500 ms', and between those like `time_text`."""
+    days = duration_ms / _MS_PER_UNIT["d"]
+    if days >= 2:
+        return f"{days:.0f} days"
+    return f"{duration_ms} ms" if duration_ms < 1000 else time_text(duration_ms / 1000)
+
+
 def offset_text(offset_ms: int) -> str:
     """Format a clock's offset as '365 days ahead of' or '4 min 10 s behind'."""
-    days = abs(offset_ms) / 86_400_000
-    length = f"{days:.0f} days" if days >= 3 else time_text(abs(offset_ms) / 1000)
-    return f"{length} {'behind' if offset_ms < 0 else 'ahead of'}"
+    return f"{duration_text(abs(offset_ms))} {'behind' if offset_ms < 0 else 'ahead of'}"

@@ -7,13 +7,13 @@ One service may run several brokers. A broker's `number` is its position on the 
 
 from __future__ import annotations
 
-import http.client
 import json
 import re
 import socket
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from typing import Final
 
 from ottla.core.addresses import Address
@@ -21,6 +21,7 @@ from ottla.core.errors import OttlaError
 from ottla.core.machines import BROKER_ID_STEP
 from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import UNIT
+from ottla.tools.local.http_get import http_get
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.processes import node_environment
 
@@ -28,7 +29,6 @@ COMMAND_SECONDS_MAX: Final = 600.0
 RESPONSE_SECONDS_MAX: Final = 5.0
 CONNECT_SECONDS_MAX: Final = 2.0
 _POLL_SECONDS: Final = 0.5
-_BODY_BYTES_MAX: Final = 1 << 20
 _LOG_LINES_MAX: Final = 10_000
 _BROKER_EXIT_LINE_PATTERN: Final = re.compile(r"^error: broker \d+ ended with .*", re.MULTILINE)
 """The last line of a failed service with several brokers."""
@@ -132,21 +132,17 @@ def _first_health_failure_text(route: str, settings: Settings, numbers: Sequence
 
 def _reasons(route: str, host: str, port: int) -> str:
     """Return why /health/`route` of one broker fails, or an empty text if it returns 200."""
-    connection = http.client.HTTPConnection(host, port, timeout=RESPONSE_SECONDS_MAX)
     try:
-        connection.request("GET", f"/health/{route}")
-        response = connection.getresponse()
-        if response.status == http.client.OK:
+        status, data = http_get(str(Address(host, port)), f"/health/{route}", RESPONSE_SECONDS_MAX)
+        if status == HTTPStatus.OK:
             return ""
-        body = json.loads(response.read(_BODY_BYTES_MAX))
+        body = json.loads(data)
         problems = [
             f"{problem['cause']}: {problem['remedy']}" for problem in body.get("problems", ())
         ]
-        return "; ".join([*problems, *body["reasons"]][:3]) or f"status {response.status}"
-    except (OSError, http.client.HTTPException, ValueError, KeyError):
+        return "; ".join([*problems, *body["reasons"]][:3]) or f"status {status}"
+    except (OSError, ValueError, KeyError):
         return f"it does not respond at {Address(host, port)}"
-    finally:
-        connection.close()
 
 
 def _parse_address(text: str) -> Address:

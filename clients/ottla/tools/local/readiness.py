@@ -7,9 +7,9 @@ of this machine.
 
 from __future__ import annotations
 
-import http.client
 import json
 from contextlib import closing
+from http import HTTPStatus
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ResourceKind
@@ -29,20 +29,20 @@ from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsResource,
 )
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.tools.local.http_get import http_get
 
 ANSWER_SECONDS_MAX = 5.0
 """How long to wait for a node's response."""
-_RESPONSE_BYTES_MAX = 1 << 20
 _NO_RESPONSE = "it does not answer"
 
 
 def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX) -> list[str]:
     """Return the reasons that the node reports, as short sentences, or none if it is ready."""
     try:
-        status, body = _request_health(http_address, "ready", timeout_seconds)
-    except (OSError, http.client.HTTPException):
+        status, body = http_get(http_address, "/health/ready", timeout_seconds)
+    except OSError:
         return [_NO_RESPONSE]
-    if status == http.client.OK:
+    if status == HTTPStatus.OK:
         return []
     try:
         reasons = json.loads(body)["reasons"]
@@ -54,18 +54,18 @@ def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX
 def is_serving(http_address: str) -> bool:
     """Return whether a node reports that it serves clients. This needs no login."""
     try:
-        return _request_health(http_address, "serving", ANSWER_SECONDS_MAX)[0] == http.client.OK
-    except (OSError, http.client.HTTPException):
+        return http_get(http_address, "/health/serving", ANSWER_SECONDS_MAX)[0] == HTTPStatus.OK
+    except OSError:
         return False
 
 
 def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
     """Return the problems that a node reports on its HTTP port, or None if no node responds."""
     try:
-        _, body = _request_health(http_address, "ready", ANSWER_SECONDS_MAX)
+        _, body = http_get(http_address, "/health/ready", ANSWER_SECONDS_MAX)
         listed = json.loads(body).get("problems", ())
         return [ReportedProblem.from_json(node, fields) for fields in listed]
-    except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return None
 
 
@@ -104,17 +104,6 @@ def read_node_problems(
         return why_unseen(error)
     except (ValueError, KeyError, TypeError):
         return UncheckedReason.NO_RESPONSE
-
-
-def _request_health(http_address: str, route: str, timeout_seconds: float) -> tuple[int, bytes]:
-    host, _, port = http_address.rpartition(":")
-    connection = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=timeout_seconds)
-    try:
-        connection.request("GET", f"/health/{route}")
-        response = connection.getresponse()
-        return response.status, response.read(_RESPONSE_BYTES_MAX)
-    finally:
-        connection.close()
 
 
 def why_broker_not_ready(
