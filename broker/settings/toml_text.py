@@ -6,11 +6,11 @@ A name like ``log.segment.bytes`` may be one dotted key, one quoted key, or a ke
 from __future__ import annotations
 
 import re
+import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ottla.core.errors import ConfigError
-from ottla.core.text.toml_files import parse_toml
 
 _TYPOGRAPHIC_CHARACTERS: Final = re.compile(
     "[\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u00a0\u202f]"
@@ -20,8 +20,8 @@ _TYPOGRAPHIC_CHARACTERS: Final = re.compile(
 def parse(text: str, file_name: str) -> dict[str, Any]:
     """Return the value of each setting by its full name. Raises ConfigError for invalid TOML."""
     try:
-        return dict(_flatten(parse_toml(text)))
-    except ValueError as error:
+        return dict(_flatten(tomllib.loads(text)))
+    except (ValueError, RecursionError) as error:
         raise ConfigError(
             f"{file_name} is not valid TOML: {error}{_typographic_hint(text, error)}"
         ) from None
@@ -44,8 +44,8 @@ def format_assignment_line(name: str, value: str | int, names: Iterable[str]) ->
 def is_toml(text: str) -> bool:
     """Whether `text` can be parsed at all."""
     try:
-        parse_toml(text)
-    except ValueError:
+        tomllib.loads(text)
+    except (ValueError, RecursionError):
         return False
     return True
 
@@ -80,7 +80,7 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
             yield name, value
 
 
-def _typographic_hint(text: str, error: ValueError) -> str:
+def _typographic_hint(text: str, error: Exception) -> str:
     """Return a hint if the faulty line has a typographic quote or space, and otherwise "".
 
     Word processors and web pages insert such characters.

@@ -27,8 +27,7 @@ _PATH_SETTING_PATTERN: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.a
 
 def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings[NodeSettings]:
     """Read a node's file and environment; an empty path reads the environment alone."""
-    fallback = "latin-1" if path.endswith(".properties") else None  # as Java reads them
-    text = read_text_file(path, fallback) if path else ""
+    text = read_text_file(path) if path else ""
     names = declared_settings(NodeSettings)
     try:
         loaded = load(

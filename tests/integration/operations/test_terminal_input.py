@@ -17,6 +17,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from ottla.core.text.terminal_input import TYPED_LINE_BYTES_MAX
 from ottla.testing import Cluster
 from tests.support.client.command_line import ottla
 from tests.support.cluster.shell import (
@@ -28,6 +29,8 @@ from tests.support.cluster.shell import (
 )
 
 EVENT = json.dumps({"items": ["x" * 50] * 120}).encode()
+LONGEST = b"x" * TYPED_LINE_BYTES_MAX
+REFUSAL = b"the terminal may have cut"
 OTTLA = str(INSTALLED / "ottla")
 
 
@@ -120,14 +123,13 @@ def stored(cluster: Cluster, topic: str) -> list[bytes]:
 
 
 @pytest.mark.parametrize("options", [(), ("--file", "/dev/stdin")])
-def test_long_lines_that_are_pasted_at_once_are_stored_whole(screen, cluster, topic, options):
-    lines = [EVENT, b"short\tline", "ü中🎉".encode() * 20_000, b"y" * 4095, EVENT]
+def test_lines_that_are_pasted_at_once_are_stored_whole(screen, cluster, topic, options):
+    lines = [LONGEST, b"short\tline", "ü中🎉".encode() * 100, LONGEST, b"last"]
     screen.produce(cluster, topic, *options, stdout=subprocess.PIPE)
     screen.wait_for(b"Ctrl-D ends")
     screen.paste(b"\r".join(lines) + b"!\x7f\r\x04")
     assert screen.exit_code() == 0
     assert stored(cluster, topic) == lines
-    assert EVENT in screen.shown
     assert screen.process.communicate()[0].startswith(b"5 records sent")
 
 
@@ -147,22 +149,28 @@ def test_a_terminal_that_is_already_raw_passes_every_byte(screen, cluster, topic
 def test_a_pasted_value_of_several_lines_is_stored_whole(screen, cluster, topic):
     screen.produce(cluster, topic, "--whole")
     screen.wait_for(b"Ctrl-D ends")
-    screen.paste(EVENT + b"\n" + EVENT + b"\x04\x04")
+    screen.paste(LONGEST + b"\n" + LONGEST + b"\x04\x04")
     assert screen.exit_code() == 0
-    assert stored(cluster, topic) == [EVENT + b"\n" + EVENT]
+    assert stored(cluster, topic) == [LONGEST + b"\n" + LONGEST]
 
 
-@pytest.mark.parametrize("rest", [b"", b"\necho next line\n"])
-def test_a_line_that_was_cut_before_the_start_is_refused(screen, cluster, topic, rest):
-    screen.paste(EVENT + rest)
+@pytest.mark.parametrize("is_early", [False, True])
+@pytest.mark.parametrize("end", [b"\n", b"\x04", b"\x7f\x7f\n", b"\necho next line\nunfinished"])
+def test_a_line_that_was_cut_is_refused(screen, cluster, topic, is_early, end):
+    if is_early:
+        screen.paste(EVENT + end)
     screen.produce(cluster, topic)
+    if not is_early:
+        screen.wait_for(b"Ctrl-D ends")
+        screen.paste(EVENT + end)
     assert screen.exit_code() == 1
-    assert b"pasted before the command was ready" in screen.shown
+    assert REFUSAL in screen.shown
     assert stored(cluster, topic) == []
+    tty.setcbreak(screen.slave, termios.TCSANOW)
     assert not select.select([screen.slave], [], [], 0)[0], "the shell would run the rest"
 
 
-@pytest.mark.parametrize("lines", [[b"a", b"b"], [b"short", EVENT, EVENT]])
+@pytest.mark.parametrize("lines", [[b"a", b"b"], [b"short", LONGEST]])
 def test_type_ahead_that_was_not_cut_is_stored(screen, cluster, topic, lines):
     screen.paste(b"\n".join(lines) + b"\n\x04")
     screen.produce(cluster, topic)
@@ -170,8 +178,8 @@ def test_type_ahead_that_was_not_cut_is_stored(screen, cluster, topic, lines):
     assert stored(cluster, topic) == lines
 
 
-@pytest.mark.parametrize("code", [0, -signal.SIGTERM, -signal.SIGHUP])
-def test_an_interruption_restores_the_terminal_and_sends_no_part(screen, cluster, topic, code):
+@pytest.mark.parametrize("code", [0, -signal.SIGTERM])
+def test_an_interruption_sends_no_part_of_a_line(screen, cluster, topic, code):
     screen.produce(cluster, topic)
     screen.wait_for(b"Ctrl-D ends")
     screen.paste(b"first\n" + EVENT)
@@ -184,46 +192,60 @@ def test_an_interruption_restores_the_terminal_and_sends_no_part(screen, cluster
     assert stored(cluster, topic) == [b"first"]
 
 
-def test_ctrl_z_restores_the_terminal_until_the_job_continues(screen, cluster, topic):
-    screen.start("sh", "-i")
-    screen.paste(f"{OTTLA} produce {topic} -b {cluster.bootstrap}\n".encode())
-    screen.wait_for(b"Ctrl-D ends")
-    screen.paste(b"\x1a")
-    screen.wait_for(b"Stopped")
-    assert screen.has_first_mode()
-    screen.paste(b"fg\n")
-    screen.until(lambda: not screen.has_first_mode())
-    screen.paste(EVENT + b"\n\x04")
-    screen.wait_for(b"1 record sent")
-    assert stored(cluster, topic) == [EVENT]
+PASSWORD_READERS = [
+    ("client.settings.cluster_settings", "read_secret('/dev/stdin', print)"),
+    ("client.settings.target", "_ask_password('alice')"),
+    ("cli.recovery.mirror_source", "_ask_password('alice')"),
+]
+
+
+def start_call(screen: Screen, module: str, call: str) -> None:
+    program = f"""
+import ottla.{module} as m
+try:
+    print('length', len(m.{call}))
+except m.ConfigError as error:
+    print(error)
+"""
+    screen.start(sys.executable, "-c", program)
+
+
+@pytest.mark.parametrize(("module", "call"), PASSWORD_READERS)
+@pytest.mark.parametrize("typed", [LONGEST, EVENT], ids=len)
+def test_a_password_is_hidden_and_is_read_whole_or_refused(screen, module, call, typed):
+    start_call(screen, module, call)
+    screen.wait_for(b"Password")
+    screen.paste(typed + b"\n")
+    assert screen.exit_code() == 0
+    assert (REFUSAL if typed is EVENT else b"length %d" % len(typed)) in screen.shown
+    assert b"xxx" not in screen.shown
+
+
+def test_no_password_is_read_without_a_terminal_that_hides_it():
+    program = "from ottla.core.text.terminal_input import ask_password; ask_password('')"
+    done = subprocess.run(
+        [sys.executable, "-c", program],
+        input=b"a record\n",
+        capture_output=True,
+        start_new_session=True,
+        timeout=SECONDS_MAX,
+        check=False,
+    )
+    assert b"no terminal that hides a password" in done.stderr
 
 
 @pytest.mark.parametrize(
-    ("module", "call", "end"),
+    ("module", "call"),
     [
-        ("core.text.terminal_input", "read_standard_input()", b"\x04\x04"),
-        ("core.text.text_files", "read_text_file('/dev/stdin')", b"\x04\x04"),
-        ("client.settings.cluster_settings", "read_secret('/dev/stdin', print)", b"\n\x04"),
-        ("client.settings.target", "_ask_password('alice')", b"\n"),
-        ("cli.recovery.mirror_source", "_ask_password('alice')", b"\n"),
+        ("core.text.terminal_input", "read_standard_input()"),
+        ("core.text.text_files", "read_text_file('/dev/stdin')"),
     ],
 )
-def test_files_and_secrets_are_read_whole(screen, module, call, end):
-    program = f"import ottla.{module} as m; print('length', len(m.{call}))"
-    screen.start(sys.executable, "-c", program)
-    screen.until(lambda: not screen.has_first_mode())
-    screen.paste(EVENT + end)
+def test_a_pasted_file_with_a_cut_line_is_refused(screen, module, call):
+    start_call(screen, module, call)
+    screen.paste(EVENT + b"\n\x04")
     assert screen.exit_code() == 0
-    assert f"length {len(EVENT)}".encode() in screen.shown
-    assert (b"xxx" in screen.shown) == ("password" not in call)
-
-
-def test_apply_reads_a_long_pasted_line(screen, cluster):
-    screen.start(OTTLA, "apply", "-", "--dry-run", "-b", cluster.bootstrap)
-    screen.until(lambda: not screen.has_first_mode())
-    screen.paste(b"topics: {" + b" " * 5000 + b"last: {partitions: 1}}\n\x04")
-    assert screen.exit_code() == 0
-    assert screen.shown.count(b"last") > 1
+    assert REFUSAL in screen.shown
 
 
 def start_image_tool(screen: Screen, cluster: Cluster, name: str, *arguments: str) -> None:
@@ -232,12 +254,11 @@ def start_image_tool(screen: Screen, cluster: Cluster, name: str, *arguments: st
     screen.start(sys.executable, "-c", program, name, *address, *arguments)
 
 
-def test_the_console_producer_of_the_image_stores_a_long_line(screen, cluster, topic):
+def test_the_console_producer_of_the_image_stores_no_cut_line(screen, cluster, topic):
     start_image_tool(screen, cluster, "kafka-console-producer", "--topic", topic)
-    screen.until(lambda: not screen.has_first_mode())
-    screen.paste(EVENT + b"\n\x04")
-    assert screen.exit_code() == 0
-    assert stored(cluster, topic) == [EVENT]
+    screen.paste(b"first\n" + EVENT + b"\n\x04")
+    screen.wait_for(REFUSAL)
+    assert stored(cluster, topic) == [b"first"]
 
 
 def test_the_group_list_of_the_image_escapes_names_on_a_terminal(screen, cluster, topic):

@@ -58,7 +58,7 @@ def ottla(cluster, monkeypatch, tmp_path):
 
 
 def test_a_schema_is_checked_registered_shown_and_deleted(ottla, http, tmp_path):
-    (tmp_path / "order.avsc").write_text(avro(), encoding="utf-16")
+    (tmp_path / "order.avsc").write_text(avro(), encoding="utf-8-sig")
     assert "no subject a/b yet" in ottla("schema check a/b order.avsc").text
     assert "would refuse" in ottla("schema check a/b - --type avro", '{"type": "x"}', code=3).text
     assert "version 1 of a/b" in ottla("schema register a/b order.avsc").text
@@ -114,7 +114,7 @@ def test_a_missing_reference_names_the_option(ottla, tmp_path, name, schema):
 )
 def test_a_schema_is_the_same_however_its_file_is_saved(ottla, tmp_path, lines):
     subject, ids = tmp_path.name, set()
-    for encoding, end in (("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")):
+    for encoding, end in (("utf-8", "\n"), ("utf-8-sig", "\r\n")):
         (tmp_path / "saved").write_bytes(end.join([*lines, ""]).encode(encoding))
         ids.add(ottla(f"schema register {subject} saved --json").json["id"])
     assert len(ids) == 1

@@ -120,9 +120,8 @@ def test_a_controller_is_formatted_once_and_a_broker_is_not(
         b"secret\n",
         b"secret\r\n",
         b"\xef\xbb\xbfsecret\r\n",
-        "secret\r\n".encode("utf-16"),
     ],
-    ids=["plain", "unix", "windows", "notepad", "powershell"],
+    ids=["plain", "unix", "windows", "notepad"],
 )
 def test_a_controller_is_formatted_with_the_first_user(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], saved: bytes

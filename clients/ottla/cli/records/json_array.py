@@ -186,6 +186,13 @@ class _ArrayText:
                 chunk = self._stream.read1(CHUNK_BYTES)
                 self._on_read(len(chunk))
                 pieces.append(self._decoder.decode(chunk, final=not chunk))
+                if "\0" in pieces[-1]:
+                    self._text = "".join(pieces).partition("\0")[0]
+                    raise self.error(
+                        "the input contains zero bytes; name the encoding, for example --encoding "
+                        "utf-16-le",
+                        len(self._text),
+                    )
                 count += len(pieces[-1])
                 if not chunk:
                     break

@@ -1,4 +1,4 @@
-"""Reads the lines of `ottla produce`, with different encodings, line ends and empty lines.
+"""Reads the lines of `ottla produce`, and converts them to UTF-8.
 
 A file is read twice. The first pass checks every line. If a line has a fault, nothing of the file
 is sent, so that the command can be repeated. A pipe can be read only once, and its lines are sent
@@ -7,18 +7,17 @@ as they arrive.
 | the input has | result |
 |---|---|
 | a byte-order mark | it sets the encoding and is removed, also inside joined files |
-| UTF-16 without a mark | it is recognized by its zero bytes |
-| lines that end with CR LF, or a file whose lines all end with CR | the same as with LF |
+| lines that end with CR LF | the same as with LF |
 | empty lines where keys are expected, or at the end of a file | they are skipped |
-| a file of text that is not UTF-8 | it is refused: the bytes do not show their encoding |
-| other bytes, and everything with the encoding `binary` | the bytes of each line, unchanged |
+| bytes that are not UTF-8, or zero bytes | they are refused, unless an encoding is named |
+| a CR inside the first line | it is refused, since all lines may end with CR |
+| anything, with the encoding `binary` | the bytes of each line, unchanged |
 """
 
 from __future__ import annotations
 
 import codecs
 import os
-import re
 import select
 import stat
 from collections.abc import Callable, Iterator
@@ -27,16 +26,25 @@ from io import BufferedReader
 from typing import Final, Protocol
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.text.text_files import MARK_BYTES_MAX, MARKS, SAMPLE_BYTES, encoding_of
 
 CHUNK_BYTES = 64 * 1024
 LINE_BYTES_MAX = 64 * 1024 * 1024
 
-
 BINARY: Final = "binary"
-_SCAN_BYTES: Final = 64 * 1024
-_CONTROL_CHARACTERS: Final = re.compile(rb"[\x00-\x08\x0e-\x1f]")
-"""Control characters that text does not contain. Tabs and line ends are not among them."""
+MARKS: Final = (
+    (codecs.BOM_UTF8, "utf-8"),
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16, so it is checked first
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
+"""The byte-order marks, each with its encoding."""
+_MARK_BYTES_MAX: Final = 4
+_BINARY_ADVICE: Final = "or send the bytes as they are with --encoding binary"
+
+
+class InvalidLineError(ConfigError):
+    """A line is not text. The message begins with the number of the line."""
 
 
 class ByteStream(Protocol):
@@ -95,16 +103,10 @@ def is_readable(stream: ByteStream) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """The format of an input: its encoding, its line ends and, for a file, its number of lines."""
+    """The format of an input: its encoding and, for a file, its number of lines."""
 
     encoding: str | None = None
-    """The input's encoding, or None to detect it.
-
-    With None, a byte-order mark selects the encoding. Without a mark, the bytes are left unchanged
-    unless they are recognized as UTF-16.
-    """
-    has_cr_line_ends: bool = False
-    """Whether lines end with CR alone."""
+    """The input's encoding. None means that of the byte-order mark, or else UTF-8."""
     line_count: int | None = None
     """The number of lines up to the last that is not empty, or None if it is unknown."""
     trailing_empty_lines: int = 0
@@ -127,17 +129,17 @@ class Utf8Stream:
         while chunk := self._stream.read1(size):
             if not self._has_begun:
                 self._has_begun = True
-                chunk = self._detect_encoding(chunk)
+                chunk = self._apply_mark(chunk)
             if self._decoder is not None:
                 chunk = self._decoder.decode(chunk).encode()
             if chunk:
-                return chunk.replace(b"\r", b"\n") if self._form.has_cr_line_ends else chunk
+                return chunk
         return b"" if self._decoder is None else self._decoder.decode(b"", final=True).encode()
 
-    def _detect_encoding(self, chunk: bytes) -> bytes:
+    def _apply_mark(self, chunk: bytes) -> bytes:
         """Choose the encoding, and return the first chunk without its byte-order mark."""
-        while len(chunk) < MARK_BYTES_MAX and any(mark.startswith(chunk) for mark, _ in MARKS):
-            more = self._stream.read1(MARK_BYTES_MAX - len(chunk))
+        while len(chunk) < _MARK_BYTES_MAX and any(mark.startswith(chunk) for mark, _ in MARKS):
+            more = self._stream.read1(_MARK_BYTES_MAX - len(chunk))
             if not more:
                 break
             chunk += more
@@ -147,27 +149,9 @@ class Utf8Stream:
         )
         if marked_encoding is not None and encoding in (None, marked_encoding):
             encoding, chunk = marked_encoding, chunk[mark_bytes:]
-        elif encoding is None:
-            encoding = _detect_utf16_without_bom(chunk[:SAMPLE_BYTES])
         if encoding not in (None, "utf-8"):
             self._decoder = codecs.getincrementaldecoder(encoding)()
         return chunk
-
-
-def _detect_utf16_without_bom(sample: bytes) -> str | None:
-    """Return the encoding if the first bytes of a pipe look like UTF-16 text, or else None.
-
-    UTF-16 without a byte-order mark is recognized by its zero bytes. Binary data with small numbers
-    has zero bytes too, so a sample that decodes to control characters is not treated as text.
-    """
-    encoding, _ = encoding_of(sample)
-    if encoding == "utf-8" or len(sample) < 4 or len(sample) % 2:
-        return None
-    return (
-        None
-        if _CONTROL_CHARACTERS.search(sample.decode(encoding, "replace").encode())
-        else encoding
-    )
 
 
 def lines_of(
@@ -176,14 +160,32 @@ def lines_of(
     on_idle: Callable[[], None] = lambda: None,
     on_read: Callable[[int], None] = lambda count: None,
 ) -> Iterator[tuple[int, bytes]]:
-    """Yield the lines with their numbers, from 1. Raises UnicodeError for a wrong encoding."""
+    """Yield the lines with their numbers, from 1.
+
+    Raises InvalidLineError, or UnicodeError if an encoding other than UTF-8 does not fit.
+    """
     for number, line in enumerate(read_lines(Utf8Stream(stream, form), on_idle, on_read), start=1):
         if form.line_count is not None and number > form.line_count:
             return
         if form.encoding == BINARY:
             yield number, line
-        else:
-            yield number, line.removeprefix(codecs.BOM_UTF8).removesuffix(b"\r")
+            continue
+        text = line.removeprefix(codecs.BOM_UTF8).removesuffix(b"\r")
+        if form.encoding is None and 0 in text:
+            raise InvalidLineError(
+                f"line {number} contains zero bytes; name the encoding, for example --encoding "
+                f"utf-16-le, {_BINARY_ADVICE}"
+            )
+        if not _is_utf8(text):
+            raise InvalidLineError(
+                f"line {number} is not UTF-8; name the encoding, for example --encoding cp1252, "
+                f"{_BINARY_ADVICE}"
+            )
+        if number == 1 and b"\r" in text:
+            raise InvalidLineError(
+                f"line 1 contains a CR that ends no line; end the lines with LF, {_BINARY_ADVICE}"
+            )
+        yield number, text
 
 
 def whole_of(stream: ByteStream, encoding: str | None) -> bytes:
@@ -223,19 +225,9 @@ def examine(
     empty, and raises ConfigError for a fault. `guard` passes all lines on, or refuses the file.
     """
     start = stream.tell()
-    if encoding is None:
-        detected, mark_bytes = encoding_of(stream.read(SAMPLE_BYTES))
-        stream.seek(start)
-        if detected != "utf-8" and not mark_bytes:
-            encoding = detected  # UTF-16 without a mark
-    cr_ends = encoding != BINARY and _has_cr_only_line_ends(Utf8Stream(stream, Form(encoding)))
-    stream.seek(start)
-    form = Form(encoding, cr_ends)
     last_filled_line = number = 0
-    first_non_utf8_line: int | None = None
-    is_text = True
     try:
-        for number, line in guard(lines_of(stream, form)):
+        for number, line in guard(lines_of(stream, Form(encoding))):
             if not line:
                 continue
             last_filled_line = number
@@ -243,35 +235,15 @@ def examine(
                 check(number, line)
             except ConfigError as error:
                 raise ConfigError(f"{name}, line {number} {error}; nothing was sent") from None
-            if encoding is None and not _is_utf8(line):
-                first_non_utf8_line = first_non_utf8_line or number
-                is_text = is_text and _CONTROL_CHARACTERS.search(line) is None
+    except InvalidLineError as error:
+        raise ConfigError(f"{name}, {error}; nothing was sent") from None
     except UnicodeError:
         raise ConfigError(
             f"{name}, after line {number}: this is not {encoding or 'UTF-16'} text; nothing was "
             "sent"
         ) from None
-    if first_non_utf8_line is not None and is_text:
-        raise ConfigError(
-            f"{name}, line {first_non_utf8_line} is not UTF-8, and nothing was sent; name the "
-            "encoding, for example --encoding cp1252, or send the bytes as they are with "
-            "--encoding binary"
-        )
     stream.seek(start)
-    return Form(encoding, cr_ends, last_filled_line, number - last_filled_line)
-
-
-def _has_cr_only_line_ends(stream: ByteStream) -> bool:
-    """Return whether lines end with CR alone, as on old Macs."""
-    has_cr = False
-    try:
-        while chunk := stream.read1(_SCAN_BYTES):
-            if b"\n" in chunk:
-                return False
-            has_cr = has_cr or b"\r" in chunk
-    except UnicodeError:
-        return False
-    return has_cr
+    return Form(encoding, last_filled_line, number - last_filled_line)
 
 
 def _is_utf8(line: bytes) -> bool:

@@ -23,15 +23,27 @@ from ottla.cli.records.cluster_watch import ClusterWatch
 from ottla.cli.records.destination import Destination
 from ottla.cli.records.json_array import InvalidArrayError, elements_of
 from ottla.cli.records.key_routing import KeyRouting
-from ottla.cli.records.line_input import BINARY, Form, examine, is_file, lines_of, whole_of
+from ottla.cli.records.line_input import (
+    BINARY,
+    MARKS,
+    Form,
+    InvalidLineError,
+    examine,
+    is_file,
+    lines_of,
+    whole_of,
+)
 from ottla.cli.records.plain_json import PlainJsonWarning
 from ottla.cli.records.record_input import RecordReader
 from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.hashing import KeyPartitioner, librdkafka_partition_for_key, partition_for_key
-from ottla.core.text.terminal_input import TruncatedLineError, untruncated_input
-from ottla.core.text.text_files import MARKS
+from ottla.core.text.terminal_input import (
+    TYPED_LINE_BYTES_MAX,
+    TruncatedLineError,
+    untruncated_input,
+)
 
 if TYPE_CHECKING:
     from ottla.cli.records.key_field import KeyField
@@ -296,7 +308,6 @@ def produce(
         repartition=repartition,
         tombstone=tombstone,
     )
-    # A `Form` describes the input: its encoding and its line ends.
     form = Form(_parse_encoding(encoding))
     started = time.monotonic()
     target = find_target(bootstrap)
@@ -345,7 +356,10 @@ def produce(
         if single_record is None and stream.isatty() and array:
             note("Type the array; Ctrl-D ends.")
         elif single_record is None and stream.isatty():
-            note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
+            note(
+                f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends. "
+                f"A line of more than {TYPED_LINE_BYTES_MAX:,} bytes needs --file."
+            )
         with (
             _progress_bar(f"to {topic}", size, is_typed=stream.isatty()) as progress,
             _create_producer(
@@ -441,7 +455,7 @@ def _send_lines(
             _send(producer, routing, record, checks)
             if producer.failed:
                 break  # The remaining records would fail too, each after waiting for its deadline.
-    except (TruncatedLineError, InvalidArrayError) as error:
+    except (TruncatedLineError, InvalidArrayError, InvalidLineError) as error:
         raise failure(str(error)) from None
     except ConfigError as error:
         raise failure(f"{reader.unit} {number}: {error}") from None

@@ -192,8 +192,6 @@ def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
         if str(file) != "-":
             return read_declaration(file, needs_passwords=needs_passwords)
         name, data = "standard input", read_standard_input(BYTES_MAX + 1)
-        if len(data) > BYTES_MAX:
-            raise ConfigError(f"{name} has more than {BYTES_MAX} bytes")
         return parse_declaration(
             decode_text(data, name), Path(name), needs_passwords=needs_passwords
         )

@@ -29,7 +29,7 @@ def read_schema(
     """
     if str(file) == "-":
         name = "standard input"
-        text = decode_text(read_standard_input(BYTES_MAX), name)
+        text = decode_text(read_standard_input(BYTES_MAX + 1), name)
     else:
         name, text = str(file), read_text_file(file)
     if not text.strip():

@@ -34,7 +34,7 @@ from ottla.client.security import Mechanism, Security, client_context
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import is_on_read_only_mount
-from ottla.core.text.terminal_input import untruncated_input
+from ottla.core.text import terminal_input
 from ottla.core.text.text_files import decode_text, read_text_file
 
 CLIENT_FILE: Final = "client.toml"
@@ -148,9 +148,11 @@ def read_secret(path: str, warn: Callable[[str], None]) -> str:
     No error quotes the content. `warn` is called if other users of this machine can read the file.
     """
     try:
-        with open(path, "rb") as file, untruncated_input(file) as stream:
+        with open(path, "rb") as file:
+            if file.isatty():  # Reading it like a file would show the secret.
+                return terminal_input.ask_password("Password or token: ")
             mode = os.fstat(file.fileno()).st_mode
-            data = stream.read(SECRET_BYTES_MAX + 1)
+            data = file.read(SECRET_BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
     try:
@@ -197,11 +199,11 @@ def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
 
 
 def _read_toml(path: Path) -> dict[str, Any]:
-    from ottla.core.text.toml_files import parse_toml
+    import tomllib
 
     try:
-        return parse_toml(read_text_file(path))
-    except ValueError as error:
+        return tomllib.loads(read_text_file(path))
+    except (ValueError, RecursionError) as error:
         raise ConfigError(f"{path} is not valid TOML: {error}") from None
 
 

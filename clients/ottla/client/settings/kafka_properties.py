@@ -35,7 +35,7 @@ _CONFIG_PROVIDER_PATTERN: Final = re.compile(r"\$\{\w+:.*\}")
 
 def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     """Return a file's bootstrap address and security. The address and the password may be empty."""
-    text = read_text_file(path, fallback="latin-1")
+    text = read_text_file(path)
     # Parse the text twice. Doubling the backslashes yields the values without escapes.
     unescaped_properties = parse_properties(text.replace("\\", "\\\\"))
     properties = parse_properties(text)

@@ -22,6 +22,7 @@ import contextlib
 import json
 import secrets
 import shutil
+import tomllib
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -38,7 +39,6 @@ from ottla.core.certificates.signing import names_of, node_certificate
 from ottla.core.errors import ConfigError
 from ottla.core.system.private_files import ignore_in_git, replace_file
 from ottla.core.text.text_files import read_text_file
-from ottla.core.text.toml_files import parse_toml
 from ottla.tools.deploy.machine_folder import (
     ENVIRONMENT,
     FILES,
@@ -216,7 +216,7 @@ class ClusterFolder:
         defaults_by_node = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
-                settings = parse_toml(read_text_file(file))
+                settings = tomllib.loads(read_text_file(file))
                 defaults_by_node[settings.get("node.id")] = read_topic_defaults(settings)
         for machine, wanted in self.node_settings(plan).items():
             current = defaults_by_node.get(machine.node_id)
@@ -277,8 +277,8 @@ class ClusterFolder:
         """Return the settings of all machines, and those of single machines by node.id."""
         file = self.path / SETTINGS
         try:
-            table = parse_toml(read_text_file(file))
-        except ValueError as error:
+            table = tomllib.loads(read_text_file(file))
+        except (ValueError, RecursionError) as error:
             raise ConfigError(f"{file} is not valid TOML: {error}") from None
         per_machine = table.pop("machine", {})
         if not isinstance(per_machine, dict) or not all(

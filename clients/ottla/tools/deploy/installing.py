@@ -16,6 +16,7 @@ import contextlib
 import os
 import subprocess
 import time
+import tomllib
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Final
@@ -25,7 +26,6 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.file_groups import finish_replacement, replace_together
 from ottla.core.system.operating_system import IS_POSIX, lock_file
 from ottla.core.system.private_files import IGNORE_FILE, ignore_in_git, replace_file
-from ottla.core.text.toml_files import parse_toml
 from ottla.tools.deploy import preflight, service
 from ottla.tools.deploy.checks import Check
 from ottla.tools.deploy.machine_folder import (
@@ -356,7 +356,7 @@ def _wait_until_ok_to_stop(
     """
     running_settings = folder.settings
     with contextlib.suppress(OSError, ValueError):
-        running_settings |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
+        running_settings |= tomllib.loads((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
     installed_brokers = installed.brokers if installed else 1
     further_broker_numbers = [
         number

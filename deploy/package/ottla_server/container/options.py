@@ -116,7 +116,7 @@ def _local_broker_address(zookeeper: str, environment: Mapping[str, str]) -> str
 
 
 def _load_security(file: str) -> Security:
-    properties = parse_properties(read_text_file(file, "latin-1"))
+    properties = parse_properties(read_text_file(file))
     protocol = properties.get("security.protocol", "").upper()
     context = None
     if protocol.endswith("SSL"):

@@ -120,7 +120,7 @@ def convert_environment(
     """
     environment = with_command_results(environment)
     file = file or _find_mounted_file("server.properties")
-    file_properties = parse_properties(read_text_file(file, "latin-1")) if file else {}
+    file_properties = parse_properties(read_text_file(file)) if file else {}
     properties = properties_from_environment(environment, file_properties) | parse_properties(
         "\n".join(overrides)
     )

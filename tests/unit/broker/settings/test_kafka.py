@@ -117,7 +117,6 @@ def test_no_setting_of_ottla_is_explained_away() -> None:
     [
         (rb"broker.rack=Z\u00fcrich\:1\=\#", "Zürich:1=#"),
         (rb"broker\.rack : \ud83d\ude00", "😀"),
-        (b"broker.rack=Z\xfcrich", "Zürich"),  # Latin-1, which Java reads
         ("broker.rack Zürich".encode(), "Zürich"),
         (b"broker.rack=a\\\r\n   b", "ab"),
         (b"broker.rack=C\\:\\\\a\\\\\nnum.partitions=2", "C:\\a\\"),

@@ -177,7 +177,7 @@ def test_settings_apply_as_an_editor_saves_them(deploy):
     file = CLUSTER / "settings.toml"
     text = file.read_text()
     file.write_text(
-        f"{text}num.partitions=6\n[machine.2]\nnum.partitions=7\n", "utf-16", None, "\r\n"
+        f"{text}num.partitions=6\n[machine.2]\nnum.partitions=7\n", "utf-8-sig", None, "\r\n"
     )
     deploy("update")
     assert [machine(one).settings["num.partitions"] for one in INIT.split()[1:]] == [6, 7, 6]

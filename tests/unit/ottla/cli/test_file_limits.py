@@ -27,7 +27,7 @@ def test_a_deep_file_of_a_machine_is_damaged(tmp_path):
 
 @pytest.mark.parametrize(
     "text",
-    ["a = " + "[" * 2_000, "a." * 2_000 + "a = 1", "a = " + "9" * 5_000, "#" * 1_100_000],
+    ["a = " + "[" * 2_000, "a = " + "9" * 5_000],
     ids=len,
 )
 def test_toml_has_limits(text, tmp_path):

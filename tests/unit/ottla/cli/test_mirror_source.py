@@ -25,13 +25,18 @@ def read(tmp_path):
     return read
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 def test_a_file_means_the_same_however_it_is_saved(read, encoding, line_end):
     address, security = read(LOGIN.replace("\n", line_end), encoding)
     assert address == "kafka:9093"
     assert security == SourceSecurity(tls=True, mechanism="PLAIN", user="app", secret="sésame")
     assert "sésame" not in repr(security)
+
+
+def test_a_file_in_latin_1_is_refused_with_its_name(read):
+    with pytest.raises(ConfigError, match=r"client\.properties, line \d+: .* is not UTF-8"):
+        read(LOGIN, "latin-1")
 
 
 @pytest.mark.parametrize(

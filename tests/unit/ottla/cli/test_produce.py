@@ -21,11 +21,11 @@ def records(ottla: CommandLine) -> list[tuple[bytes | None, bytes | None]]:
 
 
 def test_lines_of_standard_input(ottla: CommandLine) -> None:
-    done = ottla("produce", "t", stdin=b"one\n\ntwo \xff\r\nlast without newline")
+    done = ottla("produce", "t", stdin=b"one\n\ntwo \xc3\xa4\r\nlast without newline")
     assert done.code == 0
     assert done.text.startswith("4 records sent to t in ")
     values = {value for _, value in records(ottla)}
-    assert values == {b"one", b"", b"two \xff", b"last without newline"}
+    assert values == {b"one", b"", b"two \xc3\xa4", b"last without newline"}
     assert {key for key, _ in records(ottla)} == {None}
 
 
@@ -148,10 +148,8 @@ SENT = [("Öl".encode(), b"1"), (b"b", b"2"), (b"c", b"3")]
     [
         LINES.encode("utf-8-sig"),
         LINES.encode("utf-16"),
-        LINES.encode("utf-16-le"),
         LINES.replace("\n", "\r\n").encode(),
         LINES.replace("\n", "\r\n").encode("utf-16"),
-        LINES.replace("\n", "\r").encode(),
         (LINES + "\n\r\n").encode(),
         ("\n" + LINES).encode(),
     ],
@@ -178,18 +176,17 @@ def test_a_code_page_is_refused_until_it_is_named(ottla, tmp_path):
     path.write_bytes("one\nÖl\n".encode("cp1252"))
     done = ottla("produce", "t", "--file", str(path))
     assert done.code == 1
-    assert f"{path}, line 2 is not UTF-8, and nothing was sent" in done.errors
+    assert f"{path}, line 2 is not UTF-8; name the encoding" in done.errors
     assert records(ottla) == []
     assert ottla("produce", "t", "--file", str(path), "--encoding", "windows-1252").code == 0
     assert {value for _, value in records(ottla)} == {b"one", "Öl".encode()}
     assert ottla("produce", "t", "--encoding", "klingon").code == 2
 
 
-@pytest.mark.parametrize("options", [(), ("--encoding", "binary")])
-def test_lines_of_bytes_are_sent_as_they_are(ottla, tmp_path, options):
+def test_lines_of_bytes_are_sent_as_they_are(ottla, tmp_path):
     path = tmp_path / "lines"
     path.write_bytes(b"\x00\xff\x01\n\x02\xfe\n")
-    assert ottla("produce", "t", "--file", str(path), *options).code == 0
+    assert ottla("produce", "t", "--file", str(path), "--encoding", "binary").code == 0
     assert {value for _, value in records(ottla)} == {b"\x00\xff\x01", b"\x02\xfe"}
 
 
@@ -290,16 +287,26 @@ def test_options_that_contradict_each_other_send_nothing(ottla, arguments):
     assert records(ottla) == []
 
 
-@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_a_pipe_of_utf16_needs_no_byte_order_mark(ottla, encoding):
-    data = LINES.replace("\n", "\r\n").encode(encoding)
-    assert ottla("produce", "t", "-k", ":", stdin=data).code == 0
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        ("a\nb\n".encode("utf-16-le"), "contains zero bytes"),
+        ("a\nb\n".encode("utf-16-be"), "contains zero bytes"),
+        (b"a\rb\r", "contains a CR"),
+        (b"\x01\xff\n", "is not UTF-8"),
+    ],
+)
+def test_input_that_is_not_lines_of_utf8_is_refused_with_its_cause(ottla, tmp_path, data, cause):
+    (path := tmp_path / "lines").write_bytes(data)
+    assert f"{path}, line 1 {cause}" in ottla("produce", "t", "--file", str(path)).errors
+    assert f"error: line 1 {cause}" in ottla("produce", "t", stdin=data).errors
+    assert records(ottla) == []
+
+
+def test_utf16_without_a_mark_is_read_if_it_is_named(ottla):
+    data = LINES.encode("utf-16-le")
+    assert ottla("produce", "t", "-k", ":", "--encoding", "utf-16-le", stdin=data).code == 0
     assert sorted(records(ottla)) == sorted(SENT)
-
-
-def test_a_pipe_of_small_binary_numbers_is_not_utf16(ottla):
-    assert ottla("produce", "t", stdin=b"\x01\x00\x02\x00").code == 0
-    assert records(ottla) == [(None, b"\x01\x00\x02\x00")]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

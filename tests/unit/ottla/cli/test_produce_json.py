@@ -39,12 +39,19 @@ def produce(request, ottla, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", ""])
 def test_elements_keep_their_numbers_and_text(produce, encoding, line_end):
     done, sent = produce(ARRAY.replace("\n", line_end).encode(encoding), "--array")
     assert (done.code, done.errors) == (0, "")
     assert sent == [(None, element.encode()) for element in ELEMENTS]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+def test_an_array_in_utf16_without_a_mark_is_refused_with_the_option(produce, encoding):
+    done, sent = produce("[1]".encode(encoding), "--array")
+    assert (done.code, sent) == (1, [])
+    assert "line 1: the input contains zero bytes; name the encoding" in done.errors
 
 
 @pytest.mark.parametrize("chunk_bytes", [1, 2, 3, 7])

@@ -132,7 +132,6 @@ def test_a_token_is_read_again_each_time(tmp_path: Path) -> None:
         b"secret\n",
         b"secret\r\n",
         b"\xef\xbb\xbfsecret\n",
-        "secret\r\n".encode("utf-16"),
     ],
 )
 def test_a_password_file_from_any_editor(tmp_path: Path, data: bytes) -> None:
@@ -140,7 +139,10 @@ def test_a_password_file_from_any_editor(tmp_path: Path, data: bytes) -> None:
     assert read_secret(str(tmp_path / "password"), silent) == "secret"
 
 
-@pytest.mark.parametrize("data", [b"", b"\n", b"secret\nsecond\n", b"secr\xe9t", b"s" * 70_000])
+@pytest.mark.parametrize(
+    "data",
+    [b"", b"\n", b"secret\nsecond\n", b"secr\xe9t", "secret".encode("utf-16-le"), b"s" * 70_000],
+)
 def test_a_file_that_holds_no_password_is_refused_without_showing_it(
     tmp_path: Path, data: bytes
 ) -> None:

@@ -13,17 +13,11 @@ TEXT = 'log.dirs = "/srv/Öfen"\nnode.id = 1\n'
     [
         TEXT.encode(),
         TEXT.encode("utf-8-sig"),
-        TEXT.encode("utf-16"),
-        b"\xfe\xff" + TEXT.encode("utf-16-be"),
-        TEXT.encode("utf-16-le"),
-        TEXT.encode("utf-16-be"),
-        TEXT.encode("utf-32"),
         TEXT.replace("\n", "\r\n").encode(),
         TEXT.replace("\n", "\r").encode(),
-        TEXT.replace("\n", "\r\n").encode("utf-16"),
     ],
 )
-def test_every_form_of_a_file_gives_the_same_text(data, tmp_path):
+def test_a_byte_order_mark_and_line_ends_do_not_change_the_text(data, tmp_path):
     file = tmp_path / "node.toml"
     file.write_bytes(data)
     assert read_text_file(file) == TEXT
@@ -34,14 +28,10 @@ def test_a_code_page_is_refused_with_its_line():
         decode_text("node.id = 1\r\nlog.dirs = 'Öfen'".encode("cp1252"), "a.toml")
 
 
-def test_a_file_with_zero_bytes_is_no_text():
-    with pytest.raises(ConfigError, match="not a text file"):
-        decode_text(b"a\0b\0\0c", "a.toml")
-
-
-def test_half_a_character_at_the_end_is_named():
-    with pytest.raises(ConfigError, match="line 1: broken UTF-16-LE text"):
-        decode_text("\ufeffab".encode("utf-16-le") + b"x", "a.toml")
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_utf16_is_refused_even_if_its_bytes_are_valid_utf8(encoding):
+    with pytest.raises(ConfigError, match=r"a\.toml contains zero bytes, so it is UTF-16"):
+        decode_text("node.id = 1".encode(encoding), "a.toml")
 
 
 def test_a_missing_file_is_one_sentence(tmp_path):

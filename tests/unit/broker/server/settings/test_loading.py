@@ -114,7 +114,7 @@ def test_a_file_is_read_and_a_missing_one_named(tmp_path: Path) -> None:
     file = tmp_path / "node.toml"
     file.write_text('node.id = 3\ncluster.id = "x"\n')
     assert load_node_settings(str(file), {}).settings.node_id == 3
-    file.write_text('node.id = 3\ncluster.id = "x"\n', "utf-16")  # as Windows saves it
+    file.write_text('node.id = 3\ncluster.id = "x"\n', "utf-8-sig")  # as Windows saves it
     assert load_node_settings(str(file), {}).settings.node_id == 3
     with pytest.raises(ConfigError, match="cannot read .*missing.toml: No such file"):
         load_node_settings(str(tmp_path / "missing.toml"), {})

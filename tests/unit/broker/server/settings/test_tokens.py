@@ -94,7 +94,7 @@ def with_issuer(folder: Path, text: str, encoding: str = "utf-8", **changes: Any
     return changed(BASE, ottla_oauthbearer_issuer_files=file, **changes)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_further_issuer_has_the_rules_of_the_first(tmp_path: Path, encoding: str) -> None:
     settings = with_issuer(
         tmp_path, PARTNER + PREFIX, encoding, ottla_oauthbearer_required_scopes="kafka"

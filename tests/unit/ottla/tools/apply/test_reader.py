@@ -20,7 +20,7 @@ ORDERS = (
     "data",
     [
         ORDERS.encode("utf-8-sig"),
-        ORDERS.replace("\n", "\r\n").encode("utf-16"),
+        ORDERS.replace("\n", "\r\n").encode(),
         ORDERS.replace("\n", " \r").encode(),
         f"---\n{ORDERS}---\n".encode(),
         ORDERS.replace("1d", "86,400,000").replace("6\n", '"6"\n').strip().encode(),

@@ -120,6 +120,6 @@ async def test_a_key_that_is_replaced_under_its_id_is_found() -> None:
     assert source.reads == 2
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_file_may_have_a_byte_order_mark(encoding: str) -> None:
     assert parse_keys(ONE.key_set().decode().encode(encoding))["one"]
