@@ -14,6 +14,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -24,11 +25,7 @@ import typer
 from ottla.cli.terminal.next_steps import with_cluster
 from ottla.core.text.redaction import without_secrets
 
-_WIDTH_MAX = 10_000
-_COLUMN_PADDING = 3
-"""The most characters of padding and borders that one table column adds."""
-_WRAPPED_ROWS_MAX = 200
-"""The most rows of a table whose cells are wrapped. That layout takes nearly 1 ms for each row."""
+_COLUMN_GAP = "   "
 _FIRST_RETRY_REPORT_SECONDS = 1.0
 _RETRY_REPORT_INTERVAL_SECONDS = 5.0
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -100,55 +97,14 @@ def print_json(value: Any) -> None:
 
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print a table. A column whose name begins with '#' is numeric, and is right-aligned."""
-    rows = [[visible(cell) for cell in row] for row in rows]
-    if len(rows) > _WRAPPED_ROWS_MAX:
-        _print_long_table(columns, rows)
-        return
+    """Print a table with one line for each row. No cell is cut off.
 
-    from rich import box
-    from rich.cells import cell_len
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
-    table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
-    min_width = 0
-    for index, name in enumerate(columns):
-        is_numeric = name.startswith("#")
-        cells = [name.lstrip("#"), *(row[index] for row in rows)]
-        words = cells if is_numeric else " ".join(cells).split()
-        longest = max(map(cell_len, words), default=0)
-        table.add_column(
-            name.lstrip("#"),
-            justify="right" if is_numeric else "left",
-            no_wrap=is_numeric,
-            min_width=longest,
-        )
-        min_width += longest + _COLUMN_PADDING
-    for row in rows:
-        # Cells are data: brackets in them are not markup.
-        table.add_row(*(Text(cell) for cell in row))
-    console = Console()
-    if console.is_terminal:
-        # Make the table at least as wide as its longest words need, even if the terminal is
-        # narrower. The terminal then wraps the lines, and no id, address or port is cut off.
-        console = Console(width=max(console.width, min_width))
-    else:
-        # A pipe has no width: cutting cells to 80 columns would lose what a script looks for.
-        console = Console(width=Console(width=_WIDTH_MAX).measure(table).maximum)
-    with _exit_on_broken_pipe():
-        console.print(table)
-
-
-def _print_long_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print a table with one line for each row, in the layout that a short table has in a pipe."""
-    from rich.cells import cell_len
-
+    A column whose name begins with '#' is numeric, and is right-aligned.
+    """
     padded_columns = []
     for index, name in enumerate(columns):
-        cells = [name.lstrip("#"), *(row[index] for row in rows)]
-        widths = [len(cell) if cell.isascii() else cell_len(cell) for cell in cells]
+        cells = [name.lstrip("#"), *(visible(row[index]) for row in rows)]
+        widths = [_display_width(cell) for cell in cells]
         widest, pad = max(widths), str.rjust if name.startswith("#") else str.ljust
         padded_columns.append(
             [
@@ -156,11 +112,21 @@ def _print_long_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> 
                 for cell, width in zip(cells, widths, strict=True)
             ]
         )
-    gap = " " * _COLUMN_PADDING
-    header, *lines = map(gap.join, zip(*padded_columns, strict=True))
+    header, *lines = map(_COLUMN_GAP.join, zip(*padded_columns, strict=True))
     dash = "─" if (sys.stdout.encoding or "utf-8").lower().startswith("utf") else "-"
-    blank, rule = " " * cell_len(header), dash * cell_len(header)
-    say("\n".join(f" {line} " for line in (blank, header, rule, *lines, blank)))
+    rule = dash * _display_width(header)
+    if sys.stdout.isatty():
+        rule = rule[: shutil.get_terminal_size().columns - 1]
+    # A narrow terminal would wrap the padding at the end of a line into empty lines.
+    say("\n".join(f" {line}".rstrip(" ") for line in ("", header, rule, *lines, "")))
+
+
+def _display_width(text: str) -> int:
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
 
 
 @contextlib.contextmanager

@@ -4,10 +4,8 @@ import io
 import json
 import subprocess
 import sys
-from importlib.metadata import version
 
 import pytest
-from packaging.version import Version
 
 from ottla.cli.terminal.output import RetryReporter, fail, note, print_json, print_table, say
 from tests.support.paths import program_text
@@ -70,8 +68,7 @@ def test_retries_are_told_after_a_while_and_not_too_often(monkeypatch: pytest.Mo
 def test_a_narrow_terminal_cuts_no_address_off(
     width: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setenv("FORCE_COLOR", "1")  # rich then takes standard output for a terminal
-    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     monkeypatch.setenv("COLUMNS", width)
     words = ["1001", "broker-1.example.org:19092", "KAsPHnUPwjREn6ncv1jgtw", "123456"]
     print_table(
@@ -80,7 +77,8 @@ def test_a_narrow_terminal_cuts_no_address_off(
     shown = capsys.readouterr().out
     assert "…" not in shown
     assert all(word in shown for word in words)
-    assert "one two three one" not in shown  # sentences are wrapped
+    assert "one two three " * 8 in shown
+    assert "─" * int(width) not in shown
 
 
 HOSTILE = "a\x1b[2J\x9b31m\r\x07\x7f\u202eb"
@@ -106,17 +104,13 @@ def test_a_name_cannot_forge_a_row(capsys) -> None:
     assert "a\\nb" in capsys.readouterr().out
 
 
-@pytest.mark.xfail(
-    Version(version("rich")) < Version("14.3"),
-    reason="With a version of rich before 14.3, the first column of a short table can be one "
-    "space too wide.",
-    strict=True,
-)
-def test_a_long_table_looks_like_a_short_one_without_the_cost_of_wrapping(capsys, monkeypatch):
-    columns = ["Name", "#Count", "Note"]
-    rows = [["注文 ä", "7", ""], [HOSTILE, "1234567", "[bold]two words"], ["a\nb", "", "x"]]
-    print_table(columns, rows)
-    short = capsys.readouterr().out.splitlines()
-    monkeypatch.delattr("rich.table.Table")
-    print_table(columns, rows * 100)
-    assert capsys.readouterr().out.splitlines() == [*short[:3], *short[3:-1] * 100, short[-1]]
+def test_columns_are_aligned_by_their_width_on_the_screen(capsys):
+    print_table(["Name", "#Count", "Note"], [["注文 ä", "7", ""], ["a", "1234567", "[bold]x"]])
+    assert capsys.readouterr().out.splitlines() == [
+        "",
+        " Name       Count   Note",
+        " " + "─" * 26,
+        " 注文 ä         7",
+        " a        1234567   [bold]x",
+        "",
+    ]
