@@ -232,6 +232,19 @@ class LmdbStore:
         self._environment.set_mapsize(size + min(size, _MAP_SIZE_STEP_MAX))
 
 
+def _new_file_options() -> dict[str, Any]:
+    """Return the arguments of `lmdb.open` for a file that every version of the library can read.
+
+    From version 3, the library contains LMDB 0.9 and 1.0, and an environment variable changes the
+    default. An existing file is opened without these arguments, so that its own format applies.
+    """
+    try:
+        lmdb.version(lib_version=0)
+    except (TypeError, lmdb.Error):  # an earlier version, or a build with the system's LMDB
+        return {}
+    return {"lib_version": 0}
+
+
 def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
     """Create a synced and sealed data file, and return its checksum."""
     with contextlib.suppress(FileNotFoundError):
@@ -241,7 +254,9 @@ def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
     checksum = 0
     try:
         with (
-            lmdb.open(path, map_size=map_size, subdir=False, mode=0o600, lock=False) as new,
+            lmdb.open(
+                path, map_size=map_size, subdir=False, mode=0o600, lock=False, **_new_file_options()
+            ) as new,
             new.begin(write=True) as transaction,
         ):
             for key, value in entries:
@@ -307,11 +322,13 @@ def refuse_newer_lmdb(path: str) -> None:
 def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
     """Open the environment and verify its seal. Returns it with the checksum of its entries."""
     file = os.path.join(path, _DATA_FILE)
-    if os.path.exists(file):
+    options = _new_file_options()
+    if os.path.exists(file) and os.path.getsize(file):
+        options = {}
         # A map smaller than the file's contents cannot be opened for writing.
         map_size = max(map_size, -(-os.path.getsize(file) // INITIAL_MAP_BYTES) * INITIAL_MAP_BYTES)
     environment = lmdb.open(
-        path, map_size=map_size, mode=0o600, lock=False, readahead=False, writemap=False
+        path, map_size=map_size, mode=0o600, lock=False, readahead=False, writemap=False, **options
     )
     try:
         # Reading a page beyond the end of the file kills the process (SIGBUS). A short file is not
