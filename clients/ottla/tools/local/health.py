@@ -88,7 +88,7 @@ from ottla.tools.local.isolation import (
 )
 from ottla.tools.local.lost_voters import lost_voters
 from ottla.tools.local.plan import EVERYWHERE
-from ottla.tools.local.probes import brokers_seen as brokers_seen
+from ottla.tools.local.probes import brokers_seen, cluster_at
 from ottla.tools.local.reachability import DialFailure
 from ottla.tools.local.readiness import problems_at, read_node_problems, why_not_ready
 
@@ -161,7 +161,9 @@ class BrokerRow:
     broker_id: int
     address: str
     state: str
-    """`up`, `stopped`, or `fenced` (not an active member, though its process may run)."""
+    """`up`, `stopped`, `fenced` (not an active member, though its process may run), or
+    `unreachable` (a member that does not respond while no controller is active).
+    """
     controller: bool
     leads: int
     replicas: int
@@ -225,24 +227,29 @@ def observe(
         for node in local.plan.nodes:
             addresses.setdefault(node.node_id, local.plan.address(node.node_id))
     members = {broker.broker_id for broker in cluster.brokers if not broker.fenced}
+    # Without a controller, nobody fences a dead broker. Each request to it would take its time-out.
+    silent: set[int] = set()
+    if controller_id is None:
+        silent = _silent_brokers({b: addresses[b] for b in members}, security)
     partitions = [partition for topic in all_topics for partition in topic.partitions]
     if local is None:
-        http_addresses = {b: http_address_of(admin, b, addresses[b]) for b in members}
+        http_addresses = {b: http_address_of(admin, b, addresses[b]) for b in members - silent}
     else:
         http_addresses = {
             node.node_id: local.plan.http_address(node.node_id) for node in local.plan.nodes
         }
-    demoted = demoted_brokers(admin, members)
+    demoted = demoted_brokers(admin, members - silent)
     rows = []
     for broker_id in sorted(addresses):
         hosted = [p for p in partitions if broker_id in p.replicas]
+        state = _broker_state(
+            local, broker_id, addresses[broker_id], security, member=broker_id in members
+        )
         rows.append(
             BrokerRow(
                 broker_id=broker_id,
                 address=addresses[broker_id],
-                state=_broker_state(
-                    local, broker_id, addresses[broker_id], security, member=broker_id in members
-                ),
+                state="unreachable" if state == "up" and broker_id in silent else state,
                 controller=broker_id == controller_id,
                 leads=sum(p.leader_id == broker_id for p in partitions),
                 replicas=len(hosted),
@@ -251,8 +258,8 @@ def observe(
                 demoted=broker_id in demoted,
             )
         )
-    start_offsets = _list_partition_offsets(admin, topics, OffsetSpec.EARLIEST)
-    end_offsets = _list_partition_offsets(admin, topics, OffsetSpec.LATEST)
+    start_offsets = _list_partition_offsets(admin, topics, OffsetSpec.EARLIEST, silent)
+    end_offsets = _list_partition_offsets(admin, topics, OffsetSpec.LATEST, silent)
     records = {topic.name: 0 for topic in topics}
     for (name, index), end_offset in end_offsets.items():
         records[name] += end_offset - start_offsets[name, index]
@@ -266,6 +273,14 @@ def observe(
         taken_at=time.monotonic(),
         end_offsets=end_offsets,
     )
+
+
+def _silent_brokers(addresses: Mapping[int, str], security: Security | None) -> set[int]:
+    """Ask all brokers at once, and return those that do not respond."""
+    ask = partial(cluster_at, timeout_seconds=DIAL_SECONDS_MAX, security=security)
+    with ThreadPoolExecutor() as pool:
+        cluster_ids = dict(zip(addresses, pool.map(ask, addresses.values()), strict=True))
+    return {broker_id for broker_id, cluster_id in cluster_ids.items() if cluster_id is None}
 
 
 def _broker_state(
@@ -319,14 +334,14 @@ def _published_address(url: str, broker_address: str) -> str | None:
 
 
 def _list_partition_offsets(
-    admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec
+    admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec, silent: Collection[int]
 ) -> dict[tuple[str, int], int]:
-    """Return the offset of each partition that has a leader."""
+    """Return the offset of each partition that has a leader which is not `silent`."""
     with_leader = [
         (topic.name, partition.index)
         for topic in topics
         for partition in topic.partitions
-        if partition.leader_id is not None
+        if partition.leader_id is not None and partition.leader_id not in silent
     ]
     if not with_leader:
         return {}

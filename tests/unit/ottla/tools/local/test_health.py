@@ -81,6 +81,25 @@ def test_the_active_controller_is_the_leader_of_the_quorum() -> None:
     assert [row.controller for row in seen.brokers] == [False, True]
 
 
+def test_without_a_controller_no_request_waits_for_a_dead_broker(monkeypatch) -> None:
+    kafka = FakeKafka()
+    alive, dead = kafka.create("orders", partitions=2)
+    alive.leader_id, dead.leader_id = 1, 2
+    alive.end_offset = dead.end_offset = 10
+    with Admin(kafka.bootstrap, options=kafka.options()) as admin:
+        first, *_ = observe(admin, kafka.bootstrap, None).brokers
+        monkeypatch.setattr(health, "active_controller", lambda *_: None)
+        monkeypatch.setattr(
+            health, "cluster_at", lambda address, **_: "c" if address == first.address else None
+        )
+        asked = []
+        monkeypatch.setattr(admin, "describe_configs", lambda one: asked.append(one.name) or [])
+        seen = observe(admin, kafka.bootstrap, None)
+    assert [row.state for row in seen.brokers[:2]] == ["up", "unreachable"]
+    assert {*asked} == {"1"}
+    assert seen.end_offsets == {("orders", 0): 10}
+
+
 def test_an_ipv6_address_is_shown_as_it_can_be_typed() -> None:
     seen = observe(cast(Any, Asked(["[::]:9404"], host="::1")), "[::1]:9092", None)
     assert [(row.address, row.http) for row in seen.brokers] == [("[::1]:9092", "[::1]:9404")]
