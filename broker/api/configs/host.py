@@ -13,8 +13,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from typing import Final
 
+from broker.tls.peers import RevocationListMonitor
 from controller.settings import ControllerSettings
-from ottla.core.health.host import HostReport
+from ottla.core.health.host import HostReport, Revocations
 from ottla.core.system.operating_system import PLATFORM, mount_identity
 
 _DISK_TIMEOUT_SECONDS: Final = 2.0
@@ -22,7 +23,10 @@ _VOLATILE_FILE_SYSTEMS: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlay
 
 
 async def host_report(
-    folders: tuple[str, ...], settings: ControllerSettings, min_isr_if_unset: int
+    folders: tuple[str, ...],
+    settings: ControllerSettings,
+    min_isr_if_unset: int,
+    revocations: RevocationListMonitor | None,
 ) -> HostReport | None:
     """Return the report about this node's host, or None if a disk does not respond."""
     done, _ = await asyncio.wait(
@@ -36,7 +40,14 @@ async def host_report(
         initializes="--initialize" in sys.argv,
         min_insync_replicas=settings.min_insync_replicas or min_isr_if_unset,
         unclean_election=settings.unclean_leader_election,
+        revocations=None if revocations is None else _summary(revocations),
     )
+
+
+def _summary(revocations: RevocationListMonitor) -> Revocations:
+    lists = revocations.list.current()
+    date, _ = max(lists.newest_list_versions.values())
+    return Revocations(timestamp_ms=int(date.timestamp() * 1000), certificates=len(lists.revoked))
 
 
 @cache

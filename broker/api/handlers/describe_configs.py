@@ -214,7 +214,9 @@ async def _add_host_report(
     settings, state = services.settings, services.metadata.state
     factor = settings.default_replication_factor(state)
     min_isr = default_min_isr(factor) if replicates_by_default(state) else 1
-    if not result.error_code and (host := await host_report(folders, settings.controller, min_isr)):
+    if not result.error_code and (
+        host := await host_report(folders, settings.controller, min_isr, services.revocations)
+    ):
         result.configs = [node_status_entry(HOST_SETTING, host.encode())]
     return response
 

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from broker.shares.lazy import LazyShareGroups, LazyShareLeader
     from broker.shares.state.interfaces import ShareStates
     from broker.shares.state.share_coordinator import ShareCoordinator
+    from broker.tls.peers import RevocationListMonitor
     from controller.metadata.state import ClusterState
     from controller.settings import ControllerSettings
     from ottla.core.clock import Clock
@@ -138,6 +139,8 @@ class BrokerServices:
     """
     problems: Callable[[], Sequence[Problem]] = tuple
     """Returns the problems of the whole node."""
+    revocations: RevocationListMonitor | None = None
+    """The revoked certificates of nodes. None if this node has no such list."""
     load: Callable[[], BrokerLoad] | None = None
     """Returns how close the broker is to its CPU limit."""
     left_out_series: Callable[[], Sequence[str]] | None = None

@@ -6,6 +6,8 @@ import contextlib
 import ssl
 
 from ottla.client.admin import Admin
+from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.testing import Cluster
 from tests.support.security.company_cluster import (
     API_VERSIONS,
@@ -28,12 +30,20 @@ from tests.support.security.company_cluster import (
 from tests.support.waiting import wait_until
 
 
+def reported_revocations(company, cluster: Cluster) -> int:
+    """Return how many revoked certificates broker 1 reports to the doctor."""
+    with Admin(cluster.address(1), ssl_context=company.client("bob")) as admin:
+        (entry,) = admin.describe_configs(ConfigResource(ResourceKind.BROKER, "1"), [HOST_SETTING])
+    return HostReport.decode(entry.value).revocations.certificates
+
+
 def test_a_revocation_ends_open_connections_on_every_port(company, cluster: Cluster, node) -> None:
     ports = (
         (node.client_port, company.client("alice"), API_VERSIONS),
         (node.http_port, company.client("alice"), HEALTH),
         (node.internal_port, company.client("spare"), HTTP_2),
     )
+    assert reported_revocations(company, cluster) == 0
     with contextlib.ExitStack() as undo:
         links = [undo.enter_context(served(*one)) for one in ports]
         bob = undo.enter_context(served(node.client_port, company.client("bob"), API_VERSIONS))
@@ -48,6 +58,7 @@ def test_a_revocation_ends_open_connections_on_every_port(company, cluster: Clus
         assert bob.recv(65_536)
     assert not any(is_served(*one) for one in ports)
     assert "revokes" in call(company, "spare", node.raft_port, EXCHANGE)
+    assert reported_revocations(company, cluster) == 3
 
     def is_left_out() -> bool:
         with Admin(cluster.address(1), ssl_context=company.client("bob")) as admin:

@@ -13,6 +13,16 @@ HOST_SETTING: Final = "ottla.host"
 """A broker returns its `HostReport` as JSON to a DescribeConfigs that asks for this name alone."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class Revocations:
+    """A summary of a node's `internal.ssl.crl.location`. That of a newer file sorts later."""
+
+    timestamp_ms: int
+    """The date of the newest list in the file."""
+    certificates: int
+    """How many certificates the node refuses."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostReport:
     """A node's report about its platform, its data folders and its own settings file."""
@@ -29,6 +39,8 @@ class HostReport:
     This field and `min_insync_replicas` come from the node's own settings file. An ordinary
     DescribeConfigs reports the values of the active controller instead.
     """
+    revocations: Revocations | None = None
+    """None if the node has no revocation list, or runs 0.8.0."""
 
     def encode(self) -> str:
         return json.dumps(asdict(self))

@@ -274,6 +274,26 @@ def _check_security(facts: ClusterFacts) -> Iterator[Finding]:
         "nodes accept each other without a certificate",
         "finish the change to TLS",
     )
+    yield from _check_revocations(facts)
+
+
+def _check_revocations(facts: ClusterFacts) -> Iterator[Finding]:
+    """Check that each broker refuses as many certificates as the broker with the newest list."""
+    lists = {i: host.revocations for i, host in facts.hosts.items() if host.revocations}
+    if not lists:
+        return
+    newest = max(lists.values())
+    if ids := [i for i, own in lists.items() if own.certificates != newest.certificates]:
+        yield Finding.with_steps(
+            FindingKind.SETTINGS_DIFFER,
+            f"the revocation list of {_brokers_text(ids)} is outdated, so a revoked certificate "
+            "may still be accepted there",
+            _change_settings_step(
+                "install each such machine's current folder of 'ottla deploy', or copy the newest "
+                "list to its internal.ssl.crl.location",
+                ids,
+            ),
+        )
 
 
 def _check_racks(facts: ClusterFacts) -> Iterator[Finding]:

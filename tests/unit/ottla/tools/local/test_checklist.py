@@ -7,7 +7,7 @@ import pytest
 
 from broker.server.settings import NodeSettings
 from broker.settings.declared import declared_settings
-from ottla.core.health.host import HostReport
+from ottla.core.health.host import HostReport, Revocations
 from ottla.tools.local.checklist import CHECKS, UNCLEAN, lacks_required, with_checklist
 from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, NodeFacts, PartitionFacts, diagnose
 from tests.support.paths import ROOT
@@ -110,6 +110,28 @@ def test_an_unmet_item_fails_only_if_it_is_required_and_production_is_asked_for(
     assert [one.check for one in (*strict.findings, *strict.hints)] == [name]
     assert strict.healthy is not REQUIRED[name]
     assert checked(changes).healthy
+
+
+@pytest.mark.parametrize(
+    ("lists", "outdated"),
+    [
+        ([(2, 1), (1, 0), (2, 1)], "broker 2"),
+        ([(1, 0), (1, 0), (1, 1)], "broker 1, 2"),  # within one second
+        ([(1, 5), (2, 3), (2, 3)], "broker 1"),  # an authority may drop expired certificates
+        ([(1, 1), (2, 1), (3, 1)], None),  # renewed lists with the same certificates
+        ([(2, 1), None, (2, 1)], None),  # a broker of the previous release
+    ],
+)
+def test_a_broker_that_was_skipped_after_a_revocation_is_named(lists, outdated):
+    reports = (one and Revocations(timestamp_ms=one[0], certificates=one[1]) for one in lists)
+    hosts = {
+        i: HostReport.decode(replace(HOST, revocations=report).encode())
+        for i, report in zip(IDS, reports, strict=True)
+    }
+    findings = checked({"hosts": hosts}, is_production=True).findings
+    assert [one.problem.partition(" is outdated")[0] for one in findings] == (
+        [f"the revocation list of {outdated}"] if outdated else []
+    )
 
 
 def test_a_cluster_for_development_gets_only_the_hints_that_fit_it():
