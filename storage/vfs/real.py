@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import logging
 import os
 import resource
 import shutil
 import sys
 import uuid
-from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 from ottla.core.system import operating_system
@@ -25,6 +26,8 @@ from storage.vfs.interface import (
 from storage.vfs.mount_points import mount_point_text
 from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
 from storage.vfs.preallocation import paths_with_preallocation, preallocated_bytes
+
+logger = logging.getLogger(__name__)
 
 _OPEN_FLAGS_BY_MODE = {
     OpenMode.READ: os.O_RDONLY,
@@ -205,12 +208,19 @@ class OsVfs:
         shutil.rmtree(path)
 
     def fsync_dir(self, path: str) -> None:
-        with _open_folder(path) as descriptor:
-            operating_system.sync(descriptor, is_folder=True)
+        if not operating_system.sync_folder(path):
+            _warn_of_unsynced_folders(self.mount_point(path))
 
     def begin_dir_sync(self, path: str) -> int | None:
-        with _open_folder(path) as descriptor:
+        descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
             return operating_system.begin_sync(descriptor)
+        except OSError as error:
+            if error.errno not in operating_system.NO_FOLDER_SYNC_ERRORS:
+                raise
+            return None
+        finally:
+            os.close(descriptor)
 
     def boot_id(self) -> str:
         return operating_system.boot_id() or _random_identity()
@@ -302,10 +312,11 @@ def _has_inode_limit(path: str, stats: os.statvfs_result) -> bool:
     return True
 
 
-@contextlib.contextmanager
-def _open_folder(path: str) -> Iterator[int]:
-    descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
+@cache
+def _warn_of_unsynced_folders(mount_point: str) -> None:
+    """Log the warning once for each file system."""
+    logger.warning(
+        "the file system at %s cannot sync folders, so a power cut can lose new files with their "
+        "acknowledged records; for production, move the data to a file system such as ext4 or XFS",
+        mount_point,
+    )

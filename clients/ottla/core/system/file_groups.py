@@ -21,6 +21,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from ottla.core.errors import ConfigError
+from ottla.core.system.operating_system import sync_folder
 from ottla.core.system.private_files import ignore_in_git
 
 
@@ -102,8 +103,4 @@ def _link(path: Path, target: Path, swap: Path) -> None:
 
 def _sync(*folders: Path) -> None:
     for folder in folders:
-        descriptor = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_folder(folder)

@@ -51,7 +51,6 @@ LOCKS_FILE = Path("/proc/locks")
 
 _COMMAND_TIMEOUT_SECONDS: Final = 10.0
 _PARENT_POLL_SECONDS: Final = 0.02
-_MFD_CLOEXEC: Final = 1
 _PR_SET_PDEATHSIG: Final = 1
 _SO_BUF_LOCK: Final = 72
 _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
@@ -185,6 +184,8 @@ def read_tcp_state(connection: socket.socket) -> TcpState:
 # Files
 
 _FULL_SYNC: Final[int | None] = getattr(_fcntl, "F_FULLFSYNC", None)
+NO_FOLDER_SYNC_ERRORS: Final = (errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP)
+"""The errors of a file system that cannot sync folders at all. They report no lost write."""
 _READ_NOWAIT: int | None = getattr(os, "RWF_NOWAIT", 8) if IS_POSIX else None
 
 
@@ -203,6 +204,24 @@ def sync(descriptor: int, *, is_folder: bool = False) -> None:
         os.fsync(descriptor)
     else:
         _os.fdatasync(descriptor)
+
+
+def sync_folder(path: str | os.PathLike[str]) -> bool:
+    """Make the names in a folder survive a power cut.
+
+    Returns False if the file system cannot sync folders, like some network shares and folders that
+    a virtual machine shares with its host. Raises OSError if the sync fails.
+    """
+    descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync(descriptor, is_folder=True)
+    except OSError as error:
+        if error.errno not in NO_FOLDER_SYNC_ERRORS:
+            raise
+        return False
+    finally:
+        os.close(descriptor)
+    return True
 
 
 def begin_sync(descriptor: int) -> int | None:
@@ -739,16 +758,6 @@ def thread_count() -> int:
     Call this only if `inherited_by_fork` does not return None.
     """
     return len(os.listdir("/proc/self/task"))
-
-
-def memory_file() -> FileIO:
-    """Return an unnamed file in memory, which children can inherit. Raises OSError."""
-    import ctypes  # a Python for an old libc lacks os.memfd_create
-
-    create = getattr(ctypes.CDLL(None), "memfd_create", None)
-    if create is None or (descriptor := create(b"ottla", _MFD_CLOEXEC)) < 0:
-        raise OSError("this system cannot create a file in memory")
-    return FileIO(descriptor, "r+")
 
 
 def set_process_name(name: str) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from ottla.core.errors import ConfigError
+from ottla.core.system.operating_system import sync_folder
 
 IGNORE_FILE: Final = ".gitignore"
 
@@ -25,11 +26,7 @@ def replace_file(file: Path, data: bytes, mode: int = 0o600, *, group_id: int = 
             opened.flush()
             os.fsync(opened.fileno())
         temporary.replace(file)
-        folder = os.open(file.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        sync_folder(file.parent)
     except OSError as error:
         raise ConfigError(f"cannot write {file}: {error.strerror}") from None
 
