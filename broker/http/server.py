@@ -38,7 +38,7 @@ from broker.http.routes import HttpResponse as HttpResponse
 from broker.http.routes import Route as Route
 from broker.ports.listening import BacklogAcceptor, bind_failure_message, hosts_of_listener
 from ottla.core.errors import ConfigError
-from ottla.core.system.installed_files import FilesReplaced
+from ottla.core.system.installed_files import FilesReplaced, require_unchanged_files
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
@@ -206,6 +206,7 @@ class HttpServer:
         return self._connection_server
 
     def _build_connection_server(self) -> ConnectionServer:
+        require_unchanged_files()
         from broker.http.app import HttpApp
         from broker.http.connection import ConnectionServer
 

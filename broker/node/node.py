@@ -23,7 +23,7 @@ from broker.rpc.tls import NodeTls, load_node_tls
 from broker.server.settings import NodeSettings
 from controller.channels import MESSAGE_BYTES_MAX
 from ottla.core.errors import ConfigError
-from ottla.core.system.installed_files import active_files_snapshot
+from ottla.core.system.installed_files import files_at_start
 from storage.process.memory import budget
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ class Node:
             await parts.memory.check()
             parts.start(group, parts.memory.run())
             parts.readiness.add_problem_source(parts.memory.problems)
-            if files := active_files_snapshot():
+            if files := files_at_start():
                 replaced = InstalledFilesMonitor(files, settings.node_id)
                 parts.start(group, replaced.run())
                 parts.readiness.add_problem_source(replaced.problems)
@@ -160,6 +160,7 @@ class Node:
                 )
             if self._broker is not None and logs is not None:
                 broker = self._broker.open_broker(logs, internal_server, tls, cleanup)
+                broker.services.revocations = tls.current().revocations
             await self._listen_internally(internal_server, tls.current())
             cleanup.push_async_callback(internal_server.stop, _SERVER_GRACE_SECONDS)
             parts.start(

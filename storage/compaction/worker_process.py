@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator
 from typing import Final
 
 from ottla.core.errors import DecodeError
-from ottla.core.system.child_process import inherited_descriptors, python_command
+from ottla.core.system.child_process import python_command
 from storage.compaction.job import CleanedSegment, CompactionJob, Outcome, decode_outcome
 
 _WORKER_START_CODE: Final = (
@@ -52,7 +52,6 @@ class WorkerProcess:
                 stdout=PIPE,
                 stderr=PIPE,
                 limit=_LINE_BYTES_MAX,
-                pass_fds=inherited_descriptors(),
             )
         is_done = False
         try:

@@ -13,6 +13,8 @@ import pytest
 from tests.support.paths import ROOT, matching
 
 SOURCES = ("broker", "controller", "storage", "clients/ottla", "deploy/package")
+TRICKS_MAX = 25
+"""How many tricks the source has. Lower it when you remove one, and never raise it."""
 ALWAYS_TRICKS = (
     r"import (ctypes)|from (ctypes)",
     r"(exec|eval)(?<![\w.]....)\(",
@@ -76,8 +78,9 @@ def test_the_architecture_lists_exactly_the_tricks_of_the_source() -> None:
         for word in tricks(source, own_names)
     }
     listed = {(path, word) for paths, words in table_rows() for path in paths for word in words}
-    assert not found - listed, "write plain code, or add a row to 'Tricks' in architecture.md"
+    assert not found - listed, "write plain code; the table of tricks takes no new row"
     assert not {path for path, _ in listed} - {path for path, _ in found}, "remove these rows"
+    assert len(found) <= TRICKS_MAX, "write plain code; the table of tricks takes no new row"
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from broker.http.site.base_path import without_base
 from broker.http.site.sessions import SessionSynchronizer
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import decide_web_access_policy
-from ottla.core.system.installed_files import FilesReplaced
+from ottla.core.system.installed_files import FilesReplaced, require_unchanged_files
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
@@ -116,6 +116,7 @@ class LazySite:
             await self._site(scope, receive, send)
 
     def _load(self) -> WebSite:
+        require_unchanged_files()
         from broker.http.site.site import WebSite
 
         assert self._opened is not None

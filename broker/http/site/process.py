@@ -28,7 +28,7 @@ from broker.http.site.messages import (
 )
 from broker.http.site.problems import Problem
 from ottla import __version__
-from ottla.core.system.child_process import inherited_descriptors, python_command
+from ottla.core.system.child_process import python_command
 
 logger = logging.getLogger(__name__)
 
@@ -158,7 +158,6 @@ class WebProcess:
                 stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
-                pass_fds=inherited_descriptors(),
             )
             child_socket.close()
             assert process.stderr is not None

@@ -58,7 +58,6 @@ from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router
 from broker.web.records.schemas import Schemas
 from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequestPool
-from ottla.core.system.installed_files import list_package_folder, read_package_file
 from ottla.core.text.units import bytes_text
 
 CONCURRENT_PAGES_PER_USER_MAX: Final = 16
@@ -108,10 +107,8 @@ class Console:
         self._router = Router((link(page.path), page) for page in PAGES)
         static = Path(__file__).parent / "static"
         self._static = {
-            link(f"/static/{path.name}"): Response(
-                read_package_file(path), _MEDIA_TYPES[path.suffix]
-            )
-            for path in map(static.joinpath, list_package_folder(static))
+            link(f"/static/{path.name}"): Response(path.read_bytes(), _MEDIA_TYPES[path.suffix])
+            for path in static.iterdir()
             if path.suffix in _MEDIA_TYPES
         }
 

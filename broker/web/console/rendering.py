@@ -19,7 +19,6 @@ from markupsafe import Markup, escape
 from broker.web.console.page import link
 from ottla import __version__
 from ottla.core.security.acls import Operation, ResourceType
-from ottla.core.system.installed_files import read_package_file
 from ottla.core.text.units import bytes_text, exact_bytes_text, setting_text, time_text
 
 TEMPLATES_FOLDER: Final = Path(__file__).parent / "templates"
@@ -37,9 +36,7 @@ _UNKNOWN_VALUE_TEXT: Final = "–"
 class Renderer:
     def __init__(self) -> None:
         self._environment = jinja2.Environment(
-            loader=jinja2.FunctionLoader(
-                lambda name: read_package_file(TEMPLATES_FOLDER / name).decode()
-            ),
+            loader=jinja2.FileSystemLoader(TEMPLATES_FOLDER),
             autoescape=True,
             auto_reload=False,
             undefined=jinja2.StrictUndefined,

@@ -12,7 +12,6 @@ test uses a fixture, or the settings name a variable or a port.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
@@ -121,7 +120,6 @@ def _start_cluster_before_import(config: pytest.Config) -> None:
 
     A listing run registers `Listing` instead, and starts no cluster.
     """
-    _reject_misspelt_settings(config)
     early_start_settings = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:
         is_needed = any(config.getini(name) for name in early_start_settings)
@@ -142,15 +140,6 @@ def _runs_no_tests(config: pytest.Config) -> bool:
     options = config.known_args_namespace
     is_listing = any(getattr(options, name, None) for name in _OPTIONS_THAT_RUN_NO_TESTS)
     return is_listing and not config.getini("ottla_always_start")
-
-
-def _reject_misspelt_settings(config: pytest.Config) -> None:
-    """Raise UsageError for a misspelt `ottla_env` or `ottla_port`. pytest only warns about an
-    unknown setting, after the tests have used a real cluster.
-    """
-    for name in getattr(config, "_get_unknown_ini_keys", list)():
-        if re.fullmatch(r"ot+la[-_.]?(env|port).*", name, re.IGNORECASE):
-            raise pytest.UsageError(f"there is no setting {name}; use ottla_env or ottla_port")
 
 
 def _clusters_plugin(config: pytest.Config) -> Clusters:

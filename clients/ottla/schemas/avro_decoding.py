@@ -138,11 +138,32 @@ def validate(data: bytes, read: Reader) -> None:
     No JSON is produced, so the limits are looser than in `decode`. Each byte of data allows four
     more values, and the length of names is not limited.
     """
+    _read_whole_value(_input_with_loose_limits(data), read)
+
+
+def check_depth(data: bytes, read: Reader) -> None:
+    """Raise RecursionError if the value is nested too deeply for a reader that recurses.
+
+    Raises ValueError if the value cannot be read. Bytes after the value are ignored, and the number
+    of fields and items is limited as in `validate`.
+    """
+    try:
+        read(_input_with_loose_limits(data))
+    except IndexError as error:
+        raise _misfit(error) from None
+
+
+def _input_with_loose_limits(data: bytes) -> _Input:
     source = _Input(data)
     # The counters start below zero, which raises their limits.
     source.values = -4 * len(data)
     source.names = -(2**62)
-    _read_whole_value(source, read)
+    return source
+
+
+def _misfit(error: Exception) -> InvalidValue:
+    reason = "it ends too early" if str(error) == "index out of range" else str(error)[:200]
+    return InvalidValue(f"the value does not fit its Avro schema: {reason}")
 
 
 def _read_whole_value(source: _Input, read: Reader) -> Any:
@@ -151,8 +172,7 @@ def _read_whole_value(source: _Input, read: Reader) -> Any:
     except InvalidValue:
         raise
     except (IndexError, ValueError, RecursionError) as error:
-        reason = "it ends too early" if str(error) == "index out of range" else str(error)[:200]
-        raise InvalidValue(f"the value does not fit its Avro schema: {reason}") from None
+        raise _misfit(error) from None
     if source.position != len(source.data):
         raise InvalidValue("the value is longer than its Avro schema allows")
     return value

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final, Protocol
 
 from ottla.core.system.installation import install_command
-from ottla.core.system.installed_files import FilesReplaced
 
 _MODULE_BY_FORMAT: Final = {"AVRO": "avro", "JSON": "json_schema", "PROTOBUF": "protobuf"}
 KINDS: Final = tuple(_MODULE_BY_FORMAT)
@@ -226,8 +225,6 @@ def needing_libraries(kind: str) -> Iterator[None]:
     """Turn a failed import into MissingLibrary."""
     try:
         yield
-    except FilesReplaced as error:
-        raise MissingLibrary(str(error)) from None
     except ImportError as error:
         raise MissingLibrary(
             f"{kind} schemas need the library {error.name}: {install_command('schemas')}"

@@ -25,7 +25,6 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSe
 from google.protobuf.message import DecodeError
 
 from ottla.core.system.child_process import ChildProcess
-from ottla.core.system.installed_files import read_package_file
 from ottla.core.system.operating_system import after_fork_in_child
 from ottla.schemas.formats import InvalidSchema, Undecided
 
@@ -149,7 +148,7 @@ class _ProtocProcess:
 
     def _start(self) -> ChildProcess:
         libraries = Path(importlib.import_module("grpc_tools").__path__[0]).parent
-        program = read_package_file(Path(__file__).with_name("protobuf_worker.py")).decode()
+        program = Path(__file__).with_name("protobuf_worker.py").read_text("utf-8")
         arguments = map(str, (program, libraries, COMPILE_SECONDS_MAX))
         return ChildProcess(
             [sys.executable, "-I", "-S", "-c", *arguments], stderr=subprocess.STDOUT

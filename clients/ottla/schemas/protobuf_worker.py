@@ -19,7 +19,7 @@ _IDLE_SECONDS_MAX: Final = 60
 
 def main(libraries: str, seconds_max: float) -> None:
     sys.path.append(libraries)
-    protoc = importlib.import_module("grpc_tools._protoc_compiler")
+    protoc = importlib.import_module("grpc_tools.protoc")
     nowhere = os.open(os.devnull, os.O_WRONLY)
     while True:
         # This timer ends the process. faulthandler runs it without the GIL or signals, so it also
@@ -31,7 +31,7 @@ def main(libraries: str, seconds_max: float) -> None:
         folder, *arguments = json.loads(line)
         os.chdir(folder)
         os.write(1, b"started\n")
-        code = protoc.run_main([word.encode() for word in ("protoc", *arguments)])
+        code = protoc.main(["protoc", *arguments])
         os.chdir(libraries)  # Windows cannot delete a folder that is in use.
         os.write(1, b"exit %d\n" % code)
 

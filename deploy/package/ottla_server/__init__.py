@@ -13,7 +13,7 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 
 from ottla.core.errors import OttlaError
-from ottla.core.system.installed_files import keep_installed_files
+from ottla.core.system.installed_files import note_installed_files
 from ottla.core.system.operating_system import require_posix
 
 _PACKAGES = Path(__file__).parent / "packages"
@@ -52,7 +52,7 @@ def main() -> None:
     except OttlaError as error:
         sys.exit(f"error: {error}")
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # the node reloads once it runs
-    keep_installed_files(["ottla", "broker", "controller", "storage"])
+    note_installed_files(["ottla", "broker", "controller", "storage"])
     from ottla.core.system.dataclass_cache import cached_dataclasses
 
     with cached_dataclasses("main"):

@@ -1,4 +1,4 @@
-"""A real node serves on while its installed files are replaced or removed."""
+"""A real node whose installed files are replaced or removed loses no record, and says so."""
 
 import json
 import shutil
@@ -39,14 +39,9 @@ def node(tmp_path, monkeypatch):
         assert cluster.stop(1)
 
 
-def http(node: Cluster, path: str, body: object = None) -> tuple[int, str]:
-    request = urllib.request.Request(
-        f"http://{node.http_address(1)}{path}",
-        None if body is None else json.dumps(body).encode(),
-        {"content-type": "application/json"},
-    )
+def http(node: Cluster, path: str) -> tuple[int, str]:
     try:
-        with urllib.request.urlopen(request, timeout=90) as response:
+        with urllib.request.urlopen(f"http://{node.http_address(1)}{path}", timeout=90) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         with error:
@@ -66,61 +61,57 @@ def produce(node: Cluster, topic: str, value: bytes) -> None:
     producer.commit_transaction(60)
 
 
-def first_value(node: Cluster, topic: str) -> bytes:
+def values(node: Cluster, topic: str, count: int) -> list[bytes]:
     settings = {"group.id": topic, "auto.offset.reset": "earliest", "enable.auto.commit": False}
     consumer = confluent_kafka.Consumer({**node.client_config, **settings})
     try:
         consumer.subscribe([topic])
-        return consumer.poll(60).value()
+        return [record.value() for record in consumer.consume(count, 60)]
     finally:
         consumer.close()
 
 
 def install_another_release(site: Path) -> None:
-    """Replace each file by one that fails the node or the test, if it is used."""
-    for file in [path for path in site.rglob("*") if path.suffix in (".py", ".html", ".css")]:
+    """Replace each module by one that cannot be imported."""
+    for file in [*site.rglob("*.py")]:
         file.unlink()
-        file.write_text("raise SystemExit('{{ another release')")
+        file.write_text("raise RuntimeError('another release')")
 
 
-def test_features_that_load_late_work_after_another_release_is_installed(node, tmp_path):
-    install_another_release(tmp_path / "site")
-
-    status, page = http(node, "/console/topics")
-    assert (status, "<html" in page) == (200, True)
-    css = (ROOT / "broker/web/console/static/console.css").read_text("utf-8")
-    assert http(node, "/console/static/console.css") == (200, css)
-    schema = {"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; message M { int32 a = 1; }'}
-    assert http(node, "/subjects/checked-value/versions", schema)[0] == 200
-
-    create_topic(node, "checked", config={"ottla.value.schema.validation": "full"})
-    record = b"\0\0\0\0\1\0\x08\x07"
-    produce(node, "checked", record)
-    assert first_value(node, "checked") == record
-
-    create_topic(node, "compacted", config=COMPACTED)
-    produce(node, "compacted", b"old")
-
-    def is_compacted():
-        produce(node, "compacted", b"new")
-        return first_value(node, "compacted") == b"new"
-
-    wait_until(is_compacted, lambda: node.log(1))
-
-    wait_until(lambda: "files_replaced" in http(node, "/health/ready")[1], lambda: node.log(1))
-    status, report = http(node, "/health/ready")
-    (problem,) = json.loads(report)["problems"]
-    assert (status, [step["action"] for step in problem["steps"]]) == (200, ["restart_node"])
-    assert "another release" not in node.log(1)
-
-
-def test_a_node_without_its_environment_serves_clients_and_asks_for_a_restart(node, tmp_path):
-    shutil.rmtree(tmp_path / "site")
-    (tmp_path / "libraries").unlink()
-
+@pytest.mark.parametrize("change", [install_another_release, shutil.rmtree])
+def test_a_node_with_replaced_files_keeps_every_record_and_asks_for_a_restart(
+    node, tmp_path, change
+):
+    site, saved = tmp_path / "site", tmp_path / "saved"
     create_topic(node, "orders")
-    produce(node, "orders", b"kept")
-    assert first_value(node, "orders") == b"kept"
+    create_topic(node, "compacted", config=COMPACTED)
+    produce(node, "orders", b"before")
+    assert values(node, "orders", 1) == [b"before"]
+    assert http(node, "/health/ready")[0] == 200
+    shutil.copytree(site, saved)
+
+    change(site)
+
+    produce(node, "orders", b"after")
+    assert values(node, "orders", 2) == [b"before", b"after"]
+    written = []
+
+    def is_compaction_refused():
+        written.append(b"%d" % len(written))
+        produce(node, "compacted", written[-1])
+        return REFUSAL in node.log(1)
+
+    wait_until(is_compaction_refused, lambda: node.log(1))
+    assert values(node, "compacted", len(written)) == written
     status, text = http(node, "/subjects")
     assert (status, REFUSAL in text) == (503, True)
     wait_until(lambda: "restart node 1" in node.log(1), lambda: node.log(1))
+    status, report = http(node, "/health/ready")
+    steps = {problem["kind"]: problem["steps"] for problem in json.loads(report)["problems"]}
+    assert (status, [step["action"] for step in steps["files_replaced"]]) == (200, ["restart_node"])
+
+    assert node.stop(1)
+    shutil.rmtree(site, ignore_errors=True)
+    saved.rename(site)
+    node.start(1)
+    assert values(node, "orders", 2) == [b"before", b"after"]

@@ -51,7 +51,7 @@ def test_variables_and_a_port_are_ready_before_conftest_is_imported(run, pyteste
         ("ottla_env = BROKERS", "such as KAFKA_BOOTSTRAP_SERVERS={bootstrap}"),
         ("ottla_env = BROKERS={servers}", "there is no {servers}"),
         ("ottla_env = A={host} B={port}", "separate lines"),
-        ("ottla_envs = BROKERS={bootstrap}", "there is no setting ottla_envs"),
+        ("addopts = --strict-config\nottla_envs = A={host}", "Unknown config option: ottla_envs"),
         (f"{ENV}\naddopts = -p test_it", "before ottla_env is set"),
         ("ottla_port = localhost:9092", "ottla_port must be a whole number"),
         (f"{ENV}\nottla_settings = num.partitons=1", "num.partitions"),

@@ -8,18 +8,19 @@ reads a record if the writer's union has another record of the model's name.
 
 from __future__ import annotations
 
-import io
 import json
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
-from fastavro import _read_py, parse_schema
+from fastavro import parse_schema
 
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.app.codecs.avro_values import Values, with_names
 from ottla.app.codecs.avro_writing import Writer
+from ottla.schemas.avro_decoding import Reader, check_depth, compile_reader
+from ottla.schemas.avro_types import resolve
 
 _WRITER_SCHEMAS_MAX: Final = 1_000
 
@@ -28,7 +29,8 @@ _WRITER_SCHEMAS_MAX: Final = 1_000
 class _WriterSchema:
     parsed: Any
     named: dict[str, Any]
-    is_recursive: bool
+    depth_reader: Reader | None
+    """Reads a value to check its depth. None if the schema is not recursive."""
     has_bytes: bool
     """Whether a value occupies at least one byte."""
     has_union_of_records: bool
@@ -57,11 +59,10 @@ class AvroSerde:
             return self._values.from_avro(b"", has_names=False)
         if not writer.has_bytes:
             data += b"\0"  # confluent-kafka refuses an empty value, and ignores bytes after a value
-        if writer.is_recursive:
+        if writer.depth_reader is not None:
             # A deeply nested value overflows the stack of the compiled reader, which kills the
-            # process. So the pure Python reader, which raises RecursionError instead, tries the
-            # value first.
-            _read_py.schemaless_reader(io.BytesIO(data[5:]), writer.parsed)
+            # process.
+            check_depth(data[5:], writer.depth_reader)
         values = self._values
         schema, named = self._reader_schema or (writer.parsed, writer.named)
         has_union = writer.has_union_of_records or isinstance(schema, list)
@@ -93,19 +94,25 @@ class AvroSerde:
         if schema.schema_type not in (None, "AVRO"):
             raise ValueError(f"its schema has the format {schema.schema_type}")
         named: dict[str, Any] = {}
-        parsed = self._parse(schema, named)
+        texts: list[str] = []
+        parsed = self._parse(schema, named, texts)
         checker = _UnsafeSchemaFinder(named)
         has_bytes = checker.has_bytes(parsed)
-        return _WriterSchema(
-            parsed, named, checker.is_recursive, has_bytes, checker.has_union_of_records
-        )
+        reader = None
+        if checker.is_recursive:
+            reader = compile_reader(resolve(texts[-1], texts[:-1]).root)
+        return _WriterSchema(parsed, named, reader, has_bytes, checker.has_union_of_records)
 
-    def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
-        """Parse a schema and its references, and add their named types to `named`."""
+    def _parse(self, schema: Any, named: dict[str, Any], texts: list[str]) -> Any:
+        """Parse a schema and its references, and add their named types to `named`.
+
+        Their texts are appended to `texts`, each after the texts to which it refers.
+        """
         for reference in schema.references or ():
             if reference.name not in named:
                 version = self._registry.get_version(reference.subject, reference.version, True)
-                self._parse(version.schema, named)
+                self._parse(version.schema, named, texts)
+        texts.append(schema.schema_str)
         return parse_schema(json.loads(schema.schema_str), named)
 
 

@@ -7,14 +7,16 @@ switches that pause off by default, and gets an `OutageWarning` instead.
 from __future__ import annotations
 
 import asyncio
+import faulthandler
 import inspect
-import sys
+import re
+import tempfile
 import threading
-import traceback
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from types import FrameType
+from contextlib import suppress
+from typing import NamedTuple
 
 from ottla.app.listener import Listener
 from ottla.app.observer import PauseObserver
@@ -22,6 +24,12 @@ from ottla.app.observer import PauseObserver
 
 class OutageWarning(UserWarning):
     """A handler's errors in a test would have paused it in production."""
+
+
+class _Frame(NamedTuple):
+    file: str
+    line: int
+    function: str
 
 
 class Journal(PauseObserver):
@@ -84,7 +92,7 @@ class Journal(PauseObserver):
             ]
             return [*lines, f"the app sent {by_topic(self._sent)}"]
 
-    def _describe_listener(self, listener: Listener, frames: list[FrameType]) -> Iterator[str]:
+    def _describe_listener(self, listener: Listener, frames: list[_Frame]) -> Iterator[str]:
         topics = (*listener.topics, *(pattern.pattern for pattern in listener.patterns))
         yield (
             f"listener {listener.name} ({', '.join(topics)}): "
@@ -99,9 +107,11 @@ class Journal(PauseObserver):
             for handler in listener.handlers
         ]
         places = {
-            f"{frame.f_code.co_filename}:{frame.f_lineno}"
+            f"{code.co_filename}:{frame.line}"
+            for code in filter(None, codes)
             for frame in frames
-            if frame.f_code in codes
+            if (frame.file, frame.function) == (_escaped(code.co_filename), _escaped(code.co_name))
+            if any(line == frame.line for _, _, line in code.co_lines())
         }
         for place in sorted(places):
             yield f"  still running at {place}"
@@ -112,12 +122,22 @@ def by_topic(records: Counter[str]) -> str:
     return ", ".join(f"{count} to {topic}" for topic, count in (+records).items()) or "nothing"
 
 
-def _running_frames(loop: asyncio.AbstractEventLoop) -> Iterator[FrameType]:
+def _running_frames(loop: asyncio.AbstractEventLoop) -> Iterator[_Frame]:
     """Yield the frames of all threads, and of the coroutines of the loop's tasks."""
-    for innermost in sys._current_frames().values():
-        yield from (frame for frame, _ in traceback.walk_stack(innermost))
+    with suppress(OSError), tempfile.TemporaryFile() as stacks:
+        faulthandler.dump_traceback(stacks)
+        stacks.seek(0)
+        text = _escaped(stacks.read().decode(errors="replace"))
+        for file, line, function in re.findall(r'File "(.*)", line (\d+) in (.*)', text):
+            yield _Frame(file, int(line), function)
     for task in asyncio.all_tasks(loop):
         awaited: object = task.get_coro()
         while inspect.iscoroutine(awaited) and (frame := awaited.cr_frame) is not None:
-            yield frame
+            code = frame.f_code
+            yield _Frame(_escaped(code.co_filename), frame.f_lineno, _escaped(code.co_name))
             awaited = awaited.cr_await
+
+
+def _escaped(text: str) -> str:
+    """Escape what is not ASCII, as `faulthandler` does in some versions of Python."""
+    return text.encode("ascii", "backslashreplace").decode()

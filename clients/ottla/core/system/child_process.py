@@ -10,32 +10,22 @@ from contextlib import suppress
 from subprocess import PIPE, Popen
 from typing import IO
 
-from ottla.core.system.installed_files import active_files_snapshot
+from ottla.core.system.installed_files import require_unchanged_files
 
 
 def python_command(code: str, *arguments: str) -> list[str]:
     """Return the command with which a node runs `code` in a child process.
 
     The child ignores SIGHUP, because that signal is meant for the node. It receives the node's
-    module path, since the server's packages are not on the default path. The child runs the same
-    release of Ottla as the node, even if the installed files have been replaced since
-    (installed_files.py). For that, it must be started with `inherited_descriptors`. Raises OSError
-    if that release or its Python is gone.
+    module path, since the server's packages are not on the default path. Raises OSError if the
+    node's files were replaced, because the child would run another release.
     """
+    require_unchanged_files()
     start = (
         "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "
         "import json, sys; sys.path[:] = json.loads(sys.argv.pop(1)); "
     )
-    python = sys.executable
-    if files := active_files_snapshot():
-        python, start = files.interpreter(), start + files.child_bootstrap_code()
-    return [python, "-I", "-c", start + code, json.dumps(sys.path), *arguments]
-
-
-def inherited_descriptors() -> tuple[int, ...]:
-    """Return the `pass_fds` for a child that runs a `python_command`."""
-    files = active_files_snapshot()
-    return () if files is None else files.descriptors
+    return [sys.executable, "-I", "-c", start + code, json.dumps(sys.path), *arguments]
 
 
 class ChildProcess(Popen[bytes]):
@@ -45,8 +35,7 @@ class ChildProcess(Popen[bytes]):
     stdout: IO[bytes]
 
     def __init__(self, command: Sequence[str], *, stderr: int | None = None) -> None:
-        inherited = inherited_descriptors()
-        super().__init__(command, stdin=PIPE, stdout=PIPE, stderr=stderr, pass_fds=inherited)
+        super().__init__(command, stdin=PIPE, stdout=PIPE, stderr=stderr)
 
     def send(self, request: object, payload: bytes = b"") -> None:
         """Write `request` as a line of JSON, then `payload`.

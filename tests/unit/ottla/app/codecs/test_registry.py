@@ -207,6 +207,12 @@ def test_a_bad_avro_record_is_a_decode_error(server, schema, data, text):
         settled(codec_for(Annotated[Order, Avro()]).decode, data)
 
 
+def test_a_recursive_avro_value_of_ordinary_depth_is_decoded(server):
+    server.add("orders-value", {"schema": record("A", next=["null", "A"], id="long")})
+    data = FIRST + b"\2" * 100 + b"\0" + b"\x0e" * 101
+    assert settled(codec_for(Annotated[Order, Avro()]).decode, data) == Order(7)
+
+
 def test_a_json_schema_is_enforced_in_both_directions(server):
     codec = codec_for(Annotated[dict, JsonSchema('{"required": ["id"]}')])
     with pytest.raises(UndecodableError, match='"id" is a required'):
