@@ -41,14 +41,6 @@ def admin(cluster):
 
 
 @pytest.fixture(scope="module")
-def expect():
-    from playwright.sync_api import expect
-
-    expect.set_options(timeout=30_000)
-    return expect
-
-
-@pytest.fixture(scope="module")
 def log_in(cluster):
     """Return a function that opens a tab of the given user."""
     from playwright.sync_api import sync_playwright

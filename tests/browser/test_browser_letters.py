@@ -5,13 +5,10 @@ import re
 import pytest
 
 from ottla.testing import Cluster
-from tests.browser.test_browser_records import context, expect, page
 from tests.support.http import web
 from tests.support.http.chromium import check_usable
 from tests.support.http.console_records import add_letters, committed_values, dead_letters
 from tests.support.waiting import wait_until
-
-__all__ = ["context", "expect", "page"]
 
 pytestmark = pytest.mark.needs("chromium")
 

@@ -20,14 +20,6 @@ def cluster():
 
 
 @pytest.fixture(scope="module")
-def expect():
-    from playwright.sync_api import expect
-
-    expect.set_options(timeout=30_000)
-    return expect
-
-
-@pytest.fixture(scope="module")
 def page(cluster):
     from playwright.sync_api import sync_playwright
 

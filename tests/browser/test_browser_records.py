@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 
 import confluent_kafka
 import pytest
@@ -10,7 +9,7 @@ import pytest
 from ottla.client import Producer
 from ottla.testing import Cluster
 from tests.support.http import web
-from tests.support.http.chromium import FLAGS, check_usable
+from tests.support.http.chromium import check_usable
 from tests.support.http.console_records import dead_letters
 from tests.support.waiting import wait_until
 
@@ -37,43 +36,6 @@ def cluster():
         assert producer.flush(120) == 0
         yield cluster
         web.check_no_errors(cluster)
-
-
-@pytest.fixture(scope="module")
-def expect():
-    from playwright.sync_api import expect
-
-    expect.set_options(timeout=30_000)
-    return expect
-
-
-@pytest.fixture(scope="module")
-def context(cluster):
-    from playwright.sync_api import sync_playwright
-
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
-            executable_path=shutil.which("chromium"),
-            args=["--no-proxy-server", *(f"--disable-{flag}" for flag in FLAGS)],
-        )
-        yield browser.new_context(
-            base_url=f"http://{cluster.http_address(1)}",
-            viewport={"width": 1440, "height": 900},
-            timezone_id="Europe/Berlin",
-            permissions=["clipboard-read", "clipboard-write"],
-        )
-        browser.close()
-
-
-@pytest.fixture
-def page(context):
-    page, troubles = context.new_page(), []
-    page.on("dialog", lambda one: (troubles.append(one.message), one.dismiss()))
-    page.on("pageerror", lambda error: troubles.append(str(error)))
-    page.on("console", lambda one: "Security Policy" in one.text and troubles.append(one.text))
-    yield page
-    page.close()
-    assert troubles == []
 
 
 def test_one_click_finds_one_order_among_200_000(page, expect):
