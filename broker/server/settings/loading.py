@@ -20,6 +20,7 @@ from broker.settings.loading import (
 )
 from ottla.core.errors import ConfigError
 from ottla.core.text.characters import invisible_warning
+from ottla.core.text.properties import read_properties_text
 from ottla.core.text.text_files import read_text_file
 
 _PATH_SETTING_PATTERN: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
@@ -27,7 +28,8 @@ _PATH_SETTING_PATTERN: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.a
 
 def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings[NodeSettings]:
     """Read a node's file and environment; an empty path reads the environment alone."""
-    text = read_text_file(path) if path else ""
+    read = read_properties_text if path.endswith(".properties") else read_text_file
+    text = read(path) if path else ""
     names = declared_settings(NodeSettings)
     try:
         loaded = load(

@@ -17,8 +17,7 @@ from typing import Final
 
 from ottla.client.settings.key_stores import parse_store, read_store
 from ottla.core.errors import ConfigError
-from ottla.core.text.properties import jaas_options, parse_properties
-from ottla.core.text.text_files import read_text_file
+from ottla.core.text.properties import jaas_options, parse_properties, read_properties_text
 from ottla.protocol.calls.mirror import SourceSecurity
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
@@ -35,7 +34,7 @@ _CONFIG_PROVIDER_PATTERN: Final = re.compile(r"\$\{\w+:.*\}")
 
 def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     """Return a file's bootstrap address and security. The address and the password may be empty."""
-    text = read_text_file(path)
+    text = read_properties_text(path)
     # Parse the text twice. Doubling the backslashes yields the values without escapes.
     unescaped_properties = parse_properties(text.replace("\\", "\\\\"))
     properties = parse_properties(text)

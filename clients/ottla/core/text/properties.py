@@ -6,12 +6,28 @@ import re
 from typing import Final
 
 from ottla.core.errors import ConfigError
+from ottla.core.text.text_files import read_text_file
 
 _PROPERTY_LINE_PATTERN: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
 _PROPERTY_NAME_PATTERN: Final = re.compile(r"[A-Za-z][\w.\-]*")
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 _JAAS_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
 _JAAS_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_JAAS_OPTION})*)\s*;?")
+
+
+def read_properties_text(path: str) -> str:
+    """Return the text of a properties file. Only its comments may have bytes that are not UTF-8.
+
+    Java's editors save such files as Latin-1, and a comment must not stop a node.
+    """
+    text = read_text_file(path, errors="replace")
+    is_continued = False
+    for number, line in enumerate(text.split("\n"), 1):
+        is_comment = not is_continued and line.lstrip().startswith(("#", "!"))
+        if not is_comment and "\N{REPLACEMENT CHARACTER}" in line:
+            raise ConfigError(f"{path}, line {number}: a byte is not UTF-8; save the file as UTF-8")
+        is_continued = not is_comment and line.endswith("\\")
+    return text
 
 
 def parse_properties(text: str) -> dict[str, str]:

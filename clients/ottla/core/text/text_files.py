@@ -13,17 +13,17 @@ BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum size of a file, inclusive."""
 
 
-def read_text_file(path: str | Path) -> str:
+def read_text_file(path: str | Path, errors: str = "strict") -> str:
     """Return a file's text, with ``\\n`` as line end. A ConfigError names file and cause."""
     try:
         with open(path, "rb") as file, untruncated_input(file) as stream:
             data = stream.read(BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
-    return decode_text(data, str(path))
+    return decode_text(data, str(path), errors)
 
 
-def decode_text(data: bytes, name: str) -> str:
+def decode_text(data: bytes, name: str, errors: str = "strict") -> str:
     """Decode `data` to text with ``\\n`` as line end. Raises a ConfigError that contains `name`."""
     if len(data) > BYTES_MAX:
         raise ConfigError(f"{name} has more than {BYTES_MAX} bytes")
@@ -32,7 +32,7 @@ def decode_text(data: bytes, name: str) -> str:
             f"{name} contains zero bytes, so it is UTF-16 or not text; save the file as UTF-8"
         )
     try:
-        return io.TextIOWrapper(io.BytesIO(data), "utf-8-sig").read()
+        return io.TextIOWrapper(io.BytesIO(data), "utf-8-sig", errors).read()
     except UnicodeDecodeError as error:
         line = len(error.object[: error.end].splitlines())
         raise ConfigError(

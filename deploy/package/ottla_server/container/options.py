@@ -16,8 +16,7 @@ from ottla.client.security import Mechanism, Security, client_context
 from ottla.client.settings.kafka_properties import tls_of
 from ottla.client.settings.key_stores import Store, present
 from ottla.core.errors import ConfigError
-from ottla.core.text.properties import jaas_options, parse_properties
-from ottla.core.text.text_files import read_text_file
+from ottla.core.text.properties import jaas_options, parse_properties, read_properties_text
 
 WAIT_SECONDS: Final = 60.0
 """Kafka's tools wait this long for a broker, and init containers rely on that."""
@@ -116,7 +115,7 @@ def _local_broker_address(zookeeper: str, environment: Mapping[str, str]) -> str
 
 
 def _load_security(file: str) -> Security:
-    properties = parse_properties(read_text_file(file))
+    properties = parse_properties(read_properties_text(file))
     protocol = properties.get("security.protocol", "").upper()
     context = None
     if protocol.endswith("SSL"):

@@ -23,7 +23,7 @@ from broker.settings.declared import declared_settings
 from controller.generated.metadata_pb2 import ScramCredentialRecord
 from controller.quorum.first_users import new_user_credentials
 from ottla.core.errors import ConfigError
-from ottla.core.text.properties import parse_properties, property_value
+from ottla.core.text.properties import parse_properties, property_value, read_properties_text
 from ottla.core.text.text_files import read_text_file
 from ottla_server.container.discovery import convert_with_quorum
 from ottla_server.container.serving import announce_and_create_topics
@@ -120,7 +120,7 @@ def convert_environment(
     """
     environment = with_command_results(environment)
     file = file or _find_mounted_file("server.properties")
-    file_properties = parse_properties(read_text_file(file)) if file else {}
+    file_properties = parse_properties(read_properties_text(file)) if file else {}
     properties = properties_from_environment(environment, file_properties) | parse_properties(
         "\n".join(overrides)
     )

@@ -34,7 +34,12 @@ def test_a_file_means_the_same_however_it_is_saved(read, encoding, line_end):
     assert "sésame" not in repr(security)
 
 
-def test_a_file_in_latin_1_is_refused_with_its_name(read):
+def test_a_comment_may_be_in_latin_1(read):
+    login = LOGIN.replace("sésame", "open")
+    assert read(f"# für Jürgen\n{login}", "latin-1") == read(login)
+
+
+def test_a_value_in_latin_1_is_refused_with_its_name(read):
     with pytest.raises(ConfigError, match=r"client\.properties, line \d+: .* is not UTF-8"):
         read(LOGIN, "latin-1")
 
