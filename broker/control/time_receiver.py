@@ -34,10 +34,6 @@ class ClusterTimeReceiver:
             self.clock.set_time(
                 ClusterTime(time.timestamp_ms, time.has_majority, time.jump_ms, time.wait_ms)
             )
-        elif self.clock.time() is None:
-            # Controllers up to release 0.3.0 send no time. Start from this machine's clock, so that
-            # at least its later jumps are ignored.
-            self.clock.set_time(ClusterTime(self.clock.machine.timestamp_ms()))
 
     def problems(self) -> Iterator[Problem]:
         if (time := self.clock.time()) is None:

@@ -163,9 +163,7 @@ class RemoteOffsetCache:
             except (grpc.RpcError, grpc.aio.BaseError, grpc.aio.UsageError) as error:
                 logger.debug("broker %d tells no high watermarks: %s", leader_id, error)
                 return
-            ends = response.high_watermarks
-            # Older releases send no log start offsets, so assume 0.
-            starts = response.log_start_offsets or [0] * len(ends)
+            starts, ends = response.log_start_offsets, response.high_watermarks
             if not len(starts) == len(ends) == len(chunk):
                 logger.debug("the answer of broker %d does not fit the question", leader_id)
                 return

@@ -24,7 +24,6 @@ from dataclasses import dataclass
 
 from controller.quorum import remedies
 from controller.quorum.remedies import ControllerStatusesById, LocalControllerSettings
-from controller.quorum.voter_set import VoterNode
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Step
 from ottla.core.identifiers import Uuid, uuid_text
@@ -35,9 +34,6 @@ class NonVoter:
     """The state of a running controller that the quorum does not count as a voter."""
 
     directory_id: Uuid
-    voter: VoterNode | None = None
-    """The voter with this controller's node id, in the latest set that another controller has sent.
-    """
     was_voter: bool = False
     """Whether this controller's own log still lists it as a voter."""
     belongs_to_other_quorum: bool = False
@@ -99,16 +95,13 @@ def non_voter_problem(
         return _not_a_voter_problem(
             f"{cause}, and finds no leader", [remedies.start_controllers_step(silent)]
         )
-    voter = node.voter
-    if leader.HasField("voter_directory_id"):  # releases up to 0.6.0 do not send it
-        voter = VoterNode(leader.voter_directory_id) if leader.voter_directory_id else None
     steps = [remedies.add_voter_step(own, node.directory_id)]
-    if voter is not None:
-        if voter.directory_id == node.directory_id:
+    if voter_directory_id := leader.voter_directory_id:
+        if voter_directory_id == node.directory_id:
             return None  # it has just been added
-        if node.was_voter and voter.directory_id is not None:
-            cause += f", because directory {uuid_text(voter.directory_id)} has replaced its disk"
-        steps.insert(0, remedies.remove_voter_step(own.node_id, voter.directory_id))
+        if node.was_voter:
+            cause += f", because directory {uuid_text(voter_directory_id)} has replaced its disk"
+        steps.insert(0, remedies.remove_voter_step(own.node_id, voter_directory_id))
     return _not_a_voter_problem(cause, steps)
 
 

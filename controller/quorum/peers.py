@@ -14,7 +14,7 @@ from controller.decisions.upgrades import THIS_RELEASE, NodeRelease
 from controller.quorum import library
 from controller.quorum.engine import RaftEngine
 from controller.quorum.metadata_log import Leadership
-from controller.quorum.status_calls import OLD_RELEASE_TEXT, ControllerStatusClient
+from controller.quorum.status_calls import ControllerStatusClient
 from controller.quorum.transport import Transport
 from controller.quorum.voter_set import VoterSet
 from ottla.core.addresses import Address
@@ -188,11 +188,8 @@ class PeerVoterTracker:
         for peer_id, status in self._status_calls.ask(peers).items():
             # A string is the reason why the voter has reported no status.
             if isinstance(status, str):
-                if (
-                    status == OLD_RELEASE_TEXT
-                ):  # the voter is running, but its release cannot report more
-                    lags[peer_id] = 0
-            elif voters.voters[peer_id].directory_id in (None, status.directory_id):
+                continue
+            if voters.voters[peer_id].directory_id in (None, status.directory_id):
                 lags[peer_id] = 0 if status.has_caught_up else None
         if self._current_leadership().leader_id is None and not voters.is_majority(lags):
             return []

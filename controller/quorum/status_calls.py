@@ -16,7 +16,6 @@ from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 
 STATUS_CALL_TIMEOUT_SECONDS: Final = 3.0
-OLD_RELEASE_TEXT: Final = "runs an earlier release"
 
 
 class ControllerStatusClient:
@@ -62,8 +61,6 @@ class ControllerStatusClient:
 
 def _describe_failure(error: Exception, address: Address) -> str:
     if isinstance(error, grpc.RpcError):
-        if error.code() == grpc.StatusCode.UNIMPLEMENTED:
-            return OLD_RELEASE_TEXT
         if error.code() == grpc.StatusCode.PERMISSION_DENIED:
             return f"refuses the call ({error.details()})"
         if "handshake failed" in (error.details() or "").lower():

@@ -161,12 +161,7 @@ class VoterThread:
         is_of_other_quorum = (
             members.index == 0 or reported_index >= members.index + RECOVERY_INDEX_JUMP
         )
-        return NonVoter(
-            members.directory_id,
-            voters.get(self._node_id),
-            was_voter,
-            was_voter and is_of_other_quorum,
-        )
+        return NonVoter(members.directory_id, was_voter, was_voter and is_of_other_quorum)
 
     def query_other_controllers(self) -> ControllerStatusesById:
         return self._auto_join.query_other_controllers()

@@ -95,16 +95,12 @@ groups:
 
       - alert: OttlaIsrFlapping
         # Shrinks for each replica: a restart of every broker is one. Flapping outlasts a first scrape.
-        # At their cap, the series of partitions undercount the replicas. Brokers before 0.8.0 have no other count.
         expr: >-
           sum by (job, namespace, cluster, topic) (
             ottla_topic_isr_shrinks_total - min_over_time(ottla_topic_isr_shrinks_total[15m])
           )
-          / (
-            sum by (job, namespace, cluster, topic) (last_over_time(ottla_topic_replicas[15m])) > 0
-            and on (job, namespace, cluster) last_over_time(ottla_metrics_left_out{kind="partitions"}[15m]) > 0
-            or count by (job, namespace, cluster, topic) (last_over_time(ottla_partition_log_end_offset[15m]))
-          ) > 2
+          / (sum by (job, namespace, cluster, topic) (last_over_time(ottla_topic_replicas[15m])) > 0)
+          > 2
         labels: {severity: warning}
         annotations:
           summary: "Replicas of {{ $labels.topic }} leave the in-sync replicas and come back, again and again"
@@ -536,7 +532,6 @@ groups:
       - alert: OttlaDiskFillsUp
         # The trend of the last hour, and of the last ten minutes, so that the alert ends with a burst.
         # A move lowers the headroom once, by its accepted bytes. That is no trend.
-        # The last part is for brokers before 0.7.0, and assumes the default reserve.
         expr: >-
           ottla_disk_headroom_bytes
             + 4 * (delta(ottla_disk_headroom_bytes[1h]) + increase(ottla_disk_accepted_bytes_total[1h])) < 0
@@ -544,9 +539,6 @@ groups:
             + 24 * (delta(ottla_disk_headroom_bytes[10m]) + increase(ottla_disk_accepted_bytes_total[10m])) < 0
           or ottla_disk_headroom_inodes + 4 * delta(ottla_disk_headroom_inodes[1h]) < 0
           and ottla_disk_headroom_inodes + 24 * delta(ottla_disk_headroom_inodes[10m]) < 0
-          or predict_linear(ottla_log_directory_free_bytes[1h], 4 * 3600) < 67108864
-          and ottla_log_directory_free_bytes < 0.8 * max_over_time(ottla_log_directory_free_bytes[6h])
-          unless ottla_disk_headroom_bytes
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -12,8 +12,6 @@ tests:
       - {series: 'ottla_disk_headroom_bytes{instance="a",directory="bytes"}', values: "1500000000-1041666x1440"}
       - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="bytes"}', values: "0x1440"}
       - {series: 'ottla_disk_headroom_inodes{instance="a",directory="inodes"}', values: "144000-100x1440"}
-      # A broker before 0.7.0 has only this metric.
-      - {series: 'ottla_log_directory_free_bytes{instance="a",directory="old"}', values: "1567108864-1041666x1440"}
       # One load of half the disk.
       - {series: 'ottla_disk_headroom_bytes{instance="a",directory="load"}', values: "2000000000x499 1000000000x940"}
       - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="load"}', values: "0x1440"}
@@ -35,4 +33,4 @@ tests:
         exp_samples: [{labels: '{directory="bytes"}', value: 1}, {labels: '{directory="inodes"}', value: 1}]
       - expr: 'count by (directory) (ALERTS{alertstate="firing", alertname="OttlaDiskFillsUp"})'
         eval_time: 4d21h
-        exp_samples: [{labels: '{directory="bytes"}', value: 1}, {labels: '{directory="inodes"}', value: 1}, {labels: '{directory="old"}', value: 1}]
+        exp_samples: [{labels: '{directory="bytes"}', value: 1}, {labels: '{directory="inodes"}', value: 1}]

@@ -29,6 +29,7 @@ tests:
       # One program has a wrong password, and never stops trying.
       - {series: 'ottla_authentications_total{instance="a",listener="SASL_SSL",mechanism="PLAIN",result="failure"}', values: "0+11x400"}
       - {series: 'ottla_authentications_total{instance="a",listener="SASL_SSL",mechanism="PLAIN",result="success"}', values: "0+500x400"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "1x400"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 10m, exp_samples: []}
       - {expr: "count(ALERTS)", eval_time: 30m, exp_samples: []}
@@ -110,6 +111,10 @@ tests:
       - {series: 'ottla_partition_log_end_offset{instance="c",topic="t",partition="0"}', values: "0x100"}
       - {series: 'ottla_topic_isr_shrinks_total{instance="a",topic="calm"}', values: "0x10 1x90"}
       - {series: 'ottla_partition_log_end_offset{instance="a",topic="calm",partition="0"}', values: "0x100"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "1x100"}
+      - {series: 'ottla_topic_replicas{instance="b",topic="t"}', values: "1x100"}
+      - {series: 'ottla_topic_replicas{instance="c",topic="t"}', values: "1x100"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="calm"}', values: "1x100"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 50s, exp_samples: []}
       - expr: 'count by (alertname, topic) (ALERTS{alertstate="firing"})'
@@ -151,7 +156,8 @@ tests:
       - {series: 'ottla_controller_active{instance="a"}', values: "1x200"}
       - {series: 'ottla_log_directory_online{instance="a",directory="x"}', values: "1 0x200"}
       - {series: 'ottla_log_directory_full{instance="a",directory="y"}', values: "0 1x200"}
-      - {series: 'ottla_log_directory_free_bytes{instance="a",directory="z"}', values: "1000000000-5000000x150"}
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="z"}', values: "1000000000-5000000x150"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="z"}', values: "0x150"}
     promql_expr_test:
       - expr: 'count by (alertname, directory) (ALERTS{alertstate="firing"})'
         eval_time: 3m
@@ -363,6 +369,13 @@ tests:
       - {series: 'ottla_group_lag_records{instance="c",group="g",topic="t"}', values: "_x11 20000 50000x107"}
       - {series: 'ottla_log_directory_free_bytes{instance="a",directory="d"}', values: "9000000000x7 stale _ 8900000000x110"}
       - {series: 'ottla_transactions_oldest_open_seconds{instance="d"}', values: "0+15x60 0x60"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "2x7 stale _ 2x110"}
+      - {series: 'ottla_topic_replicas{instance="b",topic="t"}', values: "2x11 stale _ 2x106"}
+      - {series: 'ottla_topic_replicas{instance="c",topic="t"}', values: "2x15 stale _ 2x102"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="u"}', values: "1x7 stale _ 1x110"}
+      - {series: 'ottla_topic_replicas{instance="b",topic="u"}', values: "1x11 stale _ 1x106"}
+      - {series: 'ottla_topic_replicas{instance="c",topic="u"}', values: "1x15 stale _ 1x102"}
+      - {series: 'ottla_topic_replicas{instance="d",topic="u"}', values: "1x120"}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 2m10s, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 2m55s, exp_samples: []}
@@ -387,6 +400,7 @@ tests:
       - {series: 'ottla_group_lag_records{instance="a",group="g",topic="t"}', values: "_x9 90000x93"}
       - {series: 'ottla_log_directory_free_bytes{instance="a",directory="d"}', values: "_x2 9000000000 8900000000x99"}
       - {series: 'ottla_request_unexpected_errors_total{instance="a"}', values: "_x2 0x100"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "_x6 1x96"}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[24m])', eval_time: 24m, exp_samples: []}
 
@@ -401,6 +415,7 @@ tests:
       - {series: 'ottla_group_lag_records{instance="a",group="g",topic="t"}', values: "90000x9 stale _x9 0x80"}
       - {series: 'ottla_follower_lag_max_records{instance="a",follower="2"}', values: "0x100"}
       - {series: 'ottla_log_directory_free_bytes{instance="a",directory="d"}', values: "1000000000x9 9000000000x90"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "1x9 stale _x9 1x80"}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[24m])', eval_time: 24m, exp_samples: []}
 
@@ -417,6 +432,8 @@ tests:
       - {series: 'ottla_topic_isr_shrinks_total{instance="a",topic="t"}', values: "0x9 1x190"}
       - {series: 'ottla_follower_lag_max_records{instance="a",follower="2"}', values: "0x9 200000x2 stale"}
       - {series: 'ottla_event_loop_stalls_total{job="ottla",instance="b"}', values: "4x9 stale"}
+      - {series: 'ottla_topic_replicas{instance="a",topic="t"}', values: "1x200"}
+      - {series: 'ottla_topic_replicas{instance="b",topic="t"}', values: "1x9 stale"}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[49m])', eval_time: 49m, exp_samples: []}
 

@@ -137,7 +137,7 @@ class SwitchService:
 
         Raises CallPendingError while it still runs.
         """
-        accepts_pending = True  # a runner of 0.5.0 ignores this fourth argument
+        accepts_pending = True  # without this argument, a runner of 0.8.0 raises the error
         arguments = action, call.arguments(SwitchRequest), call.is_trial, accepts_pending
         report = await self._context.call_link_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
         if report is None:
@@ -153,8 +153,6 @@ class SwitchService:
         try:
             return await self._calls.result(call_key, partial(self._switch_under_lock, *call_key))
         except CallPendingError:
-            if len(arguments) < 4:  # a broker of 0.5.0 passes the error on to its client
-                raise
             return None
 
     async def _switch_under_lock(

@@ -131,15 +131,6 @@ def test_the_jumps_of_a_test_need_no_confirmation():
     assert expiry_timestamp_ms(clock) == TRUE + DAY
 
 
-def test_under_an_older_controller_a_broker_ignores_jumps():
-    clock = ClusterClock(ManualClock())
-    receiver = ClusterTimeReceiver(1, clock)
-    for error_ms in (0, YEAR):
-        clock.machine.set_wall_time(TRUE + error_ms)
-        receiver.receive(pb.SessionResponse())
-        assert expiry_timestamp_ms(clock) == TRUE
-
-
 def test_a_broker_names_a_controller_whose_clock_differs():
     receiver = ClusterTimeReceiver(1, ManualClock())
     time = pb.ClusterTime(timestamp_ms=TRUE, has_majority=True, voter_offsets_ms={7: -YEAR})

@@ -116,13 +116,6 @@ async def test_the_end_of_a_partition_without_a_leader_is_not_known() -> None:
 
 
 @in_loop
-async def test_of_an_older_broker_the_whole_log_counts() -> None:
-    async with nodes(service=FormerService) as made:
-        made.leader.start = 0  # what is assumed
-        await made.page(3, lambda told: told == [100, 101, 102])
-
-
-@in_loop
 async def test_nothing_is_asked_while_nothing_is_missed() -> None:
     async with nodes() as made:
         for _ in range(5):

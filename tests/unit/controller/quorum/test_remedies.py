@@ -11,7 +11,6 @@ from controller.quorum.remedies import (
     LocalControllerSettings,
     replace_controller_steps,
 )
-from controller.quorum.voter_set import VoterNode
 from ottla.core.addresses import Address
 from ottla.core.health.steps import remedy_text
 from ottla.core.identifiers import uuid_text
@@ -82,18 +81,15 @@ def test_a_running_voter_that_the_leader_needs_is_not_stopped_first():
 
 @pytest.mark.parametrize("own", [MANUAL, AUTOMATIC])
 @pytest.mark.parametrize(
-    ("leader", "told", "expected"),
+    ("leader", "expected"),
     [
-        ({"voter_directory_id": OTHER_DISK}, None, [REMOVE, ADD]),
-        ({"voter_directory_id": b""}, VoterNode(OTHER_DISK), [ADD]),
-        pytest.param({}, VoterNode(OTHER_DISK), [REMOVE, ADD], id="an earlier release leads"),
-        ({"voter_directory_id": OTHER_DISK, "voter_responds": True}, None, []),
+        ({"voter_directory_id": OTHER_DISK}, [REMOVE, ADD]),
+        ({"voter_directory_id": b""}, [ADD]),
+        ({"voter_directory_id": OTHER_DISK, "voter_responds": True}, []),
     ],
 )
-def test_a_former_voter_gets_commands_that_spare_a_running_voter(own, leader, told, expected):
-    problem = non_voter_problem(
-        own, NonVoter(OWN_DISK, told, was_voter=True), with_leader(**leader)
-    )
+def test_a_former_voter_gets_commands_that_spare_a_running_voter(own, leader, expected):
+    problem = non_voter_problem(own, NonVoter(OWN_DISK, was_voter=True), with_leader(**leader))
     assert commands(problem) == expected
     assert not expected or str(problem).endswith(f"to make it one: {ADD}")
 
