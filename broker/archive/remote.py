@@ -25,14 +25,12 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.selection import wants_backup
-from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, manual_step
-from ottla.core.levels import Level
 from storage.archive.reading import ArchivedRecords, ArchiveReader
-from storage.log.retention import NO_ARCHIVE_CONSTRAINT, ArchiveRetentionConstraint
+from storage.log.retention import ArchiveRetentionConstraint
 from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
@@ -71,11 +69,9 @@ class RemoteTier:
     def hold(self, log: Log) -> ArchiveRetentionConstraint:
         """Return which records retention and compaction must leave in `log`."""
         state, config = self.metadata.state, log.config
-        if finalized_level(state) < Level.ARCHIVE:
-            return NO_ARCHIVE_CONSTRAINT
         # Retention is suspended in a restored topic until an operator releases the topic.
         is_suspended = log.topic_id in state.restores
-        if not (config.is_tiered or wants_backup(state, log.topic, config)):
+        if not (config.is_tiered or wants_backup(log.topic, config)):
             return ArchiveRetentionConstraint(is_suspended=is_suspended)
         # An outdated manifest cannot show that records are archived, because a later manifest may
         # have dropped the topic.

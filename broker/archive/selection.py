@@ -8,10 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from broker.archive.cuts import TRANSACTION_STATE_TOPIC
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import INTERNAL_TOPICS, ClusterState, TopicMetadata
-from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.process.slicing import paced
 
@@ -44,14 +41,12 @@ def is_backed_up(state: ClusterState, topic: TopicMetadata, config: LogConfig) -
     restore = state.restores.get(topic.topic_id)
     if restore is not None and not restore.is_finished:
         return False
-    return wants_backup(state, topic.name, config)
+    return wants_backup(topic.name, config)
 
 
-def wants_backup(state: ClusterState, name: str, config: LogConfig) -> bool:
+def wants_backup(name: str, config: LogConfig) -> bool:
     """Return whether the topic should be backed up.
 
     Offsets, transactional ids and schemas are backed up regardless of the settings.
     """
-    if name == TRANSACTION_STATE_TOPIC:
-        return finalized_level(state) >= Level.ARCHIVE_FORMAT_2
     return config.is_backed_up or name in INTERNAL_TOPICS or name == SCHEMAS_TOPIC

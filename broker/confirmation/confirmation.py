@@ -31,12 +31,10 @@ from controller import distance
 from controller.active.fencing import ConnectionRefusedProbe
 from controller.generated import control_pb2 as pb
 from controller.image import Signal
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, Step, command_step, manual_step
-from ottla.core.levels import Level
 from storage.process.tasks import repeat, start_in_group
 
 logger = logging.getLogger(__name__)
@@ -62,8 +60,7 @@ class ControllerClientLike(Protocol):
 class Confirmation:
     """Confirms that this broker has not been replaced, by running `ConfirmationMachine` on asyncio.
 
-    While `metadata.version` is below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms`
-    includes the time in which the computer was suspended.
+    `now_ms` includes the time in which the computer was suspended.
 
     `refuses` probes whether a host and port refuse connections, in which case that broker counts as
     dead. `patience_ms` is the shortest time that other nodes get to respond.
@@ -127,10 +124,7 @@ class Confirmation:
     def is_confirmed(self) -> bool:
         """Whether a request that has arrived may be served at once."""
         now_ms = self._now_ms()
-        if (
-            now_ms < self._machine.renew_ms
-            or finalized_level(self._metadata.state) < Level.CONFIRMATIONS
-        ):
+        if now_ms < self._machine.renew_ms:
             return True
         # The confirmation has expired, or expires soon.
         self._request_heartbeat()
@@ -201,13 +195,7 @@ class Confirmation:
     # ---- for the session with the controller
 
     def on_heartbeat(self) -> int:
-        """Return the number of a heartbeat that is about to be sent, or 0 below
-        Level.CONFIRMATIONS.
-
-        Level.CONFIRMATIONS is the first `metadata.version` that has confirmations.
-        """
-        if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
-            return 0
+        """Return the number of a heartbeat that is about to be sent."""
         return self._machine.on_heartbeat(self._now_ms())
 
     def on_applied(self, response: pb.SessionResponse) -> None:
@@ -253,8 +241,6 @@ class Confirmation:
         return self._cached_successors[1]
 
     def _tick(self) -> None:
-        if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
-            return
         self._machine.on_tick()
         self._has_asked_controller = False
         if self._machine.unconfirmed_ms > self._heartbeat_ms + CONFIRMATION_OVERDUE_MS:

@@ -52,14 +52,12 @@ from controller.active.registrations import NO_SESSION_ERROR_SUFFIX, refusal_pro
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoint_messages, missed_marker_message
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import MissedMarker, PartitionMetadata
 from controller.timeouts import PeerDelayEstimator
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from storage.directories.directory import StopState
 from storage.process.tasks import unwrap_single_error
 
@@ -212,6 +210,11 @@ class ControllerClient:
     def caught_up(self) -> bool:
         """Whether a session with the active controller keeps the metadata up to date."""
         return self._session is not None and self._session.caught_up
+
+    @property
+    def withheld_level(self) -> int | None:
+        """The cluster's `metadata.version` while it is too low for this broker to serve."""
+        return None if self._session is None else self._session.receiver.withheld_level
 
     def problems(self) -> Iterator[Problem]:
         """Report why this broker has no controller, which partitions wait for a missing log
@@ -463,11 +466,11 @@ class ControllerClient:
 
         If it does, the caller must not hand out ids from the blocks that it received earlier.
         """
-        can_draw = finalized_level(self._cache.state) >= Level.PRODUCER_ID_RANGES
-        return can_draw and not self._has_producer_id_range
+        return not self._has_producer_id_range
 
     async def allocate_producer_ids(self) -> tuple[int, int]:
         """Return (first, count) of a block of producer ids that no other broker receives."""
+        broker_epoch = self._require_broker_epoch()
         if self.needs_new_producer_id_range():
             range_start = producer_ranges.random_range_start(
                 self._cache.state.next_producer_id, self._rng
@@ -482,7 +485,7 @@ class ControllerClient:
             self._has_producer_id_range = True
         command = pb.Command(
             allocate_producer_ids=pb.AllocateProducerIds(
-                broker_id=self._identity.broker_id, broker_epoch=self._require_broker_epoch()
+                broker_id=self._identity.broker_id, broker_epoch=broker_epoch
             )
         )
         response = await self.commands.execute(

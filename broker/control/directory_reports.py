@@ -8,12 +8,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ReplicaDirectory
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
-from ottla.core.levels import Level
 from storage.manager.placement import NewReplicaPlacement
 from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
 
@@ -59,11 +57,6 @@ class ReplicaDirectoryReporter:
         self._changed = asyncio.Event()
         self._in_flight: set[tuple[Uuid, int]] = set()
         """The logs whose reports may be in flight."""
-        self._was_enabled = False
-
-    @property
-    def _is_enabled(self) -> bool:
-        return finalized_level(self._cache.state) >= Level.DIRECTORIES
 
     def _directory_in_metadata(self, topic_id: Uuid, index: int) -> ReplicaDirectory | None:
         return self._cache.state.replica_directories.get((topic_id, index, self._broker_id))
@@ -72,18 +65,13 @@ class ReplicaDirectoryReporter:
 
     def placement_for_new_log(self, topic_id: Uuid, partition: int) -> NewReplicaPlacement | None:
         """Return where to create a replica's log, and whether this broker never had that log
-        before. Returns None if the partition is unknown or has never changed, or if the metadata
-        does not record directories yet.
+        before. Returns None if the partition is unknown or has never changed.
         """
         partition_metadata, broker_id = (
             self._cache.state.partition(topic_id, partition),
             self._broker_id,
         )
-        if (
-            partition_metadata is None
-            or not partition_metadata.partition_epoch
-            or not self._is_enabled
-        ):
+        if partition_metadata is None or not partition_metadata.partition_epoch:
             return None
         stored = self._directory_in_metadata(topic_id, partition)
         if stored is not None and not stored.is_planned:
@@ -101,9 +89,7 @@ class ReplicaDirectoryReporter:
         """Whether a log that moves between directories may be replaced by its copy."""
         stored = self._directory_in_metadata(topic_id, partition)
         is_announced = stored is not None and stored.directory_id == NIL_UUID
-        return not self._is_enabled or (
-            is_announced and (topic_id, partition) not in self._in_flight
-        )
+        return is_announced and (topic_id, partition) not in self._in_flight
 
     def on_change(self) -> None:
         """Compare the logs with the metadata again soon."""
@@ -128,8 +114,7 @@ class ReplicaDirectoryReporter:
                 self._changed.set()
 
     def _on_delta(self, delta: MetadataDelta) -> None:
-        if delta.snapshot or delta.directories or self._was_enabled != self._is_enabled:
-            self._was_enabled = self._is_enabled
+        if delta.snapshot or delta.directories:
             self._changed.set()
 
     async def _report(self) -> None:
@@ -140,10 +125,7 @@ class ReplicaDirectoryReporter:
                 changes.append(change)
                 self._in_flight.add((log.topic_id, log.partition))
 
-        if self._is_enabled:
-            await run_one_step_per_loop_turn(
-                steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP)
-            )
+        await run_one_step_per_loop_turn(steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP))
         for start in range(0, len(changes), CHANGES_PER_REPORT_MAX):
             await self._send(changes[start : start + CHANGES_PER_REPORT_MAX])
         self._in_flight.clear()

@@ -7,14 +7,11 @@ logs and the free space of disks to choose their destinations.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from controller.generated import control_pb2 as pb
-from controller.metadata.rules import finalized_level
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
 from storage.vfs import UNLIMITED_FREE_BYTES
 
@@ -40,7 +37,6 @@ async def measure_disks(
     overstated.
     """
     report = pb.DiskReport()
-    reports_each_directory = finalized_level(cache.state) >= Level.DIRECTORIES
 
     def measure(log: Log) -> None:
         partition = cache.state.partition(log.topic_id, log.partition)
@@ -52,22 +48,13 @@ async def measure_disks(
                 is_in_sync=node_id in partition.isr,
                 is_damaged=bool(log.damage.ranges),
                 needed=needed.get((log.topic_id, log.partition)),
-                directory_number=logs.directories.index(log.directory)
-                if reports_each_directory
-                else 0,
+                directory_number=logs.directories.index(log.directory),
             )
 
     await run_one_step_per_loop_turn(steps_for_each([*logs.logs()], measure, LOGS_PER_STEP))
-    if reports_each_directory:
-        file_systems: list[str] = []
-        for directory in logs.directories:
-            report.disks.append(await _measure_directory(logs, directory, file_systems))
-        return report
+    file_systems: list[str] = []
     for directory in logs.directories:
-        if not (directory.offline or directory.free_space.full or directory.is_hanging):
-            with contextlib.suppress(OSError):
-                total, free = await _disk_space(logs, directory)
-                report.disks.add(total_bytes=total, free_bytes=free)
+        report.disks.append(await _measure_directory(logs, directory, file_systems))
     return report
 
 

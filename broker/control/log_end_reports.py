@@ -4,12 +4,6 @@ If every replica that could lead may have lost data, the controller waits for th
 them. It then elects the replica with the longest log (rule 68). A broker sees in its metadata that
 the controller waits for its report. After an election that may have lost records, the new leader
 reports too, so that the controller can store the resume offset (rule 66).
-
-Below `metadata.version` 27, the controller does not record the brokers' log directories. If disks
-are not mounted, all brokers may report empty logs, and the controller would elect one of them and
-lose the records (rule 21). A broker that starts with a new directory therefore reports an empty log
-only after another broker in the partition's `last_known_elr` (the last known eligible leader
-replicas) has reported.
 """
 
 from __future__ import annotations
@@ -53,8 +47,7 @@ RETRY_MS = 300
 class LogEndReporter:
     """Reports the log ends of one broker.
 
-    `send` sends a report, and raises ProtocolError if that fails. `has_new_directory` is true if
-    the broker has a log directory that no earlier process has used.
+    `send` sends a report, and raises ProtocolError if that fails.
     """
 
     def __init__(
@@ -63,8 +56,6 @@ class LogEndReporter:
         cache: MetadataCache,
         positions: GetLogPositions,
         send: Callable[[pb.ReportLogEnds], Awaitable[object]],
-        *,
-        has_new_directory: bool = False,
     ) -> None:
         self._broker_id = broker_id
         self._cache = cache
@@ -74,11 +65,6 @@ class LogEndReporter:
         self._pending: set[PartitionId] = set()
         self._leaderless: set[PartitionId] = set()
         """The partitions with a replica on this broker that wait, or waited, for log ends."""
-        self._has_new_directory = has_new_directory
-        self._maybe_missing: set[PartitionId] = set()
-        """The partitions that have this broker in `last_known_elr`, and whose log may be in a
-        missing directory. Used only below `metadata.version` 27.
-        """
         self._wake = asyncio.Event()
         cache.subscribe(self._on_delta)
 
@@ -87,18 +73,9 @@ class LogEndReporter:
 
         The generator yields between parts.
         """
-        is_first_delta_with_new_directory, self._has_new_directory = self._has_new_directory, False
-        may_be_missing = (
-            is_first_delta_with_new_directory
-            and finalized_level(self._cache.state) < Level.DIRECTORY_MARKS
-        )
 
         def track(partition: PartitionMetadata) -> None:
             key = (partition.topic_id, partition.index)
-            if self._broker_id not in partition.last_known_elr:
-                self._maybe_missing.discard(key)
-            elif may_be_missing:
-                self._maybe_missing.add(key)
             if awaits_log_ends(partition) and self._broker_id in partition.replicas:
                 self._leaderless.add(key)
             if self._needs_report(partition):
@@ -119,10 +96,7 @@ class LogEndReporter:
             if partition is None or not awaits_log_ends(partition):
                 self._leaderless.discard(key)
                 continue
-            awaited = awaited_directories(partition)
-            if key in self._pending and self._must_delay_empty_report(partition):
-                awaited = [self._broker_id]
-            if awaited:
+            if awaited := awaited_directories(partition):
                 broker_ids.update(awaited, partition.replicas_missing_directory)
                 keys.add(key)
                 names.append(f"{state.topics[key[0]].name}-{key[1]}")
@@ -144,15 +118,6 @@ class LogEndReporter:
                 manual_step(Action.START_NODE, "start it", node_ids=broker_ids),
                 *elections,
             )
-
-    def _must_delay_empty_report(self, partition: PartitionMetadata) -> bool:
-        """Whether an empty log of this partition must not be reported yet."""
-        if (partition.topic_id, partition.index) not in self._maybe_missing:
-            return False
-        return not any(
-            end.broker_id in partition.last_known_elr and end.broker_id != self._broker_id
-            for end in partition.log_ends
-        )
 
     def _needs_report(self, partition: PartitionMetadata) -> bool:
         """Whether the partition waits for a log end from this incarnation."""
@@ -189,11 +154,7 @@ class LogEndReporter:
         has_history = finalized_level(state) >= Level.EPOCH_HISTORIES
         for position in self._positions(sorted(self._pending)):
             partition = state.partition(position.topic_id, position.partition)
-            if partition is None or (
-                not position.log_end_offset and self._must_delay_empty_report(partition)
-            ):
-                continue
-            if position.is_unreadable and finalized_level(state) < Level.UNREADABLE_LOGS:
+            if partition is None:
                 continue
             if partition.leader_id is not None and not position.is_leading:
                 continue

@@ -50,9 +50,6 @@ class PartitionReporter:
             cache,
             log_positions,
             self._send_log_ends,
-            has_new_directory=any(
-                directory.last_broker_epoch is None for directory in identity.directories
-            ),
         )
         self.replicas = ReplicaStateReporter(
             identity.broker_id,

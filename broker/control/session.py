@@ -46,13 +46,32 @@ A dead connection is still detected early: if no bytes arrive, gRPC closes it fa
 """
 
 
+def low_level_reason(level: int) -> str:
+    """Return why a broker serves nobody at this `metadata.version`, and what to do."""
+    return (
+        f"the cluster has metadata.version {level}, and this broker needs {Level.SERVING_MIN}: "
+        "start this node with release 0.8.0 and run 'ottla upgrade finalize', or upgrade all "
+        "controllers"
+    )
+
+
 class MetadataReceiver:
-    """Collects the messages of one session and applies each change as a whole."""
+    """Collects the messages of one session and applies each change as a whole.
+
+    Metadata below `Level.SERVING_MIN` is withheld from the cache, so the broker opens no log and
+    serves no client. The session continues, because finalizing a level needs that of every broker.
+    """
 
     def __init__(self, cache: MetadataCache) -> None:
         self._cache = cache
         self._records: list[Record] = []
         self._snapshot = False
+        self._withheld: ClusterState | None = None
+
+    @property
+    def withheld_level(self) -> int | None:
+        """The cluster's `metadata.version` if it is too low for this broker, and otherwise None."""
+        return None if self._withheld is None else finalized_level(self._withheld)
 
     def receive(self, message: pb.SessionResponse) -> Steps[bool]:
         """Process one message and return whether the cache has a new offset.
@@ -76,9 +95,14 @@ class MetadataReceiver:
         records, self._records = self._records, []
         snapshot, self._snapshot = self._snapshot, False
         cache = self._cache
-        if snapshot:
-            state = ClusterState()
+        if (state := ClusterState() if snapshot else self._withheld) is not None:
             yield from replay(state, records)
+            if finalized_level(state) < Level.SERVING_MIN:
+                if self._withheld is None:
+                    logger.warning("%s", low_level_reason(finalized_level(state)))
+                self._withheld = state
+                return False
+            self._withheld = None
             yield from cache.install_snapshot_in_steps(
                 state, message.offset, message.controller_epoch
             )
@@ -139,6 +163,7 @@ class ControlSession:
     ) -> None:
         self._controller = controller
         self._cache = cache
+        self.receiver = MetadataReceiver(cache)
         self._cluster_id = cluster_id
         self._broker_id = broker_id
         self._broker_epoch = broker_epoch
@@ -224,14 +249,12 @@ class ControlSession:
         The padding is empty if this node has a distant peer. On a long-distance network link, every
         extra packet may be lost, and its retransmission stalls the stream for a long time.
         """
-        has_successors = finalized_level(self._cache.state) >= Level.SUCCESSORS
-        return HEARTBEAT_PADDING if has_successors and not distance.has_distant_peer() else b""
+        return b"" if distance.has_distant_peer() else HEARTBEAT_PADDING
 
     async def _receive_responses(
         self, call: SessionCall, group: asyncio.TaskGroup
     ) -> ProtocolError:
         """Apply the controller's responses until the session ends. Return the reason."""
-        receiver = MetadataReceiver(self._cache)
         expects_large_message = False
         while True:
             began_ms = _now_ms()
@@ -265,18 +288,20 @@ class ControlSession:
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)
             try:
-                await self._apply(message, receiver)
+                await self._apply(message)
             except ProtocolError as error:
                 return error
 
-    async def _apply(self, message: pb.SessionResponse, receiver: MetadataReceiver) -> None:
+    async def _apply(self, message: pb.SessionResponse) -> None:
         if message.handover_offset:
             self._handover_offset = message.handover_offset
             self.beat()
         else:
             self._on_response(message)
-            if await run_one_step_per_loop_turn(receiver.receive(message)):
+            if await run_one_step_per_loop_turn(self.receiver.receive(message)):
                 self.beat()
+            if self.receiver.withheld_level is not None:
+                return
             self.caught_up = self.caught_up or not message.more
         if self._confirmation is not None:
             self._confirmation.on_applied(message)

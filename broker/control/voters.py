@@ -103,7 +103,7 @@ class VoterAdmin:
         _raise_if_error(response.error_code, response.message)
 
     async def unregister(self, node_id: int, timeout_ms: int) -> None:
-        """Unregister a controller that was removed from the voters. Needs `metadata.version` 26.
+        """Unregister a controller that was removed from the voters.
 
         Raises CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
@@ -138,7 +138,7 @@ class VoterAdmin:
 
     async def describe_healing(self, timeout_ms: int) -> str:
         """Return, as JSON, the status of healing: the automatic replacement of dead brokers'
-        replicas. Needs `metadata.version` 28. May raise REQUEST_TIMED_OUT.
+        replicas. May raise REQUEST_TIMED_OUT.
         """
 
         async def send(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
@@ -156,8 +156,8 @@ class VoterAdmin:
     ) -> str:
         """Run an action of the mover, which plans replica moves, and return its result as JSON.
 
-        `action` is one of Ottla's administrative calls in the group `moves`. Needs
-        `metadata.version` 29. Raises ProtocolError if the call fails.
+        `action` is one of Ottla's administrative calls in the group `moves`. Raises ProtocolError
+        if the call fails.
         """
         request = pb.CallMoverRequest(
             cluster_id=self._cluster_id,

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x62roker/generated/repair.proto\x12\x0fottla.repair.v1\"\xac\x02\n\x07Request\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12%\n\x04read\x18\x03 \x01(\x0b\x32\x15.ottla.repair.v1.ReadH\x00\x12*\n\x07give_up\x18\x04 \x01(\x0b\x32\x17.ottla.repair.v1.GiveUpH\x00\x12,\n\x08given_up\x18\x05 \x01(\x0b\x32\x18.ottla.repair.v1.OffsetsH\x00\x12.\n\thand_over\x18\x06 \x01(\x0b\x32\x19.ottla.repair.v1.HandOverH\x00\x12\x12\n\x08\x64\x65scribe\x18\x07 \x01(\x08H\x00\x12/\n\x0eread_set_aside\x18\x08 \x01(\x0b\x32\x15.ottla.repair.v1.ReadH\x00\x42\x06\n\x04kind\"2\n\x07Offsets\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\"\x9b\x01\n\x04Read\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x38\n\nepoch_ends\x18\x03 \x03(\x0b\x32$.ottla.repair.v1.Read.EpochEndsEntry\x1a\x30\n\x0e\x45pochEndsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xc5\x01\n\x04\x43opy\x12)\n\x07outcome\x18\x01 \x01(\x0e\x32\x18.ottla.repair.v1.Outcome\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x0f\n\x07\x62\x61tches\x18\x03 \x01(\x0c\x12\x14\n\x0c\x63lean_offset\x18\x04 \x01(\x03\x12\x16\n\x0eremoved_offset\x18\x05 \x01(\x03\x12\x1a\n\x12knows_transactions\x18\x06 \x01(\x08\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x13\n\x0bis_original\x18\x08 \x01(\x08\"U\n\x06GiveUp\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x11\n\tis_forced\x18\x03 \x01(\x08\x12\x0f\n\x07\x63ommits\x18\x04 \x01(\x08\"J\n\x08HandOver\x12\x11\n\tsender_id\x18\x01 \x01(\x05\x12+\n\tunchecked\x18\x02 \x01(\x0b\x32\x18.ottla.repair.v1.Offsets\"*\n\x10HandOverProgress\x12\x16\n\x0e\x63hecked_offset\x18\x01 \x01(\x03*K\n\x07Outcome\x12\x0f\n\x0bUNAVAILABLE\x10\x00\x12\n\n\x06INTACT\x10\x01\x12\t\n\x05\x45MPTY\x10\x02\x12\x0b\n\x07\x44\x41MAGED\x10\x03\x12\x0b\n\x07MISSING\x10\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x62roker/generated/repair.proto\x12\x0fottla.repair.v1\"\x82\x02\n\x07Request\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12%\n\x04read\x18\x03 \x01(\x0b\x32\x15.ottla.repair.v1.ReadH\x00\x12*\n\x07give_up\x18\x04 \x01(\x0b\x32\x17.ottla.repair.v1.GiveUpH\x00\x12,\n\x08given_up\x18\x05 \x01(\x0b\x32\x18.ottla.repair.v1.OffsetsH\x00\x12\x12\n\x08\x64\x65scribe\x18\x07 \x01(\x08H\x00\x12/\n\x0eread_set_aside\x18\x08 \x01(\x0b\x32\x15.ottla.repair.v1.ReadH\x00\x42\x06\n\x04kindJ\x04\x08\x06\x10\x07\"2\n\x07Offsets\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\"\x9b\x01\n\x04Read\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x38\n\nepoch_ends\x18\x03 \x03(\x0b\x32$.ottla.repair.v1.Read.EpochEndsEntry\x1a\x30\n\x0e\x45pochEndsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xc5\x01\n\x04\x43opy\x12)\n\x07outcome\x18\x01 \x01(\x0e\x32\x18.ottla.repair.v1.Outcome\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x0f\n\x07\x62\x61tches\x18\x03 \x01(\x0c\x12\x14\n\x0c\x63lean_offset\x18\x04 \x01(\x03\x12\x16\n\x0eremoved_offset\x18\x05 \x01(\x03\x12\x1a\n\x12knows_transactions\x18\x06 \x01(\x08\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x13\n\x0bis_original\x18\x08 \x01(\x08\"U\n\x06GiveUp\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\x12\x11\n\tis_forced\x18\x03 \x01(\x08\x12\x0f\n\x07\x63ommits\x18\x04 \x01(\x08*K\n\x07Outcome\x12\x0f\n\x0bUNAVAILABLE\x10\x00\x12\n\n\x06INTACT\x10\x01\x12\t\n\x05\x45MPTY\x10\x02\x12\x0b\n\x07\x44\x41MAGED\x10\x03\x12\x0b\n\x07MISSING\x10\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,22 +33,18 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_READ_EPOCHENDSENTRY']._loaded_options = None
   _globals['_READ_EPOCHENDSENTRY']._serialized_options = b'8\001'
-  _globals['_OUTCOME']._serialized_start=970
-  _globals['_OUTCOME']._serialized_end=1045
+  _globals['_OUTCOME']._serialized_start=808
+  _globals['_OUTCOME']._serialized_end=883
   _globals['_REQUEST']._serialized_start=51
-  _globals['_REQUEST']._serialized_end=351
-  _globals['_OFFSETS']._serialized_start=353
-  _globals['_OFFSETS']._serialized_end=403
-  _globals['_READ']._serialized_start=406
-  _globals['_READ']._serialized_end=561
-  _globals['_READ_EPOCHENDSENTRY']._serialized_start=513
-  _globals['_READ_EPOCHENDSENTRY']._serialized_end=561
-  _globals['_COPY']._serialized_start=564
-  _globals['_COPY']._serialized_end=761
-  _globals['_GIVEUP']._serialized_start=763
-  _globals['_GIVEUP']._serialized_end=848
-  _globals['_HANDOVER']._serialized_start=850
-  _globals['_HANDOVER']._serialized_end=924
-  _globals['_HANDOVERPROGRESS']._serialized_start=926
-  _globals['_HANDOVERPROGRESS']._serialized_end=968
+  _globals['_REQUEST']._serialized_end=309
+  _globals['_OFFSETS']._serialized_start=311
+  _globals['_OFFSETS']._serialized_end=361
+  _globals['_READ']._serialized_start=364
+  _globals['_READ']._serialized_end=519
+  _globals['_READ_EPOCHENDSENTRY']._serialized_start=471
+  _globals['_READ_EPOCHENDSENTRY']._serialized_end=519
+  _globals['_COPY']._serialized_start=522
+  _globals['_COPY']._serialized_end=719
+  _globals['_GIVEUP']._serialized_start=721
+  _globals['_GIVEUP']._serialized_end=806
 # @@protoc_insertion_point(module_scope)

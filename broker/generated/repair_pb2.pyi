@@ -55,13 +55,12 @@ class Request(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     GIVE_UP_FIELD_NUMBER: _builtins.int
     GIVEN_UP_FIELD_NUMBER: _builtins.int
-    HAND_OVER_FIELD_NUMBER: _builtins.int
     DESCRIBE_FIELD_NUMBER: _builtins.int
     READ_SET_ASIDE_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     partition: _builtins.int
     describe: _builtins.bool
-    """The response is the Offsets of the receiver's log. From metadata.version 29 on."""
+    """The response is the Offsets of the receiver's log."""
     @_builtins.property
     def read(self) -> Global___Read:
         """The response is a Copy."""
@@ -75,12 +74,8 @@ class Request(_message.Message):
         """The sender has given these offsets up, and the receiver follows it. The response is empty."""
 
     @_builtins.property
-    def hand_over(self) -> Global___HandOver:
-        """The response is a HandOverProgress."""
-
-    @_builtins.property
     def read_set_aside(self) -> Global___Read:
-        """Like `read`, from folders that are set aside. Release 0.4.0 responds with an error."""
+        """Like `read`, from folders that are set aside."""
 
     def __init__(
         self,
@@ -90,15 +85,14 @@ class Request(_message.Message):
         read: Global___Read | None = ...,
         give_up: Global___GiveUp | None = ...,
         given_up: Global___Offsets | None = ...,
-        hand_over: Global___HandOver | None = ...,
         describe: _builtins.bool = ...,
         read_set_aside: Global___Read | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "hand_over", b"hand_over", "kind", b"kind", "read", b"read", "read_set_aside", b"read_set_aside"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "read", b"read", "read_set_aside", b"read_set_aside"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "hand_over", b"hand_over", "kind", b"kind", "partition", b"partition", "read", b"read", "read_set_aside", b"read_set_aside", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "partition", b"partition", "read", b"read", "read_set_aside", b"read_set_aside", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["read", "give_up", "given_up", "hand_over", "describe", "read_set_aside"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["read", "give_up", "given_up", "describe", "read_set_aside"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -256,52 +250,3 @@ class GiveUp(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GiveUp: _TypeAlias = GiveUp  # noqa: Y015
-
-@_typing.final
-class HandOver(_message.Message):
-    """The sender is no longer a replica, and wants to delete its log."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SENDER_ID_FIELD_NUMBER: _builtins.int
-    UNCHECKED_FIELD_NUMBER: _builtins.int
-    sender_id: _builtins.int
-    @_builtins.property
-    def unchecked(self) -> Global___Offsets:
-        """If set, the receiver checks the next piece of these offsets in its own log. Otherwise it repairs
-        its damaged ranges.
-        """
-
-    def __init__(
-        self,
-        *,
-        sender_id: _builtins.int = ...,
-        unchecked: Global___Offsets | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["unchecked", b"unchecked"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["sender_id", b"sender_id", "unchecked", b"unchecked"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___HandOver: _TypeAlias = HandOver  # noqa: Y015
-
-@_typing.final
-class HandOverProgress(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    CHECKED_OFFSET_FIELD_NUMBER: _builtins.int
-    checked_offset: _builtins.int
-    """Exclusive."""
-    def __init__(
-        self,
-        *,
-        checked_offset: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked_offset", b"checked_offset"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___HandOverProgress: _TypeAlias = HandOverProgress  # noqa: Y015

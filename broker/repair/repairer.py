@@ -17,10 +17,8 @@ from broker.repair.attempt import RangeChanged, RepairAttempt, RepairFailure, de
 from broker.repair.sources import RepairSources, is_broker
 from broker.repair.status import RangeState, RangeStatus, RepairCounts
 from broker.replication.state.partition_machine import Role
-from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from ottla.record.batch import read_header
 from storage.process.tasks import start_in_group
 
@@ -119,17 +117,11 @@ class Repairer:
             _retry_at_once(replica_repair)
 
     async def repair_now(
-        self,
-        replica: Partition,
-        offsets: range,
-        *,
-        is_given_up: bool = False,
-        former_replica: int | None = None,
+        self, replica: Partition, offsets: range, *, is_given_up: bool = False
     ) -> list[RepairFailure]:
         """Repair the ranges that overlap `offsets`, and return why parts of them remain.
 
-        `former_replica` is a broker that has left the partition but still has its log, and is asked
-        too. `is_given_up` means that an operator has accepted the loss of `offsets`. Raises
+        `is_given_up` means that an operator has accepted the loss of `offsets`. Raises
         ProtocolError.
         """
         failures: list[RepairFailure] = []
@@ -145,7 +137,7 @@ class Repairer:
             if damage is None or damage.base_offset >= offsets.stop:
                 return failures
             try:
-                failure = await self._attempt(replica, log, damage, None, given_up, former_replica)
+                failure = await self._attempt(replica, log, damage, None, given_up)
             except RangeChanged:
                 if (busy_ms := busy_ms + PAUSE_MS_MIN) > COMPACTION_WAIT_MS_MAX:
                     message = f"the log of {log.topic}-{log.partition} is busy: try again"
@@ -206,7 +198,7 @@ class Repairer:
         name = describe_offsets(log, damage.base_offset, damage.end_offset)
         failure = None
         try:
-            failure = await self._attempt(replica, log, damage, previous_failure, range(0), None)
+            failure = await self._attempt(replica, log, damage, previous_failure, range(0))
         except RangeChanged:
             retry.backoff.delay_ms = min(retry.backoff.delay_ms, 4 * PAUSE_MS_MIN)
         except Exception as error:  # the broker still serves all other records
@@ -225,9 +217,7 @@ class Repairer:
             failure.is_too_large
             or any(part.are_copies_never_usable(log) for part in failure.lacking)
         )
-        if needs_new_log or (
-            finalized_level(self._metadata.state) < Level.REPAIRS and failure.lacking
-        ):
+        if needs_new_log:
             self._replicas.maybe_recopy_damaged_log(replica)
 
     async def _attempt(
@@ -237,7 +227,6 @@ class Repairer:
         damage: Damage,
         previous_failure: RepairFailure | None,
         given_up: range,
-        former_replica: int | None,
     ) -> RepairFailure | None:
         async with (
             self._retry_lock
@@ -247,8 +236,6 @@ class Repairer:
             else self._first_attempt_lock
         ):
             brokers = self._sources.other_replicas(log)
-            if former_replica is not None and former_replica not in brokers:
-                brokers.append(former_replica)
             counts = self.counts[log.directory.path]
             resent = replica.resent_batch
             if resent is not None and read_header(resent).base_offset < damage.end_offset:

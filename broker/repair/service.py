@@ -3,7 +3,7 @@
 A damaged range of a log is repaired with a *copy*: the same records from another replica, the
 archive or a log folder that was renamed out of use. If no copy exists, an operator can *give up*
 the range, which replaces it with empty batches. The service also checks that a reassignment does
-not remove the only intact copy (verifier.py and handover.py).
+not remove the only intact copy (verifier.py).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import Copy, GiveUp, Offsets, Request
 from broker.repair.giving_up import LostOffsetsReplacer
-from broker.repair.handover import LeaderLogChecks, LogHandovers, serve_handover
+from broker.repair.leader_log_checks import LeaderLogChecks
 from broker.repair.log_source import read_copy
 from broker.repair.repairer import Repairer
 from broker.repair.set_aside_source import SetAsideSource
@@ -55,7 +55,6 @@ class RepairService:
         self._replicas = replicas
         self._repairer = Repairer(replicas, metadata, sources, clock)
         self._giving_up = LostOffsetsReplacer(sources, self._repairer)
-        self._handovers = LogHandovers(replicas.leaving_logs, metadata, sources, clock)
         self._checks = LeaderLogChecks(replicas.compaction)
         self._reads = asyncio.Semaphore(CONCURRENT_READS_MAX)
         self._verifier = ReplicaRemovalVerifier(
@@ -65,10 +64,9 @@ class RepairService:
         self.needed = self._verifier.needed
 
     async def run(self) -> None:
-        """Run the repairs, handovers and verifications of moves until cancelled."""
+        """Run the repairs, log checks and verifications of moves until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._repairer.run())
-            group.create_task(self._handovers.run())
             group.create_task(self._checks.run())
             group.create_task(self._verifier.run())
 
@@ -124,10 +122,6 @@ class RepairService:
                 base_offset=replica.log_start_offset, end_offset=replica.log_end_offset
             )
             return log_offsets.SerializeToString()
-        if kind == "hand_over":
-            return (
-                await serve_handover(self._repairer, replica, request.hand_over)
-            ).SerializeToString()
         if kind == "give_up":
             await self._giving_up.run(replica, request.give_up, may_forward=False)
         elif kind == "given_up":
@@ -148,5 +142,5 @@ class RepairService:
         key, replicas = (request.topic_id, request.partition), self._replicas
         if request.HasField("read_set_aside"):
             return await self._set_aside.read(*key, request.read_set_aside)
-        log = replicas.leaving_logs.get(key) or replicas.partition_by_id(*key).usable_log
+        log = replicas.partition_by_id(*key).usable_log
         return await read_copy(log, request.read)

@@ -28,9 +28,7 @@ from broker.repair.copies import (
 )
 from broker.replication.feed import next_offset_of
 from broker.rpc.links import InterBrokerTransport, call_with_idle_timeout
-from controller.metadata.rules import finalized_level
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.manifest.deletions import CompactionProgress
 from storage.repair.ranges import may_be_compacted, read_damaged_bytes
 
@@ -141,8 +139,6 @@ class RepairSources:
 
     async def call(self, broker_id: int, log: Log, request: Request, wait_ms: int) -> bytes:
         """Send a request about the partition of `log`. Raises ProtocolError."""
-        if finalized_level(self._metadata.state) < Level.REPAIRS:
-            raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "that needs metadata.version 28")
         request.topic_id, request.partition = log.topic_id, log.partition
         try:
             payload = request.SerializeToString()
@@ -232,14 +228,6 @@ class RepairSources:
                 copies.append(copy)
 
         await asyncio.gather(*map(query_broker, filter(state.is_active, state.brokers)))
-        # Below this `metadata.version`, a reassignment can remove a stopped broker's replica
-        # without checking that the others have its records. Any stopped broker may therefore have a
-        # copy.
-        if finalized_level(state) < Level.PROOFS:
-            for broker_id in sorted(state.brokers.keys() - self.other_replicas(log)):
-                if not state.is_active(broker_id):
-                    reason = f"may be on broker {broker_id}, which is down"
-                    copies.append(unavailable_copy(read, reason))
         return best_copy(copies)
 
     async def _read(self, source: int, log: Log, read: Read, *, allows_gaps: bool) -> Copy:

@@ -26,7 +26,6 @@ from controller.metadata.rules import finalized_level
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.process.interpreter import compute_in_thread
 from storage.process.slicing import Steps, steps_for_each
 from storage.process.tasks import start_in_group
@@ -179,7 +178,7 @@ class ReplicaRemovalVerifier:
         if count == FAILURES_BEFORE_REPORT and info.topic_id in state.topics:
             name = state.partition_name(info)
             logger.warning("%s: the proof for a move keeps failing: %s", name, error)
-        if count >= FAILURES_BEFORE_REPORT and finalized_level(state) >= Level.MOVES_IN_STEPS:
+        if count >= FAILURES_BEFORE_REPORT:
             needed = self.needed.setdefault((info.topic_id, info.index), NeededReplicas())
             needed.failure = str(error)[:FAILURE_TEXT_LENGTH_MAX] or type(error).__name__
 
@@ -262,8 +261,7 @@ class ReplicaRemovalVerifier:
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the move or the log has changed")
             offset = piece.next_offset
             self._checked[key] = (log, removing, offset)
-            if finalized_level(self._metadata.state) >= Level.MOVES_IN_STEPS:
-                self.needed.setdefault(key, NeededReplicas()).checked_offset = offset
+            self.needed.setdefault(key, NeededReplicas()).checked_offset = offset
         await log.damage.settled()
 
     async def _fsync_and_check_files(self, key: PartitionKey, log: Log) -> None:

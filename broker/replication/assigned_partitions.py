@@ -138,10 +138,8 @@ class AssignedPartitions:
     def on_delta(self, delta: MetadataDelta) -> Steps[None]:
         """Apply a metadata delta. A large delta leaves some partitions for `run` to update."""
         state = self._metadata.state
-        if finalized_level(state) >= Level.MANIFESTS:
-            self._logs.enable_manifests(with_blocks=finalized_level(state) >= Level.BLOCK_CHECKSUMS)
-        if finalized_level(state) >= Level.USED_LOGS:
-            self._logs.start_recording_used_logs()
+        self._logs.enable_manifests()
+        self._logs.start_recording_used_logs()
         if finalized_level(state) >= Level.JOURNALS:
             self._logs.enable_journals()
         self._is_applying_delta = True
@@ -245,9 +243,6 @@ class AssignedPartitions:
             if key in self.replica_logs.unseeded:
                 self.replica_logs.forget(key)
         elif self.missing_logs.may_open(topic, index):
-            if (leaving_log := self.removal.leaving_logs.get(key)) is not None:
-                # The replica is back, and opens its folder again.
-                self.removal.leaving_logs.release(leaving_log)
             self.replica_logs.queue(key)
 
     def _apply_partition(self, partition: Partition, info: PartitionMetadata) -> None:
@@ -461,7 +456,6 @@ class AssignedPartitions:
                     deleted.add(self.traffic.pop(key, TopicTraffic()))
                 self.traffic[NIL_UUID] = deleted
 
-        self.removal.delete_kept_logs_of_deleted_topics()
         yield from steps_for_each([*self.partitions.values()], note, WORK_UNITS_PER_STEP)
         yield from steps_for_each([*self.traffic], forget_traffic, WORK_UNITS_PER_STEP)
         self._changed.update(dict.fromkeys(self.missing_logs.missing))
@@ -480,8 +474,7 @@ class AssignedPartitions:
         self._streams.unfollow(key)
         self.replica_logs.forget(key)
         partition.retire(is_moved=key[0] in self._metadata.state.topics)
-        is_copied = partition.machine.is_adding_replicas
-        self.removal.keep_or_drop(key, partition.log, is_copied=is_copied)
+        self.removal.drop_log(key)
 
 
 def _was_reassignment_cancelled(node_id: int, info: PartitionMetadata) -> bool:

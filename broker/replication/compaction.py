@@ -26,9 +26,6 @@ missed a deletion copies the whole log again:
   ends below the high watermark.
 - If a batch is damaged on the leader's disk, an outdated log may have the only intact copy. The
   follower therefore replaces its log only after the leader has checked its own log for damage.
-
-Below metadata.version 28 followers do not report, and deletions stay while any replica is outside
-the ISR.
 """
 
 from __future__ import annotations
@@ -40,13 +37,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
-from controller.metadata.rules import finalized_level
 from controller.partitions.remedies import broker_emptying_steps, start_or_remove_steps
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import broker_list_text
 from ottla.core.health.steps import Action, manual_step
-from ottla.core.levels import Level
 from storage.config import NEVER
 from storage.manifest.deletions import (
     KEEP_ALL_TOMBSTONES,
@@ -131,10 +126,6 @@ class CompactionContext:
     request_damage_check: Callable[[Log], bool] = lambda _: True
     """Returns whether the log was recently checked for damage. If not, starts a check."""
 
-    @property
-    def followers_report_progress(self) -> bool:
-        return finalized_level(self.metadata.state) >= Level.AGREED_COMPACTION
-
     def problems(self, replicas: Iterable[tuple[str, ReplicaCompaction]]) -> Iterator[Problem]:
         """Warn of topics that keep expired tombstones or markers until a follower has compacted.
 
@@ -153,8 +144,6 @@ class CompactionContext:
         otherwise = (
             "after ottla.compaction.replica.wait.max.ms they are removed, and an absent replica "
             "is copied anew when it returns"
-            if self.followers_report_progress
-            else "below metadata.version 28 they stay until then"
         )
         state = self.metadata.state
         if down := {broker_id for broker_id in brokers if not state.is_active(broker_id)}:
@@ -237,16 +226,12 @@ class ReplicaCompaction:
         """Return which tombstones and markers compaction has removed from the leader's `log`.
 
         The result is sent to a follower that starts to replicate from offset `position`, so that it
-        can check whether it has missed any. Return None if it cannot have missed one, or below
-        metadata.version 28.
+        can check whether it has missed any. Return None if it cannot have missed one.
 
         `has_lost_records` means that the follower has undeleted records below the start of `log`.
         """
         removed, machine = log.deletions.removed, self._machine
-        if (
-            removed.end_offset <= log.log_start_offset
-            or not self._context.followers_report_progress
-        ):
+        if removed.end_offset <= log.log_start_offset:
             return None
         info = self._context.metadata.state.partition(log.topic_id, log.partition)
         elr, last_known = (info.elr, info.last_known_elr) if info else ((), ())
@@ -276,12 +261,6 @@ class ReplicaCompaction:
         due_offset = min(pending.due_offset(timestamp_ms), log.rewrites.clean_offset)
         # The wall time at which the first remaining deletion expires.
         self.waits_since_ms = pending.first_horizon_ms
-        if not self._context.followers_report_progress:
-            absent = tuple(
-                broker_id for broker_id in machine.replicas if broker_id not in machine.isr
-            )
-            self._awaited = absent if due_offset else ()
-            return KEEP_ALL_TOMBSTONES if absent else TombstoneRemovalLimits(machine.high_watermark)
         own_report = _build_report(log, due_offset)
         if machine.is_leader:
             return self._exchange_as_leader(log, own_report, due_offset)
@@ -296,7 +275,7 @@ class ReplicaCompaction:
         if log is None or not (log.config.compacts and log.health.usable):
             return NEVER
         is_awaited = self._limits.wanted_offset > _build_report(log, 0).clean_offset
-        if is_awaited or log.damage.ranges or not self._context.followers_report_progress:
+        if is_awaited or log.damage.ranges:
             return 0
         pending = log.deletions.pending
         return 0 if pending.expired_offset else pending.first_horizon_ms

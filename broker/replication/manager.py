@@ -53,7 +53,6 @@ from ottla.core.configs.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_TH
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.damage.log_damage import Damage
 from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, TombstoneRemovalLimits
@@ -128,7 +127,6 @@ class ReplicaManager:
             replicas_changed,
             self._on_all_log_dirs_failed,
         )
-        self.leaving_logs = self._assigned.removal.leaving_logs
         self.on_damage: Callable[[Partition], object] = lambda _: None
         """Notifies broker/repair when damage is found or repaired in a replica's log."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
@@ -136,9 +134,7 @@ class ReplicaManager:
             log_manager, self._partitions.get, Throttle(settings.log_dir_move_rate), clock
         )
         self._log_starts = LogStartOffsetSaver(log_manager, self._log_start_saved)
-        self._service = ReplicationService(
-            self.partition_by_id, settings, clock, lambda: self.level
-        )
+        self._service = ReplicationService(self.partition_by_id, settings, clock)
         self._peers = PeerLivenessMonitor(
             metadata,
             self._partitions,
@@ -481,8 +477,6 @@ class ReplicaManager:
         Return whether to send it a placeholder, which marks those offsets as damaged in its log.
         """
         state = self._metadata.state
-        if finalized_level(state) < Level.REPAIRS:
-            return False
         action = decide_damaged_range_action(partition, damage, state)
         if action is Action.RESIGN:
             logger.warning(

@@ -111,7 +111,7 @@ class PartitionHost(ViewHost, Protocol):
         """Handle a follower that has waited too long for the repair of the leader's log.
 
         Return whether to send it a placeholder, which marks those offsets as damaged in its log, so
-        that replication can continue past them. That needs metadata.version 28. This call can make
+        that replication can continue past them. This call can make
         the leader resign instead (leader/uncommitted_damage.py).
         """
         ...

@@ -27,12 +27,10 @@ from broker.control.topic_creation import (
 )
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
 from broker.schemas.leader import SchemasTopicLeader, read_only_error
-from controller.metadata.rules import level_too_low_message
 from controller.metadata.state import TOPIC
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
@@ -140,9 +138,6 @@ class SchemaStore:
         The topic is created if it is missing.
         """
         state = self._metadata.state
-        # The cluster's `metadata.version` may be too low for the registry.
-        if fault := level_too_low_message(state, Level.SCHEMAS, "changes need"):
-            raise read_only_error(fault)
         topic = state.topic_named(self.topic)
         self._check_not_mirrored()
         if topic is not None and len(topic.partitions) > 1:

@@ -11,9 +11,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from broker.coordinators.groups.all_kinds import register_kind
-from controller.metadata.rules import level_too_low_message
-from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -84,14 +81,10 @@ class LazyShareGroups:
         groups.share_state_manager = self
 
     def open(self) -> ShareGroups:
-        """Return the `ShareGroups`. Raises UNSUPPORTED_VERSION if the cluster cannot have any."""
+        """Return the `ShareGroups`, which are created at the first call."""
         if self._opened is None:
             from broker.shares.groups.share_groups import ShareGroups
 
-            if fault := level_too_low_message(
-                self._metadata.state, Level.SHARE_GROUPS, "share groups need"
-            ):
-                raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
             self._opened = ShareGroups(self._groups, self._states)
         return self._opened
 

@@ -14,6 +14,9 @@ higher one with UpdateFeatures. The active controller proposes that only while e
 the level (upgrades.py). A level cannot be lowered, because the log may contain commands that older
 releases decide differently.
 
+Brokers serve only from `Level.SERVING_MIN` on, so a new active controller raises a lower level to
+that one. The decisions keep their rules for lower levels, because the log may have such commands.
+
 **How a release adds a level.** Raise `Level.LATEST` by one; Kafka's tools name each number. Give
 each new feature a name in `Level`. Wherever a decision changes, or a new record, field, internal
 topic or message between nodes is written, compare `finalized_level(state)` with that name and keep

@@ -18,7 +18,6 @@ from typing import Final, TypeAlias
 
 from controller.decisions.removal_commands import removal_verifier_of, replicas_awaiting_removal
 from controller.metadata.goals import GoalKind
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.disks import DiskReports
 from controller.mover.planning import PlanningRound, is_user_reassignment
@@ -36,7 +35,6 @@ from ottla.core.health.remedies import (
     start_brokers_step,
 )
 from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
-from ottla.core.levels import Level
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import Obstacle
 
@@ -264,11 +262,10 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> MoveWaitR
             return _needed_replica_delay(current, partition, broker_id, records)
     if (verifier := removal_verifier_of(state, partition)) is not None:
         return _verification_delay(current, partition, verifier)
-    # From this `metadata.version` on, a move waits only for the replicas that it adds.
-    moves_in_steps = finalized_level(state) >= Level.MOVES_IN_STEPS
-    if moves_in_steps and not partition.copying_replicas:
+    # A move waits only for the replicas that it adds.
+    if not partition.copying_replicas:
         return _min_isr_delay(current, partition)
-    for broker_id in partition.copying_replicas if moves_in_steps else partition.target_replicas:
+    for broker_id in partition.copying_replicas:
         if broker_id not in partition.isr and (
             delay := _unavailable_replica_delay(current, partition, broker_id)
         ):
@@ -282,13 +279,10 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> MoveWaitR
 def proof_progress_by_verifier(current: PlanningRound) -> dict[int, set[Hashable]]:
     """Return the current position of each verifier's proofs, by broker id.
 
-    Callers compare it between rounds to detect a stall. Below `metadata.version` 30, verifiers do
-    not report progress.
+    Callers compare it between rounds to detect a stall.
     """
     proofs: dict[int, set[Hashable]] = {}
-    for partition in (
-        current.moving if finalized_level(current.state) >= Level.MOVES_IN_STEPS else ()
-    ):
+    for partition in current.moving:
         if (verifier := removal_verifier_of(current.state, partition)) is not None:
             offset = current.disks.verifier_needed_replicas(partition, verifier).checked_offset
             proofs.setdefault(verifier, set()).add(

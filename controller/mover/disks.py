@@ -57,11 +57,6 @@ class DiskReports:
         """
         return not self.is_known(partition) and partition.leader_id in self.reports
 
-    def is_damaged(self, partition: PartitionMetadata) -> bool:
-        """Return whether all in-sync replicas have damage that is not repaired."""
-        logs = self._in_sync_logs(partition)
-        return bool(logs) and all(log.is_damaged for log in logs)
-
     def bytes_left(self, partition: PartitionMetadata, broker_id: int) -> int:
         """Return how much this replica had yet to copy when its broker reported."""
         log = self._logs.get((broker_id, partition.topic_id, partition.index))

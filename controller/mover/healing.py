@@ -12,11 +12,9 @@ In each round, healing does the first of these that applies:
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import replace
 from typing import Final
 
 from controller.metadata.goals import Goal, GoalKind, GoalState
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import MoveReason, PartitionMetadata
 from controller.mover.delays import CANCEL_REASSIGNMENT_STEP, MoveWaitReasons, NoLeaderObstacle
 from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
@@ -25,7 +23,6 @@ from controller.partitions.healing_policy import is_paused
 from controller.partitions.remedies import if_gone_for_good_text
 from ottla.core.health.remedies import broker_list_text, start_brokers_step
 from ottla.core.health.steps import Action, command_step, manual_step
-from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Change, Wishes
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import HealingMove, HealingStatus, Obstacle
@@ -90,9 +87,8 @@ class HealingPlanner:
 
         The goal says that the broker's replicas are to be replaced.
         """
-        if finalized_level(self._state) >= Level.GOALS:
-            for broker_id in sorted(self._dead - self._round.brokers_with_goal(GoalKind.REPLACE)):
-                self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
+        for broker_id in sorted(self._dead - self._round.brokers_with_goal(GoalKind.REPLACE)):
+            self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
 
     def _end_goals(self) -> None:
         """End healing's goals for brokers that have returned or have no replicas left.
@@ -146,9 +142,7 @@ class HealingPlanner:
                 continue
             if current.cancel_if_impossible(partition):
                 continue
-            if self._needs_dead_replica(partition):
-                current.cancel(partition, "the dead replica may have records that the others lack")
-            elif self._has_dead_broker_returned(partition):
+            if self._has_dead_broker_returned(partition):
                 current.cancel(
                     partition, f"{broker_list_text(partition.outgoing_original_replicas)} returned"
                 )
@@ -254,27 +248,7 @@ class HealingPlanner:
                 start_brokers_step(dead),
                 CANCEL_REASSIGNMENT_STEP.only_if(if_gone_for_good_text(dead)),
             )
-        if self._needs_dead_replica(partition):
-            steps = self._round.broker_emptying_steps(dead, "drain", "to give the copy up")
-            return Obstacle.with_steps(
-                "a dead broker may have the only copy of some records of {}",
-                start_brokers_step(dead),
-                *(replace(step, loses_records=bool(step.command)) for step in steps),
-            )
         return None
-
-    def _needs_dead_replica(self, partition: PartitionMetadata) -> bool:
-        """Return whether a dead replica may have records that the others lack.
-
-        This check is needed only at `metadata.version` 28. From version 29 on, a replica is removed
-        only after a remaining replica has verified that it has all committed records.
-        """
-        dead = self._dead.intersection(partition.original_replicas)
-        if not dead or finalized_level(self._state) >= Level.GOALS:
-            return False
-        return not dead.isdisjoint(partition.unmatched_replicas) or self._round.disks.is_damaged(
-            partition
-        )
 
     def _has_dead_broker_returned(self, partition: PartitionMetadata) -> bool:
         """Return whether a replacement is needless, because all original replicas are in sync

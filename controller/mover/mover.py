@@ -21,7 +21,6 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.goals import Goal
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason
 from controller.mover.history import MoverHistory
 from controller.partitions.healing_policy import HealingPolicy, is_paused
@@ -31,7 +30,6 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
-from ottla.core.levels import Level
 from ottla.protocol.calls.healing import HealingStatus, Obstacle
 from storage.process.interpreter import compute_in_thread
 
@@ -160,9 +158,7 @@ class Mover:
         if self._policy().is_enabled or state.active_goals():
             return True
         # Rounds also run during a user's reassignment, to report why it is delayed.
-        return finalized_level(state) >= Level.GOALS and any(
-            p.is_reassigning for p in state.partitions()
-        )
+        return any(p.is_reassigning for p in state.partitions())
 
     async def _run_rounds(self, controller_epoch: int) -> None:
         # Import the planner in a thread, so that the import does not block the event loop.
@@ -284,7 +280,7 @@ class Mover:
             b for reassignment in command.partitions for b in reassignment.target.replicas
         } & {*state.brokers}
         has_choice = any(len(state.brokers[b].directory_ids) > 1 for b in targets)
-        if not has_choice or finalized_level(state) < Level.DIRECTORIES:
+        if not has_choice:
             return
         await compute_in_thread(partial(import_module, "controller.mover.requests"))
         from controller.mover.disks import DiskReports

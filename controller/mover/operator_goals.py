@@ -219,9 +219,7 @@ class OperatorGoalPlanner:
                 # The topic allows unclean elections, so a new, empty replica would become the
                 # leader. `ottla leader elect --unclean` adds that replica.
                 goal_plan.delays.add(NoLeaderObstacle.of(current, partition), partition)
-            elif current.knows_directories and _has_records_only_on(
-                partition, draining & {*partition.joining_replicas}
-            ):
+            elif _has_records_only_on(partition, draining & {*partition.joining_replicas}):
                 goal_plan.delays.add_wait_for_earlier_move(
                     "the move of {} has to end first", partition
                 )
@@ -331,11 +329,7 @@ class OperatorGoalPlanner:
         receiving_ids = {
             broker_id for broker_id, goal_plan in fillable_plans.items() if goal_plan.unfinished
         }
-        if (
-            planned
-            or len(receiving_ids) == len(fillable_plans)
-            or (receiving_ids and not current.knows_directories)
-        ):
+        if planned or len(receiving_ids) == len(fillable_plans):
             return
         full = current.brokers_short_of_space(fillable_plans.keys(), operator_goal_space_limit)
         for broker_id, goal_plan in fillable_plans.items():
@@ -447,12 +441,8 @@ class OperatorGoalPlanner:
         move."""
         current = self._round
         goal_plan.delays.explain(goal_plan.unfinished)
-        if (
-            current.knows_directories
-            # A silent broker is live, but has sent no recent disk report.
-            and not current.silent
-            and goal_plan.progress(current).is_blocked
-        ):
+        # A silent broker is live, but has sent no recent disk report.
+        if not current.silent and goal_plan.progress(current).is_blocked:
             brokers = current.brokers(operator_goal_space_limit)
             wishes = Wishes(partial=True, balances_within_topics=True)
             self._begin_moves([goal_plan], current.plan(current.is_movable, brokers, wishes))

@@ -23,7 +23,6 @@ from typing import Final, TypeAlias
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
 from controller.mover.disks import DiskReports
 from controller.mover.history import MoverHistory
@@ -35,7 +34,6 @@ from controller.partitions.remedies import broker_emptying_steps, if_gone_for_go
 from ottla.core.health.remedies import broker_list_text, start_brokers_step
 from ottla.core.health.steps import Action, Step, manual_step
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 
 MOVES_MAX: Final = 1_000
@@ -72,8 +70,6 @@ class PlanningRound:
     ) -> None:
         self.state = state
         self.disks = disks
-        # Whether `metadata.version` lets the controller choose the log directory of a replica.
-        self.knows_directories = finalized_level(state) >= Level.DIRECTORIES
         self.policy = policy
         self.history = history
         self.partitions = [*state.partitions()]
@@ -252,7 +248,7 @@ class PlanningRound:
         unable = (*partition.offline_replicas, *partition.full_replicas)
         return frozenset(
             b
-            for b in (partition.removing_replicas if self.knows_directories else ())
+            for b in partition.removing_replicas
             if b not in partition.isr
             and (b in unable or not self._has_space_to_catch_up(partition, b))
         )
@@ -324,9 +320,7 @@ class PlanningRound:
             )
             for name, partition in by_name.items()
         ]
-        changes = plan(
-            places, brokers, replace(wishes, may_keep_rack_spread=self.knows_directories)
-        )
+        changes = plan(places, brokers, replace(wishes, may_keep_rack_spread=True))
         return [(by_name[change.topic, change.index], change) for change in changes]
 
     def choose_disks(self, planned: PlannedMoves, limit: SpaceLimit) -> PlannedMoves:
@@ -441,10 +435,7 @@ class PlanningRound:
                     pb.PlannedDirectory(broker_id=broker_id, directory_id=directory_id)
                 )
         for broker_id in {*target}.intersection(partition.cancelled_move_replicas):
-            if (
-                self.knows_directories
-                and (disk := self.space.disk_of(partition, broker_id)) is not None
-            ):
+            if (disk := self.space.disk_of(partition, broker_id)) is not None:
                 disk.expected_bytes += self.disks.bytes_left(partition, broker_id)
         return directories
 
@@ -506,10 +497,7 @@ class PlanningRound:
         return (
             broker_id in partition.full_replicas
             or self.disks.is_on_failed_disk(self.state, partition, broker_id)
-            or (
-                self.knows_directories
-                and (partition, broker_id) in self._copies_to_cancel_for_space
-            )
+            or (partition, broker_id) in self._copies_to_cancel_for_space
         )
 
     def record(self, goal: Goal, state: GoalState) -> None:

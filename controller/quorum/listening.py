@@ -44,6 +44,7 @@ from ottla.core.addresses import Address
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
+from ottla.core.levels import Level
 
 _log = logging.getLogger(__name__)
 
@@ -342,10 +343,12 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         if hello.sender_id == identity.node_id:
             return f"the caller has the node id of this voter, {hello.sender_id}"
         level_max = NodeRelease.of(hello.software).level_max
-        if level_max < self._events.level:
+        # An old voter that helped to elect this one would stop when this one raises the level.
+        level = max(self._events.level, Level.SERVING_MIN)
+        if level_max < level:
             return (
                 f"node {hello.sender_id} supports {METADATA_VERSION_FEATURE} up to {level_max}, "
-                f"but the cluster has finalized {self._events.level}: start node {hello.sender_id} "
+                f"but voter {identity.node_id} needs {level}: start node {hello.sender_id} "
                 "with the release that the other nodes run"
             )
         if self._tls is not None:

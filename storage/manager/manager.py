@@ -201,18 +201,12 @@ class LogManager:
         self._directories.mark_running(broker_epoch)
 
     def enable_manifests(self, *, with_blocks: bool = True) -> None:
-        """Enable log manifests, because the cluster has finalized `metadata.version` 29.
-
-        `with_blocks` means `metadata.version` 30, from which new segments get block checksums.
-        """
+        """Enable log manifests. With `with_blocks`, new segments also get block checksums."""
         self._directories.wants_manifests = True
         self._directories.wants_block_checksums |= with_blocks
 
     def start_recording_used_logs(self) -> None:
-        """Start to record which logs have records.
-
-        Call this once `metadata.version` 31 is finalized.
-        """
+        """Start to record which logs have records."""
         self._directories.start_recording_used_logs()
 
     def enable_journals(self) -> None:

@@ -350,9 +350,9 @@ PLANTED = (
         settings=lean(power_cut=3, crash=2),
     ),
     Planted(
-        "quotas ignore the level",
+        "settings ignore the level",
         "controllers of two releases decide by the finalized level",
-        patches.quotas_ignore_the_level,
+        patches.settings_ignore_the_level,
         settings=lambda seed: replace(settings_of(seed), upgraded=True),
     ),
     Planted(

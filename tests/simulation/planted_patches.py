@@ -22,8 +22,9 @@ from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import FollowerProgress, PartitionView
 from broker.replication.stream.truncation import FollowerLogMatches, LogComparison, compare_logs
 from controller import service
-from controller.decisions import broker_commands, partition_commands, quota_commands
+from controller.decisions import broker_commands, partition_commands
 from controller.generated import metadata_pb2 as pb
+from controller.metadata import rules
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions import elections
@@ -369,14 +370,14 @@ def every_mark_is_synced() -> list[Patch]:
     return [(marks, "is_marked_synced", lambda *_: True)]
 
 
-def quotas_ignore_the_level() -> list[Patch]:
+def settings_ignore_the_level() -> list[Patch]:
     """Each controller decides by what its own release supports."""
 
     def own_level(state: ClusterState) -> int:
         software = SOFTWARE.get()
         return finalized_level(state) if software is None else software.level_max
 
-    return [(quota_commands, "finalized_level", own_level)]
+    return [(rules, "finalized_level", own_level)]
 
 
 def level_finalized_too_early() -> list[Patch]:

@@ -123,7 +123,7 @@ class Settings:
     delete_pause_s: float | None = None
     """Mean time between two deletions of records; None: there are none."""
     upgraded: bool = False
-    """The controllers begin with the first release, and are upgraded during the trouble."""
+    """The controllers begin with the previous release, and are upgraded during the trouble."""
     share_group: GroupSettings | None = None
     archive: ArchivePlan | None = None
     ageing: AgeingPlan | None = None

@@ -37,7 +37,7 @@ MENDED = (
     "compacted/usual/power/swap:all",
     "compacted/usual/power/swap:13.log+age:/logs/stop.mark",
     "transactional/moved/crash/truncate:7.txnindex+age:manifest",
-    "plain/level28/power/remove:/logs/meta.properties+age:/logs/stop.mark",
+    "plain/markers/power/remove:/logs/meta.properties+age:/logs/stop.mark",
     "transactional/outage/crash/exchange:7.log+age:/checkpoints",
 )
 """Each has found a fault in the product."""

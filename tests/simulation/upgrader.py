@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Final
 from broker.control.client import ControllerClient
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
+from controller.metadata.state import ALL_BROKERS, BROKER
+from ottla.core.configs.broker_configs import POLICY_ADMIN_SETTINGS
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode
 from ottla.core.levels import Level
-from ottla.core.security.quota_types import IP
 
 if TYPE_CHECKING:
     from tests.simulation.clients import Client
@@ -25,10 +27,10 @@ CALL_MS: Final = 1_500
 class Upgrader:
     """Upgrades the controllers. `run` ends once the level is finalized and the faults are over.
 
-    The cluster begins with controllers of the first release, which state level 25 of
-    metadata.version. They are restarted with this release one after the other, and then the level
-    is finalized. All the while quotas of addresses are changed: level 25 refuses them, level 26
-    accepts them. The operator asks for the new level again and again, also when it is too early.
+    The cluster begins with controllers of the previous release. They are restarted with this
+    release one after the other, and then the level is finalized. All the while a setting is changed
+    that only the new level accepts. The operator asks for the new level again and again, also when
+    it is too early.
     """
 
     def __init__(self, world: World, client: Client) -> None:
@@ -40,22 +42,20 @@ class Upgrader:
         world, chance = self._world, self._chance
         while world.troubled or finalized_level(world.oracle.state) < Level.LATEST:
             await asyncio.sleep(chance.expovariate(1 / PAUSE_S))
-            await self._change_quota()
+            await self._change_setting()
             older = [one for one in world.controllers.values() if one.software != THIS_RELEASE]
             if older and chance.random() < UPGRADE_SHARE:
                 world.upgrade_controller(chance.choice(older).node_id)
             if finalized_level(world.oracle.state) < Level.LATEST:
                 await self._finalize()
 
-    async def _change_quota(self) -> None:
-        entity = ((IP, f"10.0.0.{self._chance.randrange(9)}"),)
-        changes = {"connection_creation_rate": float(self._chance.randrange(1, 99))}
+    async def _change_setting(self) -> None:
+        value = self._chance.choice(("flush.ms", "flush.messages", "segment.jitter.ms"))
+        changes = [ConfigChange(POLICY_ADMIN_SETTINGS.name, ConfigOperation.SET, value)]
 
         async def change(client: ControllerClient) -> ErrorCode:
-            ((code, _),) = await client.quotas.alter(
-                [(entity, changes)], validate_only=False, timeout_ms=CALL_MS
-            )
-            return code
+            await client.configs.alter(BROKER, ALL_BROKERS, changes, timeout_ms=CALL_MS)
+            return ErrorCode.NONE
 
         if await self._ask(change) == ErrorCode.NONE:
             self._world.counts["changes that need the new level"] += 1

@@ -19,7 +19,7 @@ import storage.segments.write_queue
 from broker.control.requests import NewTopic
 from broker.replication.partition import Partition
 from broker.replication.state import disk_delay, partition_machine
-from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.settings import ControllerSettings
 from ottla.core import checked
 from ottla.core.errors import ErrorCode
@@ -45,6 +45,7 @@ from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.responses.prober import Prober
 from tests.simulation.settings import UNCLEAN_MARK, Settings
 from tests.simulation.upgrader import Upgrader
+from tests.support.controller.releases import PREVIOUS_RELEASE
 from tests.support.pauses import pausing_everywhere
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
 
@@ -165,7 +166,7 @@ class World:
             ),
             self.random(),
             self.oracle.decided if quorum is self.quorum else lambda *_: None,
-            FIRST_RELEASE if settings.upgraded else THIS_RELEASE,
+            PREVIOUS_RELEASE if settings.upgraded else THIS_RELEASE,
         )
 
     def new_broker(self, *arguments: Any) -> BrokerNode:

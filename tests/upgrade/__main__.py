@@ -18,14 +18,14 @@ from tests.chaos.clients import CLIENT_LOG
 from tests.chaos.report import Result, summary, table, write_history
 from tests.upgrade.campaign import Upgrade
 from tests.upgrade.mixed_cluster import MixedCluster
-from tests.upgrade.releases import RELEASES, released
+from tests.upgrade.releases import PREVIOUS, released
 
 PASSES = ("forward", "back", "kills", "finalize")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make upgrade", description=__doc__)
-    parser.add_argument("--release", choices=RELEASES, action="append", help="default: all")
+    parser.add_argument("--release", choices=[PREVIOUS], action="append")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(10**6))
     parser.add_argument("--passes", default=",".join(PASSES), help="some of them, in this order")
     parser.add_argument("--keep", action="store_true", help="keep the folder in any case")
@@ -37,7 +37,7 @@ def main() -> int:
         print(f"{time.monotonic() - began_at:7.1f}  {line}", flush=True)
 
     clean = True
-    for release in options.release or RELEASES:
+    for release in options.release or [PREVIOUS]:
         folder = Path(tempfile.mkdtemp(prefix="ottla-upgrade-"))
         log = logging.FileHandler(folder / "clients.log")
         log.setFormatter(logging.Formatter("%(asctime)s %(message)s"))

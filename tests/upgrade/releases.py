@@ -27,6 +27,8 @@ LEVELS = {
 }
 """The commit of each release, the oldest first, and its highest metadata.version."""
 RELEASES = tuple(LEVELS)
+PREVIOUS = RELEASES[-1]
+"""The release from which a running cluster is upgraded."""
 ENVIRONMENTS = ROOT / ".venv" / "released"
 PRESENT = Path(sys.executable).with_name("ottla")
 """The command of this checkout."""

@@ -11,14 +11,21 @@ import os
 import subprocess
 import tarfile
 from pathlib import Path
+from unittest.mock import patch
 
 import confluent_kafka
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
 
+from ottla.client import Admin
+from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import ClusterPlan
-from tests.support.waiting import attempts
+from tests.support.waiting import SECONDS_MAX, attempts
 from tests.upgrade.releases import PRESENT, RELEASES
 
+SAMPLES = {release: Path(__file__).with_name(release) / "data.tar.gz" for release in RELEASES}
+PLACEMENT_SAMPLE = SAMPLES[RELEASES[0]].with_name("placement.tar.gz")
+"""Topics of the first release that today's rules would place on other brokers."""
 _YEARS_MS = 100 * 365 * 86_400_000
 _NO_EXPIRY = {
     "OTTLA_LOG_RETENTION_CHECK_INTERVAL_MS": str(_YEARS_MS),
@@ -32,8 +39,8 @@ _MIRROR_SOURCE_PORTS = (4817, 5097, 5197, 5297, 5397)
 def sample_ports():
     """The ports are fixed, because the stored metadata contains them."""
     ports = {*_MIRROR_SOURCE_PORTS}
-    for release in RELEASES:
-        with _open(release) as sample:
+    for path in (*SAMPLES.values(), PLACEMENT_SAMPLE):
+        with tarfile.open(path) as sample:
             state = next(one for one in sample if one.name.endswith("data/cluster.json"))
             plan = ClusterPlan.from_json(json.load(sample.extractfile(state)))
         ports.update(port for node in plan.nodes for port in node.ports)
@@ -41,17 +48,24 @@ def sample_ports():
 
 
 @contextlib.contextmanager
-def running_sample(release, folder, *options):
-    """Start this version on the sample. Yields the bootstrap address and `what.json`."""
-    with _open(release) as sample:
+def running_sample(path, folder, *options, first_start=None):
+    """Start this version on the sample. Yields the bootstrap address and `what.json`.
+
+    `first_start` is a function of hard_starts.py, which runs before ``ottla up``.
+    """
+    with tarfile.open(path) as sample:
         sample.extractall(folder, filter="data")
     data = folder / "data"
+    state = json.loads((data / "cluster.json").read_text("utf-8"))
     if (folder / "archive").exists():
-        options = ("--archive", folder / "archive", *options)
+        state["settings"]["ottla.archive.url"] = str(folder / "archive")
+        (data / "cluster.json").write_text(json.dumps(state), "utf-8")
     try:
+        if first_start is not None:
+            with patch.dict(os.environ, _NO_EXPIRY):
+                first_start(LocalCluster.load(data))
         _ottla("up", "--detach", "--data", data, *options)
-        bootstrap = json.loads((data / "cluster.json").read_text("utf-8"))["bootstrap"]
-        yield bootstrap, json.loads((folder / "what.json").read_text("utf-8"))
+        yield state["bootstrap"], json.loads((folder / "what.json").read_text("utf-8"))
     finally:
         _ottla("down", "--data", data)
 
@@ -91,8 +105,50 @@ def digest(messages):
     return hashlib.sha256(repr(rows).encode()).hexdigest()
 
 
-def _open(release):
-    return tarfile.open(Path(__file__).with_name(release) / "data.tar.gz")
+def check_records(bootstrap, what):
+    """Assert that each partition has the records and offsets that `what.json` lists."""
+    topics = {name: one for name, one in what.items() if isinstance(one, dict) and "bounds" in one}
+    assert len(topics) >= 3
+    for topic, stored in topics.items():
+        bounds = {int(partition): ends for partition, ends in stored["bounds"].items()}
+        found = records(bootstrap, topic, bounds)
+        reader = consumer(bootstrap, "read_uncommitted")
+        for partition, (start, end) in bounds.items():
+            now = _watermarks(reader, TopicPartition(topic, partition))
+            # A transaction that was open is aborted meanwhile, which adds its marker.
+            assert now[0] == start
+            assert now[1] >= end
+            expected = stored["committed"].get(str(partition))
+            assert len(found[partition]) == (expected["count"] if expected else 0)
+            assert expected is None or digest(found[partition]) == expected["sha"]
+        reader.close()
+
+
+def finalized_levels(bootstrap):
+    with Admin(bootstrap) as admin:
+        return {levels.finalized for levels in admin.describe_levels().values()}
+
+
+def replicas_by_topic(bootstrap):
+    """The replicas of each partition of the users' topics."""
+    topics = AdminClient({"bootstrap.servers": bootstrap}).list_topics(timeout=SECONDS_MAX).topics
+    return {
+        name: [partition.replicas for _, partition in sorted(topic.partitions.items())]
+        for name, topic in topics.items()
+        if not name.startswith("_")
+    }
+
+
+def _watermarks(reader, partition):
+    """After a start, leaderships return to the preferred leaders at any moment."""
+    for _ in attempts(f"a leader of {partition}"):
+        try:
+            return reader.get_watermark_offsets(partition, SECONDS_MAX)
+        except confluent_kafka.KafkaException as error:
+            if error.args[0].code() != confluent_kafka.KafkaError.NOT_LEADER_FOR_PARTITION:
+                raise
+            reader.list_topics(partition.topic, SECONDS_MAX)
+    raise AssertionError("`attempts` raises when the time is up")
 
 
 def _ottla(*words):

@@ -4,14 +4,13 @@ import os
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import NewTopic
-from tests.support.cluster.operating import ottla
 from tests.support.waiting import wait_until
 from tests.upgrade.mixed_cluster import MixedCluster, run_command
-from tests.upgrade.releases import PRESENT, released
+from tests.upgrade.releases import PRESENT, PREVIOUS, released
 
 
 def test_both_command_lines_drain_and_fill_at_each_step(tmp_path):
-    older = released("0f11724")
+    older = released(PREVIOUS)
     values = [os.urandom(10_000) for _ in range(300)]
     with (
         MixedCluster(older, tmp_path / "cluster", {}) as cluster,
@@ -36,7 +35,6 @@ def test_both_command_lines_drain_and_fill_at_each_step(tmp_path):
         cluster.upgrade(3)
         drain_and_fill(older)
         drain_and_fill(PRESENT)
-        assert "metadata.version 29" in ottla(cluster, "ottla broker remove 3").error
         cluster.upgrade(1)
         cluster.upgrade(2)
         cluster.finalize()

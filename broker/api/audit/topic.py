@@ -8,12 +8,10 @@ from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewPartitions, NewTopic
 from broker.control.topic_creation import too_few_brokers_text
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import TopicMetadata
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from ottla.record.build import build_batch
 
 if TYPE_CHECKING:
@@ -146,10 +144,7 @@ class AuditTopic:
                 )
             if own_partition is None:
                 await self._add_partition(topic)
-            elif (
-                own_partition.leader_id not in (None, self._node_id)
-                and finalized_level(self._metadata.state) >= Level.AUDIT_TOPIC
-            ):
+            elif own_partition.leader_id not in (None, self._node_id):
                 assert own_partition.leader_id is not None
                 return own_partition.leader_id
             partition = self._local_leader_partition()

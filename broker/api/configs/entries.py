@@ -24,7 +24,6 @@ from typing import Final
 from broker.settings.declared import declared_settings, format_setting_value, values
 from broker.settings.kafka import KAFKA_ALIASES
 from controller.generated import control_pb2
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
 from ottla import __version__
 from ottla.core.configs.broker_configs import (
@@ -37,7 +36,6 @@ from ottla.core.configs.broker_configs import (
 from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX, ConfigSpec, ConfigType
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.health.definitions import default_min_isr
-from ottla.core.levels import Level
 from ottla.core.text.redaction import without_secrets
 from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResourceResult,
@@ -165,9 +163,8 @@ class BrokerConfigView:
         self._cluster_values = _dynamic_broker_values(state, ALL_BROKERS)
         # As in Kafka (KIP-966), the cluster always has this default.
         # If it follows the replica count, report that of a topic with the default factor.
-        if finalized_level(state) >= Level.DEFAULT_MIN_ISR:
-            min_isr = state.default_min_insync_replicas or default_min_isr(factor)
-            self._cluster_values.setdefault(MIN_INSYNC_REPLICAS, str(min_isr))
+        min_isr = state.default_min_insync_replicas or default_min_isr(factor)
+        self._cluster_values.setdefault(MIN_INSYNC_REPLICAS, str(min_isr))
         for name in (*self._broker_overrides, *self._cluster_values, CORDONED_LOG_DIRS.name):
             # The file's settings lack a setting that exists only at run time, or only in Kafka. Add
             # it with its default.

@@ -25,9 +25,7 @@ from broker.api.security.authorizer import no_authorizer_error
 from broker.control.commands import await_controller
 from broker.control.security_admin import AclResult
 from controller.decisions.bounds import check_item_count
-from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from ottla.core.security.acls import Acl, AclFilter, AclPermission, PatternType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
@@ -125,10 +123,7 @@ async def delete(
     # The controller needs a second filter to match subjects. Add one for each filter of any type,
     # and merge its result into that of the original below.
     subject_filters = {}
-    if (
-        _supports_subject_acls(context.session)
-        and finalized_level(services.metadata.state) >= Level.SCHEMAS
-    ):
+    if _supports_subject_acls(context.session):
         subject_filters = {
             index: replace(acl_filter, resource=ResourceType.SUBJECT)
             for index, acl_filter in enumerate(paced(valid_filters))

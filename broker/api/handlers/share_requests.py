@@ -21,10 +21,8 @@ from broker.shares.delivery.acknowledgements import AcknowledgementBatch
 from broker.shares.delivery.leader import ShareLeader
 from broker.shares.delivery.sessions import SESSION_PARTITIONS_MAX, Member, ShareRequest
 from broker.shares.state.interfaces import SharePartitionKey
-from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from storage.process.slicing import pause
 
 if TYPE_CHECKING:
@@ -43,10 +41,6 @@ ACCESS: Final = (RequiredAccess(Operation.READ, ResourceType.GROUP), _READ_TOPIC
 
 def share_leader(services: BrokerServices, context: RequestContext) -> ShareLeader:
     """Return this broker's `ShareLeader`, and have it notified when the connection closes."""
-    if fault := level_too_low_message(
-        services.metadata.state, Level.SHARE_GROUPS, "share groups need"
-    ):
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     leader = services.shares.open()
     context.session.on_close = leader.connection_lost
     return leader

@@ -20,7 +20,6 @@ from broker.coordinators.groups.streams.description import unpack_description
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.requests import (
     DescribeStreamsGroupRequest,
-    check_metadata_version,
 )
 from broker.coordinators.groups.streams.topology import (
     ACTIVE_ROLE,
@@ -57,7 +56,6 @@ def handle(
 ) -> Reply[wire.StreamsGroupDescribeResponse]:
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
-    check_metadata_version(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
     # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
     outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreamsGroupRequest(i)))

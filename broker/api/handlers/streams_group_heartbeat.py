@@ -26,7 +26,6 @@ from broker.coordinators.groups.streams.endpoints import MemberEndpointPartition
 from broker.coordinators.groups.streams.requests import (
     StreamsHeartbeat,
     StreamsHeartbeatResult,
-    check_metadata_version,
 )
 from broker.coordinators.groups.streams.topology import (
     ACTIVE_ROLE,
@@ -82,7 +81,6 @@ def handle(
 ) -> Reply[wire.StreamsGroupHeartbeatResponse]:
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
-    check_metadata_version(services.metadata.state)
     heartbeat = _parse_heartbeat(context, request)
     if heartbeat.topology is not None:
         may_describe = PermissionChecker(

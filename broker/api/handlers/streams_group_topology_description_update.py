@@ -18,7 +18,6 @@ from broker.coordinators.groups.streams.description import (
 )
 from broker.coordinators.groups.streams.requests import (
     StoreTopologyDescription,
-    check_metadata_version,
 )
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
@@ -37,7 +36,6 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: Request
 ) -> Reply[UpdateResponse]:
-    check_metadata_version(services.metadata.state)
     failed = partial(fail, request, context.api_version)
     data = pack_description(request.topology_description)
     response = UpdateResponse()

@@ -11,9 +11,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller
-from controller.metadata.rules import level_too_low_message
-from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
+from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_controller_request import UnregisterControllerRequest
 from ottla.protocol.messages.unregister_controller_response import UnregisterControllerResponse
@@ -28,13 +26,6 @@ CONTROLLER_TIMEOUT_MS: Final = 20_000
 async def handle(
     services: BrokerServices, context: RequestContext, request: UnregisterControllerRequest
 ) -> UnregisterControllerResponse:
-    subject = "unregistering a controller needs"
-    if fault := level_too_low_message(
-        services.metadata.state, Level.UNREGISTERED_CONTROLLERS, subject
-    ):
-        return UnregisterControllerResponse(
-            error_code=int(ErrorCode.UNSUPPORTED_VERSION), error_message=fault
-        )
     call = services.controller.voters.unregister(request.controller_id, CONTROLLER_TIMEOUT_MS)
     try:
         await await_controller(call, CONTROLLER_TIMEOUT_MS)

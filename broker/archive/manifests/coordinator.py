@@ -54,13 +54,11 @@ from broker.archive.points import cluster_settings, expiry
 from broker.archive.uploads import planning
 from broker.archive.view import CommittedManifestCache, KeyedManifest
 from broker.settings.archive import ArchiveSettings
-from controller.metadata.rules import finalized_level, level_too_low_message
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.levels import Level
 from storage.archive import layout
 from storage.archive.manifests import read_message, write_message
 from storage.archive.packing import ObjectPacker, move_extents_to_pages
@@ -174,11 +172,7 @@ class ArchiveCoordinator:
     @property
     def is_archive_coordinator(self) -> bool:
         """Whether this broker is the archive coordinator."""
-        state = self._cluster.state()
-        return (
-            coordinator_id(state) == self._cluster.node_id
-            and level_too_low_message(state, Level.ARCHIVE, "") is None
-        )
+        return coordinator_id(self._cluster.state()) == self._cluster.node_id
 
     @property
     def is_displaced_by_cluster_copy(self) -> bool:
@@ -411,11 +405,10 @@ class ArchiveCoordinator:
         """Return whether the manifest should become a partial restore point.
 
         A partial point is due only after attempts have failed for a quarter of the lag limit, so
-        that an ordinary failover can finish first. Older metadata versions get no partial points,
-        because release 0.3.0 would treat them as complete.
+        that an ordinary failover can finish first.
         """
         state, since_ms, now_ms = self._cluster.state(), self.failing_since_ms, self._clock.now_ms()
-        if finalized_level(state) < Level.ARCHIVE_FORMAT_2 or _internal_restore_obstacle(state):
+        if _internal_restore_obstacle(state):
             return False
         pause_ms = self._settings.lag_ms_max // 4
         last_ms = expiry.created_ms(manifest.points[-1]) if manifest.points else 0
@@ -472,10 +465,6 @@ class ArchiveCoordinator:
         self._require_role()
 
     def _require_role(self) -> None:
-        if (
-            fault := level_too_low_message(self._cluster.state(), Level.ARCHIVE, "an archive needs")
-        ) is not None:
-            raise invalid_request(fault)
         if not self.is_archive_coordinator:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
@@ -534,8 +523,7 @@ class ArchiveCoordinator:
             layout.cluster_id_of_key(key),
             self.timestamp_ms(),
         )
-        if finalized_level(self._cluster.state()) >= Level.ARCHIVE_FORMAT_2:
-            manifest.format = 2
+        manifest.format = 2
         now_ms = self._clock.now_ms()
         expiry.advance_expiry(
             manifest,

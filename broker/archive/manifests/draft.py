@@ -85,7 +85,6 @@ class ManifestDraft:
         self._configs: dict[bytes, LogConfig] = {}
         """The settings of the topics whose retention the coordinator applies, by topic id."""
         self._timestamp_ms = 0
-        self._allows_partial_points = False
 
     async def begin(
         self,
@@ -96,8 +95,6 @@ class ManifestDraft:
     ) -> list[PendingUpload]:
         """List the topics, and return what their leaders have to upload."""
         self._timestamp_ms = cut.timestamp_ms
-        # Release 0.3.0 treats partial points as complete.
-        self._allows_partial_points = finalized_level(state) >= Level.ARCHIVE_FORMAT_2
         self.manifest.next_producer_id = state.next_producer_id
         waiting_topic_ids = await self._adopt_restored_extents(state, topics)
 
@@ -115,7 +112,7 @@ class ManifestDraft:
                 self.manifest.topics_without_backup.extend(
                     topic.name
                     for topic in paced([*state.topics.values()])
-                    if not selection.wants_backup(state, topic.name, log_config(topic))
+                    if not selection.wants_backup(topic.name, log_config(topic))
                 )
             return uploads
 
@@ -292,7 +289,7 @@ class ManifestDraft:
         """
         points, committed = self.manifest.points, self._committed
         last_generation = points[-1].generation if points else 0
-        if self._allows_partial_points and last_generation != committed.generation:
+        if last_generation != committed.generation:
             points.add(
                 generation=committed.generation,
                 timestamp_ms=committed.timestamp_ms,

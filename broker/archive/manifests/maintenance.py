@@ -39,7 +39,6 @@ from broker.archive.manifests.coordinator import (
     ArchiveCoordinator,
     CoordinatorDependencies,
     check_point_name,
-    invalid_request,
 )
 from broker.archive.manifests.repairing import ManifestRepair
 from broker.archive.manifests.sweeping import DELETE_GRACE_GENERATIONS, PruneResult
@@ -48,12 +47,10 @@ from broker.archive.membership import ArchiveBehindCluster, ForeignArchive
 from broker.archive.points import expiry
 from broker.archive.uploads import planning
 from broker.archive.view import CommittedManifestCache
-from controller.metadata.rules import finalized_level, level_too_low_message
 from ottla.core.clock import Clock
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.levels import Level
 from storage.archive.manifests import cluster_ids, latest_manifest, read_message
 from storage.archive.points import MissingObjectFinder
 from storage.archive.store import ArchiveError, DamagedObject
@@ -431,7 +428,6 @@ class Maintenance:
                 if self._cluster.state().archive_head is not None:
                     raise
                 if await membership.is_history_id_used(self._store, cluster_id):
-                    self._check_metadata_version("a restore with the old cluster.id needs")
                     await self._begin_history(coordinator.new_history_id(), [])
                 else:
                     await membership.join(self._store, cluster_id, coordinator.timestamp_ms())
@@ -452,7 +448,6 @@ class Maintenance:
                 is_behind = isinstance(error, membership.DivergedHistory)
             else:
                 return []
-            self._check_metadata_version("'ottla backup take-over' needs")
             state, new_id = self._cluster.state(), coordinator.new_history_id()
             cut, sources = (
                 await coordinator.read_consistent_cut(),
@@ -501,12 +496,6 @@ class Maintenance:
         await membership.join(self._store, new_id, self._coordinator.timestamp_ms())
         await self._coordinator.replace(new_id, Manifest(generation=generation, topics=topics))
 
-    def _check_metadata_version(self, subject: str) -> None:
-        if (
-            fault := level_too_low_message(self._cluster.state(), Level.ARCHIVE_FORMAT_2, subject)
-        ) is not None:
-            raise invalid_request(fault)
-
     # ---- repairing
 
     async def repair(self, *, is_trial: bool) -> list[str]:
@@ -544,10 +533,7 @@ class Maintenance:
         try:
             await self._coordinator.check_owner()
         except DamagedObject as error:
-            if (
-                isinstance(error, ArchiveBehindCluster)
-                and finalized_level(state) >= Level.ARCHIVE_FORMAT_2
-            ):
+            if isinstance(error, ArchiveBehindCluster):
                 raise
         if (head := self._cluster.state().archive_head) is None:
             return _RepairedManifest(Manifest(), [])

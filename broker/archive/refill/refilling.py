@@ -219,7 +219,7 @@ class ArchiveRefillManager:
         restore = state.restores.get(log.topic_id)
         if state.archive_head is None or not (restore is None or restore.is_finished):
             return False
-        return log.config.is_tiered or wants_backup(state, log.topic, log.config)
+        return log.config.is_tiered or wants_backup(log.topic, log.config)
 
     def _manifest_wait_ms(self, replica: Partition, log: Log, info: PartitionMetadata) -> int:
         """Return how long a new leader waits for the current manifest, by the table in the module's

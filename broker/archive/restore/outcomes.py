@@ -15,10 +15,8 @@ from typing import Protocol
 from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from broker.archive.notes import OperatorNotes
 from broker.control.metadata_cache import MetadataCache
-from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
-from ottla.core.levels import Level
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Manifest
 
@@ -79,9 +77,7 @@ class TransactionOutcomeRestorer:
         Call this method before the restored topics are created.
         """
         has_ids = any(topic.name == TRANSACTION_STATE_TOPIC for topic in manifest.topics)
-        if finalized_level(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
-            notes.add("Transactional ids are left out, since they need metadata.version 28.")
-        elif has_ids or not manifest.HasField("topic_defaults"):  # release 0.3.0 stored neither
+        if has_ids or not manifest.HasField("topic_defaults"):  # release 0.3.0 stored neither
             notes.add("Transactional producers of the old cluster are fenced: start them again.")
             if not is_dry_run:
                 # On failure, the first producer creates the topic.
@@ -116,10 +112,6 @@ class TransactionOutcomeRestorer:
             if restore.topic_id == restore.source_topic_id
         )
         key = max((restore.manifest_key for restore in cluster_restores), default=None)
-        if (
-            key is None
-            or finalized_level(state) < Level.ARCHIVE_FORMAT_2
-            or not self.coordinators.partitions_lacking_outcomes(key)
-        ):
+        if key is None or not self.coordinators.partitions_lacking_outcomes(key):
             return None
         return key

@@ -21,13 +21,11 @@ from typing import Final
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from broker.control.producer_ranges import range_start_after_restore
-from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, command_step, manual_step
-from ottla.core.levels import Level
 from storage.archive.manifests import cluster_ids, latest_manifest
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Manifest
@@ -134,8 +132,7 @@ class RestoreReservations:
         await self._controller.catch_up.wait(
             METADATA_CATCH_UP_MS
         )  # the manifest may be this cluster's
-        state = self._metadata.state
-        if state.archive_head is None and finalized_level(state) >= Level.ARCHIVE:
+        if self._metadata.state.archive_head is None:
             self._names, self._topic_ids = set(names.values()), set(names)
             self._on_metadata(None)
             # Without topics, this call only raises the cluster's next producer id.

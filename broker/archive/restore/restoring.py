@@ -60,7 +60,6 @@ from broker.control.requests import TopicToRestore
 from broker.generated.archiving_pb2 import Request, Restoring, RestoringQuestion
 from broker.replication.manager import ReplicaManager
 from broker.rpc.links import InterBrokerTransport
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -76,7 +75,6 @@ from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import NAMES_MAX, Problem
 from ottla.core.identifiers import Uuid, random_uuid, topic_name_fault
-from ottla.core.levels import Level
 from ottla.core.security.acls import Acl
 from ottla.core.security.authorization import AccessRules
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
@@ -345,11 +343,7 @@ class Restorer:
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
         """Raise unless it is certain that none of the topics ever had a record."""
         state = self._metadata.state
-        empty_ids = (
-            {topic.topic_id for topic in topics}
-            if finalized_level(state) >= Level.ARCHIVE_FORMAT_2
-            else set()
-        )
+        empty_ids = {topic.topic_id for topic in topics}
         question = RestoringQuestion(topic_ids=empty_ids, asks_groups=True)
         for broker_id in [*state.brokers] if empty_ids else ():
             if not state.brokers[broker_id].fenced:
@@ -465,8 +459,7 @@ class Restorer:
         """Respond to another broker's question about a restore.
 
         With `asks_groups`, return the groups that have offsets. With `topic_ids`, return the topics
-        whose logs are built. With both, return the topics that are empty, which needs
-        metadata.version 28.
+        whose logs are built. With both, return the topics that are empty.
         """
         response = Restoring()
         if question.asks_groups and question.topic_ids:

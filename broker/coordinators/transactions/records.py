@@ -6,7 +6,7 @@
 Values are written in version 1, which has the fields of KIP-890, as Kafka does with
 transaction.version 2. Version 0 can also be read.
 
-From metadata.version 28 on, restoring another cluster's backup (a *restore point*) adds one
+Restoring another cluster's backup (a *restore point*) adds one
 `BackupRestoreMarker` record to each partition, which Kafka's tools skip:
 
     key     version int16 = 30000

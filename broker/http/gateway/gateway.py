@@ -43,9 +43,7 @@ from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker
 from broker.tls.certificates import ReloadingPemValue
-from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.process.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
@@ -191,14 +189,6 @@ class Gateway:
         if broker_id == self._node_id:
             response, throttle_ms = await self._require_open()[1].serve(forward)
         else:
-            if session.groups:
-                # A broker of an earlier release would ignore the user's groups, and would therefore
-                # miss ACLs that deny access to those groups.
-                state = self.broker.services.metadata.state
-                if fault := level_too_low_message(
-                    state, Level.USER_GROUPS, "the groups of a token need"
-                ):
-                    raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
             request = GatewayRequest(forward=forward)
             forwarded = Forwarded.FromString(await self._call(broker_id, request))
             response, throttle_ms = memoryview(forwarded.frame), forwarded.throttle_ms

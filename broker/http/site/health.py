@@ -16,7 +16,6 @@ from typing import Final
 from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, TopicNameMasker
 from broker.http.site.history import ClusterPollResult
 from broker.http.site.messages import BrokerRow
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, TopicMetadata
 from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
@@ -24,7 +23,6 @@ from ottla.core.health.definitions import PartitionState, is_voter_absent, laggi
 from ottla.core.health.problems import ReportedProblem, decode_problems
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
 from ottla.core.identifiers import uuid_text
-from ottla.core.levels import Level
 from ottla.tools.local.diagnosis.nodes import AUTO_JOIN_SETTING
 from ottla.tools.local.diagnosis.partitions import UNCLEAN
 from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
@@ -119,7 +117,6 @@ def cluster_facts_from_metadata(
         topic_settings=topic_settings,
         targets=targets,
         eligible=eligible_leaders,
-        has_goals=finalized_level(state) >= Level.GOALS,
         fenced_brokers={i: row.address for i, row in rows.items() if i not in unfenced_rows},
     )
 

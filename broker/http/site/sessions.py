@@ -23,10 +23,8 @@ from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.gateway_pb2 import ConsoleSession
-from controller.metadata.rules import finalized_level
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ProtocolError
-from ottla.core.levels import Level
 
 if TYPE_CHECKING:
     from broker.http.gateway.gateway import Gateway
@@ -101,8 +99,7 @@ class SessionTable:
 class SessionSynchronizer:
     """Synchronizes this broker's session table with the other brokers.
 
-    Sessions are shared only from `metadata.version` 27 on. `Authenticator.resume` checks whether a
-    session is still valid.
+    `Authenticator.resume` checks whether a session is still valid.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -154,13 +151,12 @@ class SessionSynchronizer:
                     self.table.merge(await self._gateway.share_session(broker_id, local_session))
 
         state = services.metadata.state
-        if finalized_level(state) >= Level.SHARED_SESSIONS:
-            other_broker_ids = [
-                broker.broker_id
-                for broker in state.brokers.values()
-                if not broker.fenced and broker.broker_id != services.node_id
-            ]
-            await asyncio.gather(*map(compare, other_broker_ids))
+        other_broker_ids = [
+            broker.broker_id
+            for broker in state.brokers.values()
+            if not broker.fenced and broker.broker_id != services.node_id
+        ]
+        await asyncio.gather(*map(compare, other_broker_ids))
         self.table.on_synced_with_brokers(update.id, services.clock.now_ms())
 
 

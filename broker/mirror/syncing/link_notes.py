@@ -22,9 +22,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from controller.metadata.mirror_state import MirrorLink
-from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from ottla.core.text.typed_json import as_json, from_json
 from ottla.protocol.calls.mirror import RIGHTS, SETTINGS, Difference
 from ottla.protocol.calls.mirror_switch import LinkPromotion
@@ -105,7 +103,7 @@ async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[s
         stored = context.link(link.name)
         is_overtaken = stored.is_promoted or stored.generation != link.generation
         changed = _with_notes(stored, notes)
-        if changed == stored or is_overtaken or finalized_level(context.state) < Level.MIRROR_NOTES:
+        if changed == stored or is_overtaken:
             return
         try:
             await context.admin.put_link(changed)

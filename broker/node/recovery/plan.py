@@ -56,11 +56,10 @@ from storage.producers.state import MIRRORED_ID_MIN
 
 RAFT_TERM_INCREASE: Final = 1_000_000
 RAFT_INDEX_INCREASE: Final = RECOVERY_INDEX_JUMP
-FALLBACK_METADATA_VERSION: Final = Level.ACCESS_CONTROL
+FALLBACK_METADATA_VERSION: Final = Level.SERVING_MIN
 """The `metadata.version` to use if no copy of the metadata is found.
 
-It is the highest version of the releases whose brokers keep no copy, so those releases can still
-run the recovered cluster.
+The previous release supports it, and can therefore still run the recovered cluster.
 """
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
 

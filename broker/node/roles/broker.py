@@ -33,6 +33,7 @@ from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE
 from broker.control.metadata_cache import MetadataCache
 from broker.control.missing_mounts import MissingMounts
+from broker.control.session import low_level_reason
 from broker.coordinators.transactions.producer_limit import ProducerStateLimit
 from broker.http.gateway.gateway import Gateway
 from broker.http.readiness import FENCED_REASON, broker_not_ready_reasons, replica_not_ready_reasons
@@ -147,7 +148,11 @@ class BrokerRole:
         undo.push_async_callback(broker.channels.close)
         undo.callback(broker.channel.close)
         self._parts.readiness.add(
-            lambda: broker_not_ready_reasons(broker.client, cache.state, settings.node_id)
+            lambda: (
+                broker_not_ready_reasons(broker.client, cache.state, settings.node_id)
+                if (level := broker.client.withheld_level) is None
+                else iter((low_level_reason(level),))
+            )
         )
         self._parts.readiness.add_serving_check(
             lambda: iter(() if broker.client.unfenced.is_set() else (FENCED_REASON,))
@@ -170,7 +175,9 @@ class BrokerRole:
         self._parts.readiness.add_problem_source(broker.dead_letters.problems)
         for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
             self._parts.readiness.add_problem_source(coordinator.topic.problems)
-        self._parts.has_controller = lambda: broker.client.caught_up
+        self._parts.has_controller = lambda: (
+            broker.client.caught_up or broker.client.withheld_level is not None
+        )
 
         def reload(reloaded: NodeSettings) -> None:
             broker.services.settings = reloaded

@@ -26,7 +26,6 @@ from broker.replication.stream.truncation import (
 )
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.log.log import Log
 from storage.lookups import LOADS_BEFORE_BLOCKING_MAX
 from storage.manifest.trust import LogTrust
@@ -138,11 +137,10 @@ class FollowedPartition:
 
     def _last_batch(self) -> LastBatchIdentity | None:
         """Describe the log's last batch after a crash, so that the leader can compare it with its
-        own. Returns None if no comparison is needed or possible.
+        own. Returns None if no comparison is needed.
         """
         partition = self.partition
-        needs_comparison = partition.serving.has_unchecked_tail and not partition.is_unproven
-        if not needs_comparison or partition.host.level < Level.TRAILING_FIELDS:
+        if not partition.serving.has_unchecked_tail or partition.is_unproven:
             return None
         log = partition.usable_log
         self.loads += 1

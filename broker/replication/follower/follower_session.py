@@ -40,7 +40,6 @@ from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
 from storage.log.log import Log
@@ -559,10 +558,9 @@ class FollowerSession:
         return self._throttle.wait_ms(self._clock.now_ms()) > 0 and self._is_throttled(followed)
 
     def _report_has_consumers(self, followed: FollowedPartition, subscription: int) -> None:
-        if followed.partition.host.level >= Level.READER_REPORTS:
-            followed.reported_readers = followed.partition.consumer_view.has_readers
-            body = frames.READERS_BODY.pack(followed.reported_readers)
-            self._send(frames.frame(frames.READERS, subscription, body))
+        followed.reported_readers = followed.partition.consumer_view.has_readers
+        body = frames.READERS_BODY.pack(followed.reported_readers)
+        self._send(frames.frame(frames.READERS, subscription, body))
 
     def _subscribe_queued(self) -> None:
         while self._awaiting_request_slot and len(self._requests) < PENDING_SUBSCRIBES_MAX:

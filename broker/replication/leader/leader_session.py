@@ -281,7 +281,6 @@ class LeaderSession:
             partition.deleted_below,
             *(compaction_state or LeaderCompactionState()),
             0 if self.follower_id in partition.isr else partition.usable_log.size_bytes,
-            level=partition.host.level,
         )
         self._send(frames.frame(frames.SUBSCRIBED, request, body))
         if partition.machine.is_excluded_for_full_disk(self.follower_id):
@@ -413,11 +412,11 @@ class LeaderSession:
         keeps a copy from beginning the retention again (SAFETY.md, rule 73).
         """
         (batches, next_offset), partition = found, subscription.partition
-        level, is_checked = partition.host.level, isinstance(found, CheckedBatches)
+        is_checked = isinstance(found, CheckedBatches)
         crc = checksum(batches[0]) if is_checked else 0
-        has_age = level >= Level.ARRIVAL_TIMES
+        has_age = partition.host.level >= Level.ARRIVAL_TIMES
         age_ms = partition.usable_log.age_ms_below(next_offset) if has_age else 0
-        return frames.DATA_FIELDS.pack(is_checked, crc, age_ms, level=level)
+        return frames.DATA_FIELDS.pack(is_checked, crc, age_ms)
 
     def _requeue(self, subscription: Subscription) -> None:
         subscription.linger_until_ms = 0  # more data is ready, so do not delay it for batching

@@ -48,7 +48,6 @@ from controller.channels import MTU_PROBE_PADDING
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
-from ottla.core.levels import Level
 
 logger = logging.getLogger(__name__)
 
@@ -71,9 +70,7 @@ class ReplicationService:
         find: Callable[[Uuid, int], Partition],
         settings: ReplicationSettings,
         clock: Clock,
-        level: Callable[[], int] = lambda: Level.LATEST,
     ) -> None:
-        self._level = level
         self._find = find
         self._settings = settings
         self._clock = clock
@@ -240,7 +237,7 @@ class ReplicationService:
             protocol_version=PROTOCOL_VERSION,
             leader_id=settings.node_id,
             heartbeat_interval_ms=settings.keepalive_ms,
-            padding=MTU_PROBE_PADDING if self._level() >= Level.SUCCESSORS else b"",
+            padding=MTU_PROBE_PADDING,
         )
         await stream.write(welcome.SerializeToString())
         return hello

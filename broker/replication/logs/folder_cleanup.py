@@ -11,9 +11,6 @@ What happens to such a folder depends on the cluster metadata:
 - If the metadata does not know the topic, the folder stays and is reported to the operator. It
   becomes `-stray` if a new topic of the same name needs the folder's path. A `-kept` folder of an
   unknown topic becomes `-stray` at once.
-
-Below metadata.version 27 deleted topics are not recorded, so every folder of an unknown topic gets
-the suffix `-stray` at once.
 """
 
 from __future__ import annotations
@@ -25,10 +22,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never
 
 from broker.control.metadata_cache import MetadataCache
-from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import NIL_UUID, Uuid
-from ottla.core.levels import Level
 
 if TYPE_CHECKING:
     from storage.directories.directory import LogDirectory
@@ -130,7 +125,7 @@ class FolderCleanup:
                     folder if folder.is_kept else await in_thread(unused.keep, folder)
                 )
             case FolderStatus.UNKNOWN:
-                if folder.is_kept or finalized_level(self._metadata.state) < Level.DELETED_TOPICS:
+                if folder.is_kept:
                     reason = "the cluster's metadata does not know its topic"
                     await in_thread(unused.set_aside, folder, reason)
                 elif folder.topic_id != NIL_UUID or await in_thread(unused.has_records, folder):

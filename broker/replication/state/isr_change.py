@@ -23,7 +23,7 @@ members are left out for two reasons:
 - The successor cannot resign to a member of its ISR in turn.
 
 The followers may have left the ISR before they fell silent, for example because they were fenced.
-From metadata.version 31 on, the successor is then an eligible leader replica (ELR): one that is
+The successor is then an eligible leader replica (ELR): one that is
 outside the ISR but has all committed records. If all brokers are cut off from each other, each new
 leader would resign in turn, so repeated resignations are delayed (resignation_pause.py). An ELR
 lacks the uncommitted records, so a leader that has acknowledged one with acks=1 stays (SAFETY rule
@@ -74,10 +74,6 @@ class IsrDecisionInputs:
     """
     electable: tuple[int, ...] = ()
     """The eligible leader replicas to which the leader may resign now."""
-    is_unreachable_reported: bool = False
-    """Whether the controller is told of `unreachable`, and so moves no leadership back to those
-    brokers.
-    """
     resume_offset: int = 0
     """The end of the offsets that an accepted loss leaves unused (leader/lost_offsets.py)."""
 
@@ -229,7 +225,7 @@ def _may_join(
     """
     end = follower.log_end_offset
     is_unwanted = replica == facts.replicas[0] and replica in facts.unreachable
-    is_needed = facts.is_unreachable_reported and len(facts.members) < facts.required_in_sync
+    is_needed = len(facts.members) < facts.required_in_sync
     return (
         end is not None
         and end >= facts.high_watermark

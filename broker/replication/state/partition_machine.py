@@ -93,7 +93,6 @@ class PartitionMachine:
         "_brokers",
         "_elr",
         "_full_replicas",
-        "_is_unreachable_reported",
         "_no_proposal_until_ms",
         "_own_disk",
         "_resignation_pause",
@@ -162,7 +161,6 @@ class PartitionMachine:
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
         self._unreachable: frozenset[int] = _NO_BROKERS
-        self._is_unreachable_reported = False
         self._silent_brokers: frozenset[int] = _NO_BROKERS
         self._elr: tuple[int, ...] = ()
         self._resignation_pause = NO_PAUSE
@@ -231,10 +229,6 @@ class PartitionMachine:
                 return False
         are_all_in_isr = len(self.followers) < len(self.isr_state.members)
         return are_all_in_isr and self._own_disk.now_ms < SLOW_WRITE_MS and not self._slow_since_ms
-
-    @property
-    def is_adding_replicas(self) -> bool:
-        return bool(self.adding_replicas)
 
     @property
     def low_watermark_offset(self) -> int:
@@ -608,16 +602,14 @@ class PartitionMachine:
         """
         self._silent_brokers = broker_ids
 
-    def on_unreachable(self, replicas: frozenset[int], *, is_reported: bool) -> None:
+    def on_unreachable(self, replicas: frozenset[int]) -> None:
         """Record which brokers do not respond when this broker connects to follow their partitions.
 
         If this partition's preferred leader is among them, it is kept out of the ISR. Otherwise it
-        would be elected, and this broker could not follow it. `is_reported` means that the
-        controller knows these brokers and does not elect them. The preferred leader may then join
-        if the ISR is below min.insync.replicas.
+        would be elected, and this broker could not follow it. The controller knows these brokers
+        and does not elect them, so it may still join if the ISR is below min.insync.replicas.
         """
         self._unreachable = replicas
-        self._is_unreachable_reported = is_reported
 
     def on_tick(self, now_ms: int) -> Sequence[Effect]:
         """Propose an ISR change if one is due, and try to advance the high watermark."""
@@ -864,6 +856,5 @@ class PartitionMachine:
             effective_min_isr(self, self.min_insync_replicas),
             self._unreachable,
             self._own_disk,
-            is_unreachable_reported=self._is_unreachable_reported,
             resume_offset=self.resume_offset,
         )

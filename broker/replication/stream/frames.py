@@ -107,12 +107,11 @@ class Subscribe:
     log_start_offset: int
     """The follower's log start offset as saved on disk."""
     disk: DiskWriteLatency = NO_DELAY
-    """How long the follower's disk writes take. Sent only if non-zero, and from metadata.version 27
-    on."""
+    """How long the follower's disk writes take. Sent only if non-zero."""
     last_batch: LastBatchIdentity | None = None
     """The follower's last batch.
 
-    It is sent after a crash until a leader accepts the log, from metadata.version 29 on.
+    It is sent after a crash until a leader accepts the log.
     """
     epochs: tuple[tuple[int, int], ...] = ()
     """The newest (leader epoch, start offset) entries of the log, ascending, for a leader on
@@ -140,7 +139,6 @@ def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> byte
         *(subscribe.last_batch or LastBatchIdentity(0, 0, 0)),
         len(epochs),
         *chain.from_iterable(epochs),
-        level=level,
     )
     return frame(SUBSCRIBE, request, body)
 

@@ -11,7 +11,6 @@ from itertools import accumulate
 from typing import Any, TypeAlias
 
 from ottla.core.errors import DecodeError
-from ottla.core.levels import Level
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -25,12 +24,10 @@ class FrameLayout:
     the usual value. A sender omits the groups at the end that are all zero. A receiver ignores
     bytes after the last group that it knows.
 
-    Release 0.4.0 knows `required` and `optional`, and rejects a longer body. The `trailing` groups
-    are therefore sent only once metadata.version has reached Level.TRAILING_FIELDS. A released
-    group never changes.
+    A released group never changes.
     """
 
-    __slots__ = ("_ends", "_ends_without_trailing", "_struct", "_zeros", "format", "size")
+    __slots__ = ("_ends", "_struct", "_zeros", "format", "size")
 
     def __init__(self, required: str, optional: str = "", trailing: tuple[str, ...] = ()) -> None:
         groups = (required, optional, *trailing)
@@ -38,17 +35,15 @@ class FrameLayout:
         self._struct = struct.Struct(f">{self.format}")
         self.size = self._struct.size
         self._ends = tuple(accumulate(struct.calcsize(f">{group}") for group in groups))
-        self._ends_without_trailing = self._ends[:2]
         self._zeros = self._struct.unpack(bytes(self.size))
 
-    def pack(self, *values: object, level: int = 0) -> bytes:
-        """Encode a body for a cluster at metadata.version `level`. Omitted values are zero."""
+    def pack(self, *values: object) -> bytes:
+        """Encode a body. Omitted values are zero."""
         body = self._struct.pack(*values, *self._zeros[len(values) :])
-        ends = self._ends if level >= Level.TRAILING_FIELDS else self._ends_without_trailing
-        if ends[0] == self.size:
+        if self._ends[0] == self.size:
             return body
-        used = len(body[: ends[-1]].rstrip(b"\0"))
-        return body[: next(end for end in ends if end >= used)]
+        used = len(body.rstrip(b"\0"))
+        return body[: next(end for end in self._ends if end >= used)]
 
     def unpack(self, body: Buffer) -> tuple[Any, ...]:
         """Return all fields. Raises DecodeError if `body` ends inside a group."""

@@ -20,7 +20,6 @@ from broker.shares.state import wire
 from broker.shares.state.interfaces import parse_key, state_partition
 from broker.shares.state.pruning import prune
 from broker.shares.state.settings import ShareStateSettings
-from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level, is_internal_topic
 from controller.metadata.state import SHARE_STATE_TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -30,7 +29,7 @@ PRUNE_CHECK_INTERVAL_MS: Final = 1_000
 
 
 class StateTopic(InternalTopic):
-    """The topic __share_group_state, which exists from metadata.version 26 on.
+    """The topic __share_group_state.
 
     `replication_factor` applies if the settings have none.
     """
@@ -72,17 +71,9 @@ class StateTopic(InternalTopic):
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.
 
-        Raises UNSUPPORTED_VERSION below `metadata.version` 26, and the errors of
-        `InternalTopic.ensure`.
+        Raises the errors of `InternalTopic.ensure`.
         """
-        state = self._metadata.state
-        if not is_internal_topic(state, self.name):
-            raise ProtocolError(
-                ErrorCode.UNSUPPORTED_VERSION,
-                f"share groups need {METADATA_VERSION_FEATURE} 26, and the cluster has "
-                f"{finalized_level(state)}: run 'ottla upgrade finalize' first",
-            )
-        topic = state.topic_named(self.name)
+        topic = self._metadata.state.topic_named(self.name)
         if topic is not None and not topic.internal:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE,

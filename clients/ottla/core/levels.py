@@ -5,6 +5,9 @@ level.
 
 Code compares a cluster's level with these names, never with a number. controller/metadata/rules.py
 explains why levels exist, and how a release adds one. A released name never changes its number.
+
+Brokers serve only from `SERVING_MIN` on. The names of lower levels remain for the controller, which
+decides stored commands again at each start.
 """
 
 from __future__ import annotations
@@ -38,18 +41,12 @@ class Level:
     at values that need no feature that Ottla lacks.
     """
     SHARE_GROUPS: Final = 26
-    STREAMS_GROUPS: Final = 26
-    UNREGISTERED_CONTROLLERS: Final = 26
 
     # 0.3.0
     ADDRESS_LIMITS: Final = 27
     """Connection limits for single addresses."""
     ARCHIVE: Final = 27
     """Backups, restores and tiered topics."""
-    AUDIT_TOPIC: Final = 27
-    """A broker becomes the leader of its own partition of the audit topic."""
-    DEFAULT_MIN_ISR: Final = 27
-    """The cluster always has a default of min.insync.replicas (KIP-966)."""
     DELETED_TOPICS: Final = 27
     """The metadata remembers deleted topics, so that they can be brought back.
 
@@ -69,18 +66,12 @@ class Level:
     """
     SCHEMAS: Final = 27
     """The schema registry, its rights, and the validation of records."""
-    SHARED_SESSIONS: Final = 27
-    """Brokers share the sessions of the console."""
     UNMATCHED_REPLICAS: Final = 27
     """An unclean election records the replicas that may still have the lost records."""
     USER_GROUPS: Final = 27
     """Users can belong to groups, and an administrator can cut off a user's access."""
 
     # 0.4.0
-    AGREED_COMPACTION: Final = 28
-    """Replicas agree on what compaction removes."""
-    ARCHIVE_FORMAT_2: Final = 28
-    """Partial restore points, transactional ids in backups, and the repair of an archive."""
     CASELESS_EMAILS: Final = 28
     """When access is blocked for a user whose name is an email address, case is ignored."""
     HEALING: Final = 28
@@ -88,10 +79,6 @@ class Level:
     and automatic moves to new brokers.
     """
     MIRRORS: Final = 28
-    PRODUCER_ID_RANGES: Final = 28
-    """Every controller can raise the producer id counter to a randomly chosen range."""
-    REPAIRS: Final = 28
-    """Replicas repair each other's batches."""
 
     # 0.5.0
     ASSIGNMENT_INTERVALS: Final = 29
@@ -103,23 +90,10 @@ class Level:
     """Operators can set placement goals, and each reassignment can have its own rate limit."""
     LAST_LEADER: Final = 29
     """A partition without a leader remembers its last one."""
-    MANIFESTS: Final = 29
-    """Each log has a manifest instead of marker files."""
     PROOFS: Final = 29
     """A replica is removed only after the other replicas have proved that they have its records."""
-    READER_REPORTS: Final = 29
-    """Followers report the consumers that read from them to the leader."""
-    TRAILING_FIELDS: Final = 29
-    """Every broker ignores the bytes of a replication frame after the fields that it knows."""
-    UNREADABLE_LOGS: Final = 29
-    """Brokers report logs that they cannot read."""
 
     # 0.6.0
-    BLOCK_CHECKSUMS: Final = 30
-    CONFIRMATIONS: Final = 30
-    """The controller confirms to brokers that they are still members, and voters send each other
-    keepalives.
-    """
     DIRECTORIES: Final = 30
     """The controller knows each log directory, its mount point, its space and its replicas."""
     KEPT_MIN_ISR: Final = 30
@@ -137,16 +111,8 @@ class Level:
     # 0.7.0
     SUCCESSORS: Final = 31
     """An active controller that brokers cannot reach hands its role to another controller. A leader
-    can resign in favour of an eligible leader replica. The first response on a connection between
-    nodes is padded.
+    can resign in favour of an eligible leader replica.
     """
-    USED_LOGS: Final = 31
-    """A log directory keeps a list of its logs that contain records.
-
-    If such a log is lost, its offsets are not assigned again.
-    """
-    MIRROR_NOTES: Final = 31
-    """A mirror link stores its findings, and what it has declined to copy."""
     CORDONED_DIRECTORIES: Final = 31
     """The setting cordoned.log.dirs (KIP-1066)."""
     PAUSING_THROTTLES: Final = 31
@@ -182,5 +148,7 @@ class Level:
     PASSWORD_IDS: Final = 32
     """A new password can end the logins of the old one, at once or after a time."""
 
+    SERVING_MIN: Final = 31
+    """The lowest level at which brokers serve. The active controller raises a lower one."""
     LATEST: Final = 32
     """The highest level that this release supports."""

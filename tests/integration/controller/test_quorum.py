@@ -13,6 +13,7 @@ import grpc
 import pytest
 
 from controller.callers import WARNINGS_PER_INTERVAL_MAX
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum import auto_join, dialing, voter_changes
 from controller.quorum.bootstrap import format_initial_voter, format_joining_voter
@@ -301,6 +302,7 @@ def test_a_stranger_gets_nothing_done(tmp_path: Path) -> None:
             address = voters.addresses[target]
             term = voters.leaderships[target].term
             right = raft_pb2.Hello(
+                software=THIS_RELEASE.message(),
                 protocol_version=1,
                 cluster_id="test",
                 sender_id=next(one for one in voters.logs if one != target),
@@ -439,6 +441,7 @@ def test_a_replayed_handshake_is_stale(tmp_path: Path) -> None:
             listener = _listener_of(voters.logs[target])
             peer_id, link = next(iter(listener._incoming_calls.items()))
             replayed = raft_pb2.Hello(
+                software=THIS_RELEASE.message(),
                 protocol_version=1,
                 cluster_id="test",
                 sender_id=peer_id,

@@ -2,7 +2,6 @@
 
 import confluent_kafka
 import pytest
-from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from ottla.client import Admin
@@ -10,32 +9,22 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import CLIENT_ID, QuotaEntity
 from tests.support.waiting import SECONDS_MAX
 from tests.upgrade.releases import RELEASES
-from tests.upgrade.stored_data import consumer, digest, records, running_sample
+from tests.upgrade.stored_data import (
+    SAMPLES,
+    check_records,
+    records,
+    running_sample,
+)
 
 
 @pytest.fixture(scope="module", params=RELEASES)
 def opened(request, tmp_path_factory):
-    with running_sample(request.param, tmp_path_factory.mktemp("stored")) as sample:
+    with running_sample(SAMPLES[request.param], tmp_path_factory.mktemp("stored")) as sample:
         yield sample
 
 
 def test_every_record_is_there_as_it_was(opened):
-    bootstrap, what = opened
-    topics = {name: one for name, one in what.items() if isinstance(one, dict) and "bounds" in one}
-    assert len(topics) >= 3
-    for topic, stored in topics.items():
-        bounds = {int(partition): ends for partition, ends in stored["bounds"].items()}
-        found = records(bootstrap, topic, bounds)
-        reader = consumer(bootstrap, "read_uncommitted")
-        for partition, (start, end) in bounds.items():
-            now = reader.get_watermark_offsets(TopicPartition(topic, partition), SECONDS_MAX)
-            # A transaction that was open is aborted meanwhile, which adds its marker.
-            assert now[0] == start
-            assert now[1] >= end
-            expected = stored["committed"].get(str(partition))
-            assert len(found[partition]) == (expected["count"] if expected else 0)
-            assert expected is None or digest(found[partition]) == expected["sha"]
-        reader.close()
+    check_records(*opened)
 
 
 def test_the_last_value_of_every_key_of_a_compacted_topic_is_there(opened):
@@ -71,6 +60,9 @@ def test_settings_and_quotas_hold(opened):
             now = {entry.name: entry.value for entry in entries if not entry.is_default}
             stored = {one["name"]: one["value"] for one in what[f"config describe {key}"]}
             assert stored
+            if kind is ResourceKind.BROKER:
+                # Releases before 0.3.0 list the value of the nodes' files only for each topic.
+                stored.setdefault("min.insync.replicas", "2")
             assert now == stored
         ((entity, quotas),) = admin.describe_quotas(QuotaEntity({CLIENT_ID: None}))
         assert entity.names == {CLIENT_ID: None}

@@ -57,7 +57,7 @@ def test_the_leader_resigns_and_copies_on_without_becoming_electable(
         settings = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=600_000)
         async with cluster_of(tmp_path, settings=settings) as cluster:
             for state in (cluster.state, *(n.metadata.cache.state for n in cluster.nodes.values())):
-                state.features[METADATA_VERSION_FEATURE] = 27
+                state.features[METADATA_VERSION_FEATURE] = 31
             await cluster.create_topic((1, 2, 3), configs={"min.insync.replicas": "2"})
             former, successor = cluster.nodes[1], cluster.nodes[2]
             await produce(former.partition, b"before")

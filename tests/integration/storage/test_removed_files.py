@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, nullcontext
 
 import confluent_kafka
 import pytest
@@ -12,10 +11,8 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
-from ottla.core.levels import Level
 from ottla.testing import Cluster
 from storage.names import DERIVED_SUFFIXES
-from tests.support.cluster import unfinalized_server
 from tests.support.cluster.partition_reading import committed_values, elect, log_folder, segments
 from tests.support.waiting import wait_until
 
@@ -27,14 +24,9 @@ SETTINGS: dict[str, str | int | bool] = {
 SECONDS_MAX = 30
 
 
-@pytest.fixture(scope="module", params=[unfinalized_server.LEVEL, Level.LATEST])
-def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    is_final = request.param == Level.LATEST
-    with ExitStack() as stack:
-        with nullcontext() if is_final else unfinalized_server.creating_unfinalized():
-            cluster = stack.enter_context(Cluster(brokers=3, settings=SETTINGS))
-        with Admin(cluster.bootstrap) as admin:
-            assert {one.finalized for one in admin.describe_levels().values()} == {request.param}
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(brokers=3, settings=SETTINGS) as cluster:
         yield cluster
 
 

@@ -38,7 +38,7 @@ SITUATIONS = tuple(
         Setup.USUAL: (*_LOCAL, Kind.TIERED),
         Setup.OUTAGE: _LOCAL,
         Setup.SINGLE: _LOCAL,
-        Setup.LEVEL_28: _LOCAL,
+        Setup.MARKERS: _LOCAL,
         Setup.FINALIZED: _LOCAL,
         Setup.MOVED: (Kind.TRANSACTIONAL, Kind.PLAIN),
         Setup.MOVING: (Kind.PLAIN,),

@@ -47,7 +47,7 @@ def _tail_of_only_replica(case: Case, failure: str) -> bool:
 
 def _replaced_without_manifest(case: Case, failure: str) -> bool:
     """A foreign or older index explains only that aborted records count as committed."""
-    if case.situation.setup is not Setup.LEVEL_28:
+    if case.situation.setup is not Setup.MARKERS:
         return False
     has_both = _has(case, r"(swap|age|exchange):\d+\.txnsum") and _has(case, r".*\.txnindex")
     if (has_both or _has(case, r"(swap|age):indexes")) and failure.startswith("aborted"):
@@ -71,7 +71,7 @@ def _deletion_forgotten(case: Case, failure: str) -> bool:
     setup = case.situation.setup
     if failure.startswith("deleted") and setup not in (Setup.SINGLE, Setup.OUTAGE):
         return False
-    lacks_manifest = setup is Setup.LEVEL_28 or _has(case, r".*:(manifest|all)")
+    lacks_manifest = setup is Setup.MARKERS or _has(case, r".*:(manifest|all)")
     return lacks_manifest and _has(case, r".*:/checkpoints")
 
 
@@ -87,7 +87,7 @@ LIMITS = (
         _tail_of_only_replica,
     ),
     Limit(
-        "below level 29, no manifest tells a foreign or older file from the right one",
+        "with marker files, no manifest tells a foreign or older file from the right one",
         ("wrong", "searched", "aborted", "deleted", "table"),
         _replaced_without_manifest,
     ),

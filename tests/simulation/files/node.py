@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from broker.api.handlers.calls.scrub import damaged_range_problems
@@ -24,10 +24,21 @@ class FileNode(BrokerNode):
     """The services are connected as in broker/node/roles/broker.py."""
 
     world: FileWorld
-    # The scripts choose by timestamps what expires. A topic cannot have this setting at level 28.
+    # The scripts choose by timestamps what expires. A topic cannot have this setting at level 31.
     topic_defaults = (("ottla.retention.basis", "timestamp"),)
     retention_interval_ms = 500
     compacts_at_start = False
+
+    def _open_logs(self) -> LogManager:
+        """Open logs that use the formats of release 0.4.0 while the world has old files."""
+        logs = super()._open_logs()
+
+        def unless_old(enable: Callable[..., None]) -> Callable[..., None]:
+            return lambda **options: None if self.world.has_old_files else enable(**options)
+
+        for name in ("enable_manifests", "start_recording_used_logs"):
+            setattr(logs, name, unless_old(getattr(logs, name)))
+        return logs
 
     def add_log_work(self, tasks: asyncio.TaskGroup, logs: LogManager) -> None:
         self.compactor = Compactor(

@@ -77,7 +77,7 @@ FILES_PLANTED = (
         "first offset is a deletion",
         _RECORDED,
         _first_offset_is_a_deletion,
-        "plain/level28/crash/remove:6.log+remove:/checkpoints",
+        "plain/markers/crash/remove:6.log+remove:/checkpoints",
     ),
     _planted(
         "absent index is proof",

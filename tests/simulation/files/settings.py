@@ -35,10 +35,10 @@ class Setup(StrEnum):
     """The log has moved to the victim's second log directory."""
     MOVING = "moving"
     """The log is being copied to that directory."""
-    LEVEL_28 = "level28"
-    """The cluster has not finalized level 29."""
+    MARKERS = "markers"
+    """The logs have the marker files of releases up to 0.4.0, and no manifests."""
     FINALIZED = "finalized"
-    """The cluster began at level 28, and the older copies of files are from that time."""
+    """The logs began with marker files, and the older copies of files are from that time."""
 
 
 class Stop(StrEnum):

@@ -15,8 +15,7 @@ from unittest import mock
 import storage.manager.opener
 from broker.api.handlers.calls import scrub
 from broker.control.requests import NewTopic
-from controller.decisions.upgrades import NodeRelease
-from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE, finalized_level
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode
 from ottla.core.health import problems
@@ -44,10 +43,10 @@ from tests.simulation.network import Host
 from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.world import World
 from tests.support.archive.memory_store import MemoryStore
+from tests.support.controller.releases import PREVIOUS_RELEASE
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
 
 SECOND_FOLDER = "/more"
-_RELEASE_OF_28 = NodeRelease("0.4.0", LEVEL_MIN, 28)
 
 
 class _NoLedger(Ledger):
@@ -95,8 +94,9 @@ class FileWorld(World):
         """Called with the broker's id after each truncation and each reset of a log."""
         if self.setup in (Setup.MOVED, Setup.MOVING):
             self.victim.folders = (FOLDER, SECOND_FOLDER)
-        if self.setup in (Setup.LEVEL_28, Setup.FINALIZED):
-            self.controllers[101].software = _RELEASE_OF_28
+        self.has_old_files = self.setup in (Setup.MARKERS, Setup.FINALIZED)
+        if self.has_old_files:
+            self.controllers[101].software = PREVIOUS_RELEASE
 
     def new_broker(self, *arguments: Any) -> FileNode:
         node = (TieredNode if self.kind is Kind.TIERED else FileNode)(*arguments)
@@ -241,6 +241,7 @@ class FileWorld(World):
         await self.victim.process.spawn(write())
 
     async def _finalize(self) -> None:
+        self.has_old_files = False
         self.upgrade_controller(101)
         await asyncio.sleep(2)
         wanted = [(METADATA_VERSION_FEATURE, Level.LATEST, False)]

@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.confirmation.verdict import Verdict, possible_new_leaders
-from controller.metadata.rules import finalized_level
-from ottla.core.levels import Level
 
 if TYPE_CHECKING:
     from tests.simulation.broker_node import BrokerNode
@@ -32,7 +30,6 @@ class Moment:
         self._confirmation = node.confirmation
         self._earlier_verdicts = len(node.confirmation.verdicts)
         state = node.cache.state
-        self._level = finalized_level(state)
         self._unfenced_peers = _unfenced_peers(node)
         known = state.partition(*key)
         self._known_epoch = -1 if known is None else known.leader_epoch
@@ -60,8 +57,6 @@ class Moment:
         A successor that refuses connections excuses a write only if at least half of the other
         unfenced brokers have responded.
         """
-        if self._level < Level.CONFIRMATIONS:
-            return "the level is below 30"
         if not self._verdicts():
             return None
         if self._leads_deleted_topic_alone:
@@ -76,8 +71,6 @@ class Moment:
 
     def excuse_for_absence(self) -> str | None:
         """Why the broker may deny that the topic exists."""
-        if self._level < Level.CONFIRMATIONS:
-            return "the level is below 30"
         brokers = len(self._world.brokers)
         informed = [one for one in self._informed if not self._has_refused(one)]
         reached = max((1 + len(one.reports) + len(one.dead) for one in self._verdicts()), default=0)

@@ -19,6 +19,7 @@ from controller.metadata.state import (
     AclAdded,
     AclRemoved,
     ConfigsChanged,
+    FeatureChanged,
     PartitionMetadata,
     Record,
     TopicCreated,
@@ -26,6 +27,7 @@ from controller.metadata.state import (
     partition_records,
 )
 from controller.state_machine import CommandApplied, SnapshotRestored
+from ottla.core.levels import Level
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from storage.process.slicing import run_one_step_per_loop_turn
 from tests.support.broker.partitions import TOPIC_ID
@@ -35,6 +37,7 @@ from tests.support.turns.measuring import (
 )
 from tests.support.waiting import async_wait_until
 
+LATEST_LEVEL = FeatureChanged("metadata.version", Level.LATEST)
 CREATED = TopicCreated("topic", TOPIC_ID, False)
 
 
@@ -102,6 +105,8 @@ class Path:
     async def commit(self, records: list[Record]) -> None:
         """Empties `records`, as the quorum's thread keeps no reference either."""
         index = self.image.offset + 1
+        if index == 1:
+            records.append(LATEST_LEVEL)
         self.image.receive(
             (CommandApplied if index > 1 else SnapshotRestored)(index, tuple(records))
         )

@@ -7,7 +7,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 
-from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.service import ControllerService
@@ -16,6 +16,7 @@ from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.controller.plaintext_caller import PlaintextCaller
+from tests.support.controller.releases import PREVIOUS_RELEASE
 from tests.support.waiting import SECONDS_MAX
 
 CLUSTER = "a" * 22
@@ -148,8 +149,8 @@ def new_topic(name: str) -> metadata_pb2.CreateTopics:
     )
 
 
-def of_first_release(harness: Harness) -> None:
-    """The cluster was created by the first release, and its brokers run it."""
-    harness.software = FIRST_RELEASE
-    harness.service._voter_levels = lambda: {1: 26, 2: 25}  # type: ignore[method-assign]
+def of_previous_release(harness: Harness) -> None:
+    """The cluster was created by the previous release, and its brokers run it."""
+    harness.software = PREVIOUS_RELEASE
+    harness.service._voter_levels = lambda: {1: 32, 2: 31}  # type: ignore[method-assign]
     harness.service.active._voter_levels = harness.service._voter_levels

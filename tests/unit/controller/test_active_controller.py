@@ -336,7 +336,7 @@ def test_preferred_leaders_are_restored(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.parametrize(
-    ("levels", "level"), [({}, 32), ({1: 26, 2: 26, 3: None}, 26), ({1: 26, 2: 25, 3: None}, 25)]
+    ("levels", "level"), [({}, 32), ({1: 32, 2: 32, 3: None}, 32), ({1: 32, 2: 31, 3: None}, 31)]
 )
 def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
     monkeypatch: pytest.MonkeyPatch, levels: dict[int, int | None], level: int
@@ -351,21 +351,31 @@ def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
     run(test())
 
 
-def test_nothing_raises_the_level_of_a_cluster_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("level", "raised"), [(0, 31), (30, 31), (31, 31), (32, 32)])
+def test_a_new_active_controller_raises_a_low_level_to_31_and_no_further(
+    monkeypatch: pytest.MonkeyPatch, level: int, raised: int
+) -> None:
     async def test() -> None:
         async with running_controller(monkeypatch, elect=False) as harness:
-            command = pb.Command(  # a controller of the first release creates the cluster
-                controller_epoch=1,
-                activate_controller=pb.ActivateController(controller_id=1, cluster_id=CLUSTER),
+            harness.active._voter_levels = lambda: {1: 32, 2: 32, 3: None}
+            creation = pb.ActivateController(
+                controller_id=2, cluster_id=CLUSTER, level_of_new_cluster=level
             )
             harness.quorum.elect(2)
+            command = pb.Command(controller_epoch=1, activate_controller=creation)
             harness.quorum.append(command.SerializeToString())
             for epoch in (2, 4):
                 harness.quorum.elect(1)
-                await async_wait_until(lambda epoch=epoch: harness.active.controller_epoch == epoch)
-                await harness.settle()
+                await harness.active.changed.wait()
+                assert harness.active.controller_epoch == epoch
+                assert finalized_level(harness.image.state) == raised
                 harness.quorum.elect(2)
-            assert harness.image.state.features == {}
+                await harness.settle()
+            kinds = [
+                pb.Command.FromString(data).WhichOneof("kind")
+                for *_, data in harness.quorum.commands
+            ]
+            assert kinds.count("update_features") == (level < 31)
 
     run(test())
 
@@ -379,23 +389,6 @@ def test_the_cluster_begins_with_the_users_of_its_first_controller(
             stored = harness.image.state.scram_credentials
             assert {user for user, _ in stored} == {"admin"}
             assert {one.salt for one in stored.values()} == {one.salt for one in users}
-
-    run(test())
-
-
-def test_no_cluster_begins_without_its_first_user(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def test() -> None:
-        levels: dict[int, int | None] = {1: 26, 2: 25, 3: None}
-        users = new_user_credentials("admin", "secret")
-        async with running_controller(
-            monkeypatch, elect=False, first_users=users, voter_levels=lambda: levels
-        ) as harness:
-            harness.quorum.elect(1)
-            await harness.settle()
-            assert not harness.image.state.cluster_id
-            levels[2] = 26  # the controller was updated
-            await async_wait_until(lambda: harness.active.controller_epoch == 1)
-            assert harness.image.state.scram_credentials
 
     run(test())
 

@@ -17,7 +17,7 @@ from ottla.core.levels import Level
 from tests.support.controller.cluster_states import Cluster
 from tests.support.controller.service_harness import (
     CLUSTER,
-    of_first_release,
+    of_previous_release,
     run,
     running_service,
 )
@@ -50,24 +50,24 @@ def test_the_nodes_that_keep_a_cluster_from_a_level_are_named(
 
 def test_a_cluster_of_two_releases_stays_at_the_older_level_until_all_are_upgraded() -> None:
     async def test() -> None:
-        async with running_service(prepare=of_first_release) as harness:
+        async with running_service(prepare=of_previous_release) as harness:
             await harness.live_broker(5)
-            assert finalized_level(harness.service.image.state) == 25
+            assert finalized_level(harness.service.image.state) == 31
             before = harness.quorum.next_index
             for options in ({}, {"validate_only": True}, {"nodes_support_level": True}):
-                refused = await harness.execute(update_features=features(26, **options))
+                refused = await harness.execute(update_features=features(32, **options))
                 assert refused.error_code == ErrorCode.INVALID_UPDATE_VERSION
                 assert "nodes [2, 5] run" in refused.message
             assert harness.quorum.next_index == before  # old voters never see the command
 
             harness.software = THIS_RELEASE
-            harness.service._voter_levels = lambda: {1: 26, 2: 26}  # type: ignore[method-assign]
+            harness.service._voter_levels = lambda: {1: 32, 2: 32}  # type: ignore[method-assign]
             await harness.live_broker(5)
-            checked = await harness.execute(update_features=features(26, validate_only=True))
+            checked = await harness.execute(update_features=features(32, validate_only=True))
             assert checked.error_code == 0
-            assert finalized_level(harness.service.image.state) == 25
-            assert (await harness.execute(update_features=features(26))).error_code == 0
-            assert finalized_level(harness.service.image.state) == 26
+            assert finalized_level(harness.service.image.state) == 31
+            assert (await harness.execute(update_features=features(32))).error_code == 0
+            assert finalized_level(harness.service.image.state) == 32
 
     run(test())
 
@@ -91,10 +91,10 @@ def test_an_older_program_is_told_what_to_do_when_it_registers_or_opens_its_sess
 
 def test_a_session_of_an_older_program_ends_when_the_level_rises_meanwhile() -> None:
     async def test() -> None:
-        async with running_service(prepare=of_first_release) as harness:
+        async with running_service(prepare=of_previous_release) as harness:
             context = await harness.live_broker(5)
             raised = metadata_pb2.Command(
-                controller_epoch=1, update_features=features(26, nodes_support_level=True)
+                controller_epoch=1, update_features=features(32, nodes_support_level=True)
             )
             harness.quorum.append(raised.SerializeToString())
             while not (answer := await context.down.get()).error_code:

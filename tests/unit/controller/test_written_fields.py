@@ -12,7 +12,6 @@ import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from controller.decisions.commands import COMMANDS, AllowedSender
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_message
 from controller.metadata.rules import finalized_level
@@ -20,7 +19,7 @@ from controller.metadata.state import ClusterState, Record
 from tests.support.controller.service_harness import (
     Harness,
     new_topic,
-    of_first_release,
+    of_previous_release,
     run,
     running_service,
 )
@@ -245,27 +244,6 @@ SINCE = {
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})
 """Fields of snapshots that no decision reads, so that earlier releases may ignore them."""
-SINCE_26 = frozenset(
-    {
-        "alter_scram_credentials",
-        "create_acls",
-        "delete_acls",
-        "create_delegation_token",
-        "renew_delegation_token",
-        "expire_delegation_token",
-    }
-)
-"""Commands that are refused below level 26."""
-RECORDS_SINCE_26 = frozenset(
-    {
-        "scram_credential",
-        "remove_scram_credential",
-        "acl",
-        "remove_acl",
-        "delegation_token",
-        "remove_delegation_token",
-    }
-)
 
 
 def known_fields(kind: Descriptor, seen: set[str]) -> Iterator[str]:
@@ -292,15 +270,13 @@ def test_every_field_of_commands_and_records_belongs_to_a_level() -> None:
     assert known == FIRST.union(WITHOUT_LEVEL, *SINCE.values())
 
 
-async def send_every_command(harness: Harness) -> set[str]:
-    """The kinds that were sent, each with success."""
+async def send_commands(harness: Harness) -> None:
+    """Send the commands about brokers, topics and settings, each with success."""
     state = harness.service.image.state
-    sent = {"register_broker"}
 
     async def do(kind: str, command: Message) -> None:
         answer = await harness.execute(**{kind: command})
         assert answer.error_code == 0, answer.message
-        sent.add(kind)
 
     for broker_id in (5, 6, 7):
         await harness.live_broker(broker_id)
@@ -332,19 +308,15 @@ async def send_every_command(harness: Harness) -> set[str]:
     await do("alter_quotas", pb.AlterQuotas(entities=[quota]))
     lower = pb.FeatureUpdate(name="transaction.version", level=1, downgrade=True)
     await do("update_features", pb.UpdateFeatures(updates=[lower]))
-    for kind in SINCE_26:
-        answer = await harness.execute(**{kind: {}})
-        assert "metadata.version 26" in answer.message
     await do("allocate_producer_ids", pb.AllocateProducerIds(**own))
     await do("delete_topics", pb.DeleteTopics(topics=[pb.TopicName(name="t")]))
     await do("shut_down_broker", pb.ShutDownBroker(**own))
     fence = pb.Command(controller_epoch=1, fence_broker=pb.FenceBroker(**own))
     harness.quorum.append(fence.SerializeToString())
     await do("unregister_broker", pb.UnregisterBroker(broker_id=5))
-    return sent
 
 
-def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
+def test_a_cluster_of_the_previous_level_gets_no_field_of_a_later_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     records: list[Record] = []
@@ -357,32 +329,17 @@ def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
     monkeypatch.setattr(ClusterState, "replay", noted)
 
     async def test() -> None:
-        async with running_service(prepare=of_first_release) as harness:
-            assert await send_every_command(harness) == {
-                kind for kind, row in COMMANDS.items() if row.sender is AllowedSender.BROKER
-            } - SINCE_26 - ARCHIVE_COMMANDS - MIRROR_COMMANDS - {
-                "undelete_topic",
-                "note_missed_markers",
-                "alter_account",
-                "release_replicas",
-                "report_directories",
-            }
+        async with running_service(prepare=of_previous_release) as harness:
+            await send_commands(harness)
             harness.quorum.elect(2)
             harness.quorum.elect(1)  # an existing cluster gets no new level
             while harness.service.active.controller_epoch != 3:
                 await harness.service.active.changed.wait()
-            assert finalized_level(harness.service.image.state) == 25
+            assert finalized_level(harness.service.image.state) == 31
             messages: list[Message] = [record_message(record) for record in records]
-            kinds = {message.WhichOneof("kind") for message in messages}
-            assert kinds == {
-                field.name for field in pb.Record.DESCRIPTOR.fields
-            } - RECORDS_SINCE_26 - RECORDS_SINCE_27 - RECORDS_SINCE_28 - {
-                "goal",
-                "replica_directory",
-            }
             commands = [pb.Command.FromString(data) for _, _, data in harness.quorum.commands]
-            messages += [one for one in commands if one.WhichOneof("kind") not in SINCE_26]
+            messages += commands
             written = {field for message in messages for field in set_fields(message)}
-            assert written <= FIRST
+            assert written.isdisjoint(SINCE[32])
 
     run(test())

@@ -20,9 +20,7 @@ from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.visible_topics import DESCRIBE_TOPIC_ACCESS, TopicNameMasker
 from controller.decisions.broker_commands import check_unregistration
 from controller.decisions.set_aside_commands import folder_text, folders_with_unaccepted_loss
-from controller.metadata.rules import level_too_low_message
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from ottla.core.text.typed_json import as_json
 from ottla.protocol.calls import table
 from ottla.protocol.calls.moves import Action, Arguments, Holdings
@@ -64,10 +62,6 @@ async def _ask_controller(
     services: BrokerServices, action: str, arguments: Arguments, is_dry_run: bool
 ) -> object:
     """Send the action to the controller's mover, and return its result as parsed JSON."""
-    if (
-        fault := level_too_low_message(services.metadata.state, Level.GOALS, "this needs")
-    ) is not None:
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     text = await compute_in_thread(partial(json.dumps, arguments, default=as_json))
     result = await services.controller.voters.call_replica_mover(
         action, text, validate_only=is_dry_run, timeout_ms=CALL_TIMEOUT_MS

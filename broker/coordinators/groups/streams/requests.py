@@ -20,10 +20,7 @@ from broker.coordinators.groups.streams.topology import (
     Tasks,
     Topology,
 )
-from controller.metadata.rules import level_too_low_message
-from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.levels import Level
 
 HOST_LENGTH_MAX: Final = 255
 """The longest host of an endpoint. Every member receives the hosts of all others."""
@@ -125,12 +122,3 @@ class DescribeStreamsGroupRequest(KindSpecificRequest[tuple[StreamsGroup, Config
     """
 
     group_id: str
-
-
-def check_metadata_version(state: ClusterState) -> None:
-    """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for streams groups.
-
-    Brokers of older releases would skip the records of such groups.
-    """
-    if fault := level_too_low_message(state, Level.STREAMS_GROUPS, "streams groups need"):
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)

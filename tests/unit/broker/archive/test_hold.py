@@ -8,7 +8,6 @@ import pytest
 
 from broker.archive.uploads import planning
 from broker.replication.without_archive import NoRemoteTier
-from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import TopicRestore
 from storage.config import LogConfig
 from storage.log.retention import NO_ARCHIVE_CONSTRAINT
@@ -259,12 +258,7 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
     assert not is_held("orders", False)
     assert is_held("__consumer_offsets", False)
     assert is_held("_schemas", False)
-    broker.state.features[METADATA_VERSION_FEATURE] = 28
     assert is_held("__transaction_state", False)
-    broker.state.features[METADATA_VERSION_FEATURE] = 27
-    assert not is_held("__transaction_state", True)
-    broker.state.features[METADATA_VERSION_FEATURE] = 26
-    assert not is_held("orders", True)
 
 
 @pytest.mark.parametrize("is_restored", [False, True])

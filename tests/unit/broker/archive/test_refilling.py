@@ -396,22 +396,6 @@ async def test_a_log_with_a_lost_start_does_not_replace_a_compacted_archive() ->
     assert "has lost records" in uploaded.results[0].error
 
 
-@pytest.mark.parametrize("has_point", [False, True])
-@in_loop
-async def test_below_level_28_only_an_existing_point_is_set_aside(has_point: bool) -> None:
-    broker = TieredBroker()
-    partition, empty = broker.partition(), TieredBroker().partition()
-    write(partition, 3)
-    await broker.upload(partition)
-    if has_point:
-        broker.manifest.points.add(generation=1)
-    broker.commit()
-    lead(empty, 1, 2)
-    points = (await upload_next(broker, empty, level=27)).manifest.points
-    expected = [("before-unclean-election-1", "")] * has_point
-    assert [(one.name, one.lacks) for one in points] == expected
-
-
 @in_loop
 async def test_retention_waits_until_the_bytes_are_compared() -> None:
     broker = TieredBroker()

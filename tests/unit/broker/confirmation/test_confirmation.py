@@ -83,14 +83,6 @@ async def test_an_announced_handover_ends_the_confirmation_and_a_former_controll
         assert confirmation.is_confirmed()
 
 
-@on_virtual_time
-async def test_below_its_level_a_broker_is_always_confirmed_and_asks_nobody():
-    async with doubting_broker(level=29) as broker:
-        await lose_patience()
-        assert broker.confirmation.is_confirmed()
-        assert (broker.confirmation.on_heartbeat(), broker.questions) == (0, 0)
-
-
 @pytest.mark.parametrize("third", ["responds", "dead"])
 @on_virtual_time
 async def test_without_a_quorum_the_other_brokers_confirm_at_once(third):

@@ -141,10 +141,9 @@ def test_copies_without_a_plan_follow_the_free_space():
     assert chosen == ["/b", "/b", "/b", "/b", "/a"]
 
 
-@pytest.mark.parametrize("level", [29, 30])
 @in_loop
-async def test_a_report_names_failed_directories_and_the_directory_of_each_log_from_level_30(level):
-    broker = Broker(level)
+async def test_a_report_names_failed_directories_and_the_directory_of_each_log():
+    broker = Broker()
     broker.a.fail(OSError(errno.EIO, "the disk has failed"))
     broker.open(0)
     report = await measure_disks(1, broker.logs, broker.cache, {})
@@ -154,4 +153,4 @@ async def test_a_report_names_failed_directories_and_the_directory_of_each_log_f
     )
     failed, good = control_pb2.DIRECTORY_HEALTH_FAILED, control_pb2.DIRECTORY_HEALTH_GOOD
     named = [(broker.a.directory_id, failed), (broker.b.directory_id, good)]
-    assert found == ((named, 1) if level == 30 else ([(b"", good)], 0))
+    assert found == (named, 1)

@@ -27,6 +27,7 @@ from ottla.core.security.acls import AclPermission
 from storage.process.slicing import Steps, run_steps_without_pausing
 from tests.support.broker.large_metadata import (
     CREATED,
+    LATEST_LEVEL,
     Path,
     acl,
     check_acl_changes,
@@ -69,7 +70,7 @@ def test_the_garbage_collector_visits_no_partition_and_no_right() -> None:
 async def test_a_snapshot_is_of_one_moment_although_the_image_changes() -> None:
     path = Path()
     path.image.receive(
-        SnapshotRestored(1, tuple(AclAdded(acl(str(number))) for number in range(900)))
+        SnapshotRestored(1, (LATEST_LEVEL, *(AclAdded(acl(str(number))) for number in range(900))))
     )
     await path.image.wait_for_log_index(1)
     sending = asyncio.create_task(path.send())

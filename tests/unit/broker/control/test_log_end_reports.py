@@ -59,38 +59,6 @@ class Harness:
         running.cancel()
 
 
-def test_below_level_27_a_new_directory_reports_no_empty_log_before_another_member() -> None:
-    async def test() -> None:
-        harness = Harness()
-        harness.cluster.state.features["metadata.version"] = 26
-        topic_id = harness.cluster.partition().topic_id
-        harness.cache = MetadataCache()
-        harness.reports = LogEndReporter(
-            1,
-            harness.cache,
-            lambda wanted: [LogEndPosition(topic_id, 0, -1, 0)],
-            harness.send,
-            has_new_directory=True,
-        )
-        harness.tell()
-        await harness.reports._report()
-        assert harness.sent == []
-        assert [problem.kind.value for problem in harness.reports.problems()] == [
-            "directory_missing"
-        ]
-        other = pb.PartitionLogEnd(topic_id=topic_id, log_end_offset=44)
-        harness.cluster.do(
-            report_log_ends=pb.ReportLogEnds(
-                broker_id=2, broker_epoch=harness.cluster.epoch(2), partitions=[other]
-            )
-        )
-        harness.tell()
-        await harness.run_until_sent()
-        assert harness.cluster.partition().leader_id == 2
-
-    run_on_virtual_time(test())
-
-
 @pytest.fixture(autouse=True)
 def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_end_reports, "RETRY_MS", 1)

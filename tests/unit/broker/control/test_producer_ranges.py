@@ -9,15 +9,13 @@ from broker.control import producer_ranges
 from broker.control.client import BrokerIdentity, ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from broker.control.producer_ranges import (
-    RANDOM_RANGE_ID_MIN,
     estimate_producer_id_bound,
     random_range_start,
     range_start_after_restore,
 )
 from broker.control.settings import ControlSettings
 from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
-from controller.metadata.rules import METADATA_VERSION_FEATURE
-from controller.metadata.state import FeatureChanged, ProducerIdsAllocated
+from controller.metadata.state import ProducerIdsAllocated
 from ottla.core.clock import SystemClock
 from ottla.core.levels import Level
 from storage.producers.state import MIRRORED_ID_MIN
@@ -70,15 +68,6 @@ async def test_histories_that_part_share_no_producer_id(counter, level):
 async def test_a_planted_fixed_jump_is_found(monkeypatch):
     monkeypatch.setattr(producer_ranges, "random_range_start", lambda counter, _: counter + 10**9)
     assert await shared_ids(0) > 0
-
-
-@in_loop
-async def test_a_finalization_ends_the_block_from_before():
-    cluster = Cluster(1, level=25)
-    take = started_broker(cluster, 1)
-    assert await take() == 0
-    cluster.state.replay(FeatureChanged(METADATA_VERSION_FEATURE, Level.LATEST))
-    assert await take() >= RANDOM_RANGE_ID_MIN
 
 
 def test_restores_continue_apart_and_above_the_later_starts_of_the_old_cluster():

@@ -10,16 +10,16 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.session import ControlSession, MetadataReceiver
 from controller import distance
 from controller.active.sessions import BrokerSession
+from controller.channels import HEARTBEAT_PADDING
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
 from controller.image import MetadataImage
 from controller.metadata.codec import record_message
-from controller.metadata.state import ProducerIdsAllocated
+from controller.metadata.state import FeatureChanged, ProducerIdsAllocated
 from controller.state_machine import CommandApplied
 from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.levels import Level
 from storage.process.slicing import run_steps_without_pausing
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
 from tests.support.controller.cluster_states import Cluster
@@ -44,6 +44,29 @@ def test_changes_are_applied_as_a_whole() -> None:
     assert cache.offset == 0
     assert run_steps_without_pausing(receiver.receive(ids(4)))
     assert (cache.offset, cache.state.next_producer_id) == (4, 4)
+
+
+def test_metadata_is_withheld_until_the_level_is_31(caplog: pytest.LogCaptureFixture) -> None:
+    cluster, cache = Cluster(2, level=30), MetadataCache()
+    cluster.topic("t", [1, 2])
+    receiver, deltas = MetadataReceiver(cache), []
+    cache.subscribe(deltas.append)
+    records = map(record_message, cluster.state.to_records())
+    snapshot = pb.SessionResponse(
+        controller_epoch=1, offset=3, records=records, snapshot_start=True
+    )
+    for message in (snapshot, ids(4), pb.SessionResponse(controller_epoch=1, offset=4)):
+        assert not run_steps_without_pausing(receiver.receive(message))
+    assert (receiver.withheld_level, cache.offset, deltas) == (30, 0, [])
+    assert caplog.text.count("ottla upgrade finalize") == 1
+
+    raised = FeatureChanged("metadata.version", 31)
+    message = pb.SessionResponse(controller_epoch=1, offset=5, records=[record_message(raised)])
+    assert run_steps_without_pausing(receiver.receive(message))
+    for record in (ProducerIdsAllocated(4), raised):
+        cluster.state.replay(record)
+    assert (receiver.withheld_level, cache.offset, cache.state) == (None, 5, cluster.state)
+    assert [delta.snapshot for delta in deltas] == [True]
 
 
 def test_a_snapshot_replaces_the_state_when_its_last_chunk_came() -> None:
@@ -141,6 +164,7 @@ def test_heartbeats_tell_what_is_applied_and_a_change_at_once() -> None:
             broker_epoch=6,
             software=THIS_RELEASE.message(),
             seen=pb.MetadataPosition(),
+            padding=HEARTBEAT_PADDING,
         )
         call.tell(**{field.name: value for field, value in ids(4).ListFields()})
         beat = await call.up.get()
@@ -170,20 +194,12 @@ def test_metadata_is_caught_up_once_the_first_change_is_whole() -> None:
     run(test)
 
 
-@pytest.mark.parametrize(
-    ("level", "is_far", "is_large"),
-    [
-        (Level.SUCCESSORS, False, True),
-        (Level.SUCCESSORS, True, False),
-        (Level.SUCCESSORS - 1, False, False),
-    ],
-)
+@pytest.mark.parametrize(("is_far", "is_large"), [(False, True), (True, False)])
 def test_periodic_heartbeats_exceed_an_ethernet_frame_on_a_short_line(
-    monkeypatch: pytest.MonkeyPatch, level: int, is_far: bool, is_large: bool
+    monkeypatch: pytest.MonkeyPatch, is_far: bool, is_large: bool
 ) -> None:
     async def test() -> None:
         harness = Harness()
-        harness.cache.install(Cluster(level=level).state, 1, 1)
         call = await harness.call()
         await call.up.get()
         assert ((await call.up.get()).ByteSize() > 1500) is is_large

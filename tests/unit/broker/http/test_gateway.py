@@ -6,34 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from broker.control.metadata_cache import MetadataCache
-from broker.generated.gateway_pb2 import Forward, Forwarded, GatewayRequest
+from broker.generated.gateway_pb2 import Forward
 from broker.http.gateway.forwarding import ForwardedRequestHandler
-from broker.http.gateway.gateway import Gateway
-from controller.metadata.rules import METADATA_VERSION_FEATURE
-from controller.metadata.state import Account, FeatureChanged
+from controller.metadata.state import Account
 from ottla.core.errors import ProtocolError
-
-
-def test_groups_are_not_sent_to_a_broker_that_might_ignore_them():
-    cache, sent = MetadataCache(), []
-
-    async def call(broker_id, payload):
-        sent.append([*GatewayRequest.FromString(payload).forward.groups])
-        return Forwarded().SerializeToString()
-
-    async def forward(*groups):
-        services = SimpleNamespace(node_id=1, cluster_id="c", metadata=cache)
-        gateway = Gateway(SimpleNamespace(services=services), None)
-        gateway._links = SimpleNamespace(call=call)
-        gateway.open(None)
-        await gateway.forward(2, gateway.session("User:a", "::1", "L", frozenset(groups)), b"")
-
-    asyncio.run(forward())
-    with pytest.raises(ProtocolError, match="ottla upgrade finalize"):
-        asyncio.run(forward("ops"))
-    cache.apply([FeatureChanged(METADATA_VERSION_FEATURE, 27)], 1, 1)
-    asyncio.run(forward("ops"))
-    assert sent == [[], ["ops"]]
 
 
 def test_a_user_who_is_cut_off_gets_no_response_and_starts_no_request():

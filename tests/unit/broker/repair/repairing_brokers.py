@@ -8,6 +8,7 @@ from broker.repair.service import RepairService
 from broker.repair.status import RangeState
 from controller.metadata.state import FeatureChanged
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.levels import Level
 from ottla.record.batch import iter_headers, iter_records
 from tests.support.broker.replication_harness import TOPIC_ID, cluster_of, content, produce
 from tests.support.storage.rot import flip
@@ -92,9 +93,9 @@ class Brokers:
 
 
 @asynccontextmanager
-async def brokers_of(path, replicas=(1, 2, 3), *, batches=10, level=28, configs=None):
+async def brokers_of(path, replicas=(1, 2, 3), *, batches=10, configs=None):
     async with cluster_of(path) as cluster, asyncio.TaskGroup() as group:
-        cluster.publish(FeatureChanged("metadata.version", level))
+        cluster.publish(FeatureChanged("metadata.version", Level.SERVING_MIN))
         brokers = Brokers(cluster)
         tasks = [group.create_task(service.run()) for service in brokers.repair.values()]
         await cluster.create_topic(replicas, configs=configs)

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from dataclasses import replace
+from functools import partialmethod
 
 import pytest
 
@@ -12,6 +13,7 @@ from broker.repair import attempt, log_source, repairer, sources
 from broker.repair.status import RangeState
 from storage.config import LogConfig
 from storage.damage import log_damage as damage
+from storage.manager.manager import LogManager
 from tests.support.broker.replication_harness import TOPIC_ID, produce
 from tests.support.in_loop import in_loop
 from tests.support.storage.rot import FIELDS, batches, flip
@@ -129,7 +131,10 @@ async def test_damage_below_the_log_start_needs_no_copy(tmp_path):
 
 
 @in_loop
-async def test_a_less_compacted_copy_counts_only_if_it_is_provably_the_same(tmp_path):
+async def test_a_less_compacted_copy_counts_only_if_it_is_provably_the_same(tmp_path, monkeypatch):
+    """The segments are old ones, without the block checksums that would prove any copy."""
+    enable = partialmethod(LogManager.enable_manifests, with_blocks=False)
+    monkeypatch.setattr(LogManager, "enable_manifests", enable)
     async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.log(1).rewrites.note_clean_offset(12)
         brokers.flip(1, 4)
@@ -199,28 +204,6 @@ async def test_a_new_follower_joins_without_a_range_and_receives_it_later(tmp_pa
         brokers.absent.clear()
         await brokers.repaired(1, 3)
         assert brokers.content(1) == brokers.content(2) == brokers.content(3)
-
-
-@pytest.mark.parametrize("isr", [(1,), (1, 2)])
-@in_loop
-async def test_below_level_28_a_log_is_replaced_only_if_another_can_lead(tmp_path, isr):
-    async with brokers_of(tmp_path, (1, 2), level=27) as brokers:
-        brokers.cluster.nodes[2].metadata.deaf = True
-        brokers.cluster.elect(1, isr=isr)
-        states = brokers.cluster.nodes[1].manager.replica_states
-        brokers.flip(1, 4)
-        if isr == (1,):
-            assert "metadata.version 28" in (await brokers.stuck(1)).reason
-            assert brokers.partition(1).is_leader
-            assert not states()
-            return
-        await brokers.notice(1)
-        await async_wait_until(lambda: states() == {(TOPIC_ID, 0): ReplicaState.DAMAGED})
-        # The other replica has failed meanwhile.
-        brokers.change(leader_id=None, leader_epoch=2, isr=(), offline_replicas=(1, 2))
-        await async_wait_until(lambda: not states())
-        await brokers.stuck(1)
-        assert brokers.log(1).log_end_offset == 20
 
 
 @in_loop

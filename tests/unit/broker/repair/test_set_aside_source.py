@@ -79,7 +79,7 @@ async def test_the_folder_of_another_log_is_no_source(tmp_path, other):
 
 @in_loop
 async def test_a_running_broker_keeps_a_replica_that_is_given_up(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         whole = brokers.content(1)
         brokers.flip(1, 4)
         brokers.change(replicas=(1,), isr=(1,), leader_epoch=1, given_up_replicas=(2,))

@@ -6,7 +6,7 @@ import errno
 import pytest
 
 from broker.repair import verifier
-from controller.metadata.state import TOPIC, ConfigsChanged, FeatureChanged
+from controller.metadata.state import TOPIC, ConfigsChanged
 from tests.support.broker.replication_harness import TOPIC_ID
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
@@ -14,8 +14,9 @@ from tests.unit.broker.repair.repairing_brokers import brokers_of
 
 
 async def needed_by(brokers, node_id):
-    await async_wait_until(lambda: brokers.repair[node_id].needed)
-    (needed,) = brokers.repair[node_id].needed.values()
+    entries = brokers.repair[node_id].needed.values()
+    await async_wait_until(lambda: any(needed.replicas or needed.failure for needed in entries))
+    (needed,) = entries
     assert not brokers.released
     return [*needed.replicas], needed.base_offset, needed.end_offset
 
@@ -23,7 +24,7 @@ async def needed_by(brokers, node_id):
 @pytest.mark.parametrize("adding", [(), (1,), (2,)], ids=["lower factor", "move", "cancellation"])
 @in_loop
 async def test_damage_that_nobody_has_read_is_repaired_and_synced_first(tmp_path, adding):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         whole = brokers.content(1)
         brokers.flip(1, 4, 18)
         brokers.change(adding_replicas=adding, removing_replicas=(2,))
@@ -33,7 +34,7 @@ async def test_damage_that_nobody_has_read_is_repaired_and_synced_first(tmp_path
 
 @in_loop
 async def test_an_absent_replica_is_needed_until_the_damage_is_repaired(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         whole = brokers.content(1)
         brokers.flip(1, 4)
         brokers.absent.add(2)
@@ -46,7 +47,7 @@ async def test_an_absent_replica_is_needed_until_the_damage_is_repaired(tmp_path
 
 @in_loop
 async def test_an_intact_log_is_synced_and_releases_an_absent_replica(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.absent.add(2)
         brokers.change(removing_replicas=(2,))
         await async_wait_until(lambda: brokers.released == {2})
@@ -55,7 +56,7 @@ async def test_an_intact_log_is_synced_and_releases_an_absent_replica(tmp_path):
 
 @in_loop
 async def test_a_replica_that_lacks_the_records_too_is_released(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.flip(1, 4)
         brokers.flip(2, 4, 10)
         brokers.change(removing_replicas=(2,))
@@ -65,7 +66,7 @@ async def test_a_replica_that_lacks_the_records_too_is_released(tmp_path):
 
 @in_loop
 async def test_a_replica_is_needed_for_first_records_whose_deletion_is_not_recorded(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.log(1).raise_log_start(6, deleted_below=0)
         brokers.change(removing_replicas=(2,))
         assert await needed_by(brokers, 1) == ([2], 0, 6)
@@ -75,7 +76,7 @@ async def test_a_replica_is_needed_for_first_records_whose_deletion_is_not_recor
 
 @in_loop
 async def test_the_log_is_read_again_after_a_move_was_blocked(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29, configs={"retention.ms": "-1"}) as brokers:
+    async with brokers_of(tmp_path, (1, 2), configs={"retention.ms": "-1"}) as brokers:
         brokers.log(1).raise_log_start(6, deleted_below=0)
         whole = brokers.content(1)
         brokers.change(removing_replicas=(2,))
@@ -88,7 +89,7 @@ async def test_the_log_is_read_again_after_a_move_was_blocked(tmp_path):
 
 @in_loop
 async def test_the_offsets_at_risk_span_all_damaged_ranges(tmp_path):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.flip(1, 4, 14)
         brokers.absent.add(2)
         brokers.change(removing_replicas=(2,))
@@ -97,7 +98,7 @@ async def test_the_offsets_at_risk_span_all_damaged_ranges(tmp_path):
 
 @in_loop
 async def test_the_log_is_read_again_when_another_replica_is_to_leave(tmp_path):
-    async with brokers_of(tmp_path, level=29) as brokers:
+    async with brokers_of(tmp_path) as brokers:
         whole = brokers.content(1)
         brokers.change(removing_replicas=(2,))
         await async_wait_until(lambda: 2 in brokers.released)
@@ -110,7 +111,7 @@ async def test_the_log_is_read_again_when_another_replica_is_to_leave(tmp_path):
 @pytest.mark.parametrize("fault", ["first removed", "last replaced", "identity removed"])
 @in_loop
 async def test_files_that_somebody_has_removed_while_they_are_open_return_first(tmp_path, fault):
-    async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         log, folder = brokers.log(1), tmp_path / "1" / "events-0"
         log.seal(log.active_segment)
         await brokers.fill(3)
@@ -137,7 +138,7 @@ async def test_a_proof_that_keeps_failing_is_reported_until_it_succeeds(tmp_path
         raise OSError(errno.EACCES, "Permission denied")
 
     monkeypatch.setattr(verifier, "PAUSE_MS_MIN", 1)
-    async with brokers_of(tmp_path, (1, 2), level=30) as brokers:
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
         with monkeypatch.context() as patch:
             patch.setattr(verifier, "has_all_files", fail)
             brokers.change(removing_replicas=(2,))
@@ -149,17 +150,16 @@ async def test_a_proof_that_keeps_failing_is_reported_until_it_succeeds(tmp_path
         assert not brokers.repair[1].needed
 
 
-@pytest.mark.parametrize("level", [29, 30])
 @in_loop
-async def test_a_proof_begins_when_a_setting_or_the_level_lets_a_replica_leave(tmp_path, level):
-    async with brokers_of(tmp_path, level=level) as brokers:
+async def test_a_proof_begins_when_a_setting_lets_a_replica_leave(tmp_path):
+    async with brokers_of(tmp_path) as brokers:
         name = brokers.cluster.state.topics[TOPIC_ID].name
         lower = ConfigsChanged(TOPIC, name, {"min.insync.replicas": "1"})
         higher = ConfigsChanged(TOPIC, name, {"min.insync.replicas": "2"})
-        brokers.cluster.publish(lower if level == 29 else higher)
+        brokers.cluster.publish(higher)
         brokers.absent.add(2)
         brokers.change(removing_replicas=(3,), isr=(1, 3), offline_replicas=(2,))
         await async_wait_until(lambda: brokers.repair[1]._verifier._moving)
         assert not brokers.repair[1]._verifier._watched
-        brokers.cluster.publish(FeatureChanged("metadata.version", 30) if level == 29 else lower)
+        brokers.cluster.publish(lower)
         await async_wait_until(lambda: brokers.released == {3})

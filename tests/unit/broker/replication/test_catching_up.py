@@ -91,7 +91,7 @@ def test_who_is_not_far_behind_stays() -> None:
     host = Host()
     partition = host.partition(isr=(1, 3))
     fill(partition, *[RECORD] * 9)
-    assert ask(leader_session(host, partition)) == [frames.SUBSCRIBED, frames.DATA]
+    assert ask(leader_session(host, partition)) == [frames.SUBSCRIBED, frames.LONG_DATA]
 
 
 def test_who_has_nothing_to_catch_up_is_sent_back() -> None:
@@ -109,7 +109,7 @@ def test_a_follower_that_has_its_backlog_is_sent_back() -> None:
     partition = host.partition(isr=(1, 3))
     fill(partition, RECORD, RECORD)
     session = leader_session(host, partition, catch_up=True)
-    assert ask(session) == [frames.SUBSCRIBED, frames.DATA, frames.OTHER_STREAM]
+    assert ask(session) == [frames.SUBSCRIBED, frames.LONG_DATA, frames.OTHER_STREAM]
 
 
 def test_a_new_epoch_in_the_middle_of_a_move() -> None:
@@ -211,9 +211,9 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
     assert not wakes, "the stream would spin until a read has ended"
     reads.complete()
     assert wakes
-    sent = [frame for frame in told(session) if frame[0] == frames.DATA]
+    sent = [frame for frame in told(session) if frame[0] == frames.LONG_DATA]
     assert [(kind, number) for kind, number, _ in sent] == [
-        (frames.DATA, number) for number in range(1, CONCURRENT_DISK_READS_MAX + 1)
+        (frames.LONG_DATA, number) for number in range(1, CONCURRENT_DISK_READS_MAX + 1)
     ]
     assert all(frames.DATA_PREFIX.unpack_from(body)[0] == 0 for _, _, body in sent)
     while reads.waiting:
@@ -252,7 +252,7 @@ def test_a_log_is_not_searched_again_while_it_waits_for_its_turn_to_read(monkeyp
     numbers = set()
     while reads.waiting:
         complete_last(reads)
-        numbers |= {number for kind, number, _ in told(session) if kind == frames.DATA}
+        numbers |= {number for kind, number, _ in told(session) if kind == frames.LONG_DATA}
     assert len(numbers) == 40
     assert len(searches) <= 3 * 40
 
@@ -269,7 +269,7 @@ def test_a_turn_to_read_that_is_not_used_passes_on(others_hang):
         reads.complete()
     told(session)
     complete_last(reads)
-    numbers = [number for kind, number, _ in told(session) if kind == frames.DATA]
+    numbers = [number for kind, number, _ in told(session) if kind == frames.LONG_DATA]
     assert numbers == [2 * CONCURRENT_DISK_READS_MAX + 1]
 
 
@@ -284,7 +284,7 @@ def test_a_look_up_for_a_follower_waits_for_the_disk_in_a_thread(monkeypatch) ->
     assert told(session) == []
     reads.complete()
     kind, _, body = told(session)[0]
-    assert (kind, frames.DATA_PREFIX.unpack_from(body)[0]) == (frames.DATA, 0)
+    assert (kind, frames.DATA_PREFIX.unpack_from(body)[0]) == (frames.LONG_DATA, 0)
 
 
 def test_for_one_subscription_there_is_one_read() -> None:
@@ -299,7 +299,7 @@ def test_for_one_subscription_there_is_one_read() -> None:
     assert told(session) == []
     assert len(reads.waiting) == 1
     reads.complete()
-    assert [kind for kind, _, _ in told(session)] == [frames.DATA]
+    assert [kind for kind, _, _ in told(session)] == [frames.LONG_DATA]
 
 
 def test_what_was_read_for_a_subscription_that_is_no_more_is_dropped() -> None:
@@ -362,7 +362,7 @@ def test_a_copy_sends_no_small_frame_with_the_rest_of_its_credit() -> None:
     session = leader_session(
         host, leader, partition_credit_bytes=9 * size, message_bytes=4 * size, catch_up=True
     )
-    assert ask(session) == [frames.SUBSCRIBED, frames.DATA, frames.DATA]
+    assert ask(session) == [frames.SUBSCRIBED, frames.LONG_DATA, frames.LONG_DATA]
     assert leader.feed.subscriptions[0].position == 8
 
 

@@ -30,10 +30,9 @@ def with_unfinished_copy():
     return replicas
 
 
-@pytest.mark.parametrize(("level", "step_ms"), [(28, EXPIRY_MS), (27, BOUND_MS)])
-def test_a_tombstone_waits_for_an_absent_replica_and_goes_after_its_return(level, step_ms):
-    replicas = deleted_while_3_is_away(level)
-    replicas.age(step_ms)
+def test_a_tombstone_waits_for_an_absent_replica_and_goes_after_its_return():
+    replicas = deleted_while_3_is_away()
+    replicas.age(EXPIRY_MS)
     assert replicas.with_tombstone() == [1, 2]
     assert replicas.leader.compaction.followers_blocking_removal() == (3,)
     replicas.check_all_have(KEPT)

@@ -7,16 +7,14 @@ import pytest
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica.consumer_view import APPENDS_WITHOUT_FETCH_MAX
 from broker.replication.state.progress import PartitionView
-from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
 from tests.support.broker.partitions import Woken, fill, read_recent
 from tests.unit.broker.replication.replicating_brokers import Brokers
 
 
-def with_reader(level: int = 29) -> tuple[Brokers, Woken]:
+def with_reader() -> tuple[Brokers, Woken]:
     brokers, reader = Brokers(), Woken()
-    brokers.hosts[2].compaction.metadata.state.features[METADATA_VERSION_FEATURE] = level
     brokers.of[2].consumer_view.add_waiter(reader)
     return brokers, reader
 
@@ -26,12 +24,11 @@ def write(brokers: Brokers) -> None:
     brokers.talk()
 
 
-@pytest.mark.parametrize(("level", "known"), [(29, [1, 1, 0]), (28, [1, 0, 0])])
-def test_only_a_follower_with_readers_receives_the_high_watermark_at_once(level, known) -> None:
-    brokers, reader = with_reader(level)
+def test_only_a_follower_with_readers_receives_the_high_watermark_at_once() -> None:
+    brokers, reader = with_reader()
     write(brokers)
-    assert [one.high_watermark for one in brokers.of.values()] == known
-    assert reader.count == known[1]
+    assert [one.high_watermark for one in brokers.of.values()] == [1, 1, 0]
+    assert reader.count == 1
 
 
 def test_the_extra_messages_end_after_the_readers_have_left() -> None:

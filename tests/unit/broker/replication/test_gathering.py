@@ -37,7 +37,9 @@ def following(host: Host, *partitions: Partition, **options) -> LeaderSession:
 def data_frames(session: LeaderSession) -> int:
     """In the next message; 0 when there is none."""
     message = b"".join(session.next_message() or ())
-    return sum(kind == frames.DATA for kind, _, _ in frames.iter_frames(message))
+    return sum(
+        kind in (frames.DATA, frames.LONG_DATA) for kind, _, _ in frames.iter_frames(message)
+    )
 
 
 def arrive(session: LeaderSession, partition: Partition, number: int = 1) -> None:

@@ -14,6 +14,7 @@ from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,
+    DeletedTopic,
     PartitionsChanged,
     TopicCreated,
     TopicRemoved,
@@ -350,23 +351,6 @@ def test_isr_changes_go_to_the_controller() -> None:
     asyncio.run(story())
 
 
-def test_strays_are_renamed_once_metadata_has_caught_up() -> None:
-    async def story() -> None:
-        vfs = MemoryVfs()
-        async with running(vfs) as node:
-            node.tell(*topic(partition(0)))
-        async with running(vfs) as node:
-            await settled()
-            assert "topic-0" in vfs.listdir("/logs")
-            node.controller.unfenced.set()
-            async with asyncio.timeout(SECONDS_MAX):
-                while "topic-0" in vfs.listdir("/logs"):
-                    await settled()
-            assert any(name.endswith("-stray") for name in vfs.listdir("/logs"))
-
-    asyncio.run(story())
-
-
 def test_the_last_directory_that_fails_ends_the_node() -> None:
     async def story() -> None:
         node = Node(MemoryVfs())
@@ -409,5 +393,22 @@ def test_a_damaged_replica_goes_through_the_controller_to_a_new_log() -> None:
             assert again.log_end_offset == 0
             assert again.leader_id == 2
             assert any(name.endswith("-damaged") for name in vfs.listdir("/logs"))
+
+    asyncio.run(story())
+
+
+def test_unused_folders_are_removed_only_once_metadata_has_caught_up() -> None:
+    async def story() -> None:
+        vfs = MemoryVfs()
+        async with running(vfs) as node:
+            node.tell(*topic(partition(0)))
+        async with running(vfs) as node:
+            node.tell(DeletedTopic(TOPIC_ID, "topic", (1,)))
+            await settled()
+            assert "topic-0" in vfs.listdir("/logs")
+            node.controller.unfenced.set()
+            async with asyncio.timeout(SECONDS_MAX):
+                while "topic-0" in vfs.listdir("/logs"):
+                    await settled()
 
     asyncio.run(story())

@@ -15,6 +15,7 @@ from broker.replication.health import periodic_checks
 from broker.replication.interfaces import IsrProposal
 from controller.metadata.state import (
     ConfigsChanged,
+    DeletedTopic,
     PartitionMetadata,
     PartitionsChanged,
     TopicCreated,
@@ -114,7 +115,7 @@ def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
             node.tell(*topic(partition(0), partition(1, leader=2)))
             node.manager.partition("topic", 0).append(batch_of(b"a"), acks=1)
             logs = [weakref.ref(log) for log in node.logs.logs()]
-            node.tell(TopicRemoved(TOPIC_ID))
+            node.tell(TopicRemoved(TOPIC_ID), DeletedTopic(TOPIC_ID, "topic", (1,)))
             await do_round(node.logs.housekeeping)
             await async_wait_until(lambda: [log() for log in logs] == [None, None])
 

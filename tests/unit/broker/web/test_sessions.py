@@ -72,12 +72,6 @@ def test_a_broker_that_missed_a_logout_does_not_revive_the_session():
     assert not any(brokers.knows(node_id, cookie) for node_id in (3, 1, 2))
 
 
-def test_during_an_upgrade_a_session_stays_on_its_broker():
-    brokers = Brokers(level=26)
-    cookie = brokers.log_in()
-    assert [brokers.knows(node_id, cookie) for node_id in (1, 2)] == [True, False]
-
-
 def test_one_user_cannot_end_the_sessions_of_others(monkeypatch):
     for sessions_max, kept in ((sessions.SESSIONS_MAX, SESSIONS_PER_USER_MAX), (10, 9)):
         monkeypatch.setattr(sessions, "SESSIONS_MAX", sessions_max)

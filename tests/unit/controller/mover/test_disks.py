@@ -10,7 +10,6 @@ from controller.mover.space import ClusterDiskSpace, all_free_space
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls import moves
 from tests.support.controller.disk_cluster import DiskCluster
-from tests.support.controller.healing_cluster import HealingCluster
 
 DRAIN = Goal(GoalKind.DRAIN, 1)
 
@@ -145,16 +144,6 @@ def test_a_reassignment_through_kafkas_api_gets_directories_for_what_fits():
     cluster.do(reassign_partitions=command)
     (stored,) = cluster.state.replica_directories.values()
     assert (stored.directory_id, stored.is_planned) == (cluster.disks[2][1].directory_id, True)
-
-
-def test_below_level_30_a_plan_counts_the_sum_and_names_no_directory():
-    cluster = HealingCluster(2, level=29, heals=False)
-    cluster.add("t", [1])
-    cluster.space[2] = 40
-    cluster.decide()
-    cluster.reports[2].disks.add(total_bytes=80, free_bytes=80)
-    (move,) = cluster.decide(reports=False, stated=[DRAIN]).command.moves
-    assert ([*move.target], [*move.directories]) == ([2], [])
 
 
 def test_a_fill_names_the_blocked_move_of_another_fill():

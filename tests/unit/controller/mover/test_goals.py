@@ -347,9 +347,8 @@ def test_a_goal_that_waits_for_a_blocked_move_is_blocked(goal):
     assert progress(cluster).is_blocked
 
 
-@pytest.mark.parametrize("level", [29, 30])
-def test_a_drain_is_not_reached_if_a_folder_is_set_aside_just_before_its_end(level):
-    cluster = HealingCluster(4, heals=False, level=level)
+def test_a_drain_is_not_reached_if_a_folder_is_set_aside_just_before_its_end():
+    cluster = HealingCluster(4, heals=False)
     ending = cluster.decide(stated=[DRAIN])
     report = pb.SetAsideReport(folders=[pb.SetAsideFolder(path="/log/t-0.ab-diverged")])
     cluster.do(
@@ -358,7 +357,7 @@ def test_a_drain_is_not_reached_if_a_folder_is_set_aside_just_before_its_end(lev
         )
     )
     cluster.commit(ending)
-    assert state_of(cluster, DRAIN) is (GoalState.ACTIVE if level == 30 else GoalState.REACHED)
+    assert state_of(cluster, DRAIN) is GoalState.ACTIVE
     broker = cluster.state.brokers[3]
     assert record_from_message(record_message(broker)) == broker
 

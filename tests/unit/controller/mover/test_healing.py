@@ -202,19 +202,14 @@ def test_a_broker_that_catches_up_before_its_replacement_keeps_the_replica() -> 
     assert cluster.partition().replicas == (1, 2, 3)
 
 
-@pytest.mark.parametrize("case", ["last in sync", "unclean election", "damage"])
-def test_a_dead_broker_keeps_what_may_be_the_only_copy(case: str) -> None:
-    cluster = cluster_of(4, level=28)
-    cluster.add("other", [1, 3] if case != "damage" else [4, 3])
-    if case == "damage":
-        cluster.damaged = {1, 2}
-    else:
-        cluster.configure("", "min.insync.replicas", "1")
-        cluster.configure("", "unclean.leader.election.enable", str(case == "unclean election"))
-        for action in (cluster.fence, cluster.boot):
-            action(1)
-            action(2)
-        cluster.catch_up(cluster.partition("other"))
+def test_a_dead_broker_keeps_what_may_be_the_only_copy() -> None:
+    cluster = cluster_of(4)
+    cluster.add("other", [1, 3])
+    cluster.configure("", "min.insync.replicas", "1")
+    for action in (cluster.fence, cluster.boot):
+        action(1)
+        action(2)
+    cluster.catch_up(cluster.partition("other"))
     cluster.lose(3)
     (obstacle,) = cluster.settle().obstacles
     assert "1 partition (t-0)" in obstacle.cause

@@ -10,7 +10,7 @@ import pytest
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.mover import mover, rounds
-from tests.support.controller.service_harness import Harness, of_first_release, running_service
+from tests.support.controller.service_harness import Harness, running_service
 from tests.support.virtual_time import on_virtual_time
 
 
@@ -56,21 +56,6 @@ async def test_nothing_is_computed_while_healing_is_off_or_idle(computed: list[o
         computed.clear()
         await asyncio.sleep(3)
         assert (harness.service.mover.healing_status.state, computed) == ("idle", [])
-
-
-@on_virtual_time
-async def test_healing_stays_off_until_the_upgrade_is_finalized(computed: list[object]) -> None:
-    def prepare(harness: Harness) -> None:
-        of_first_release(harness)
-        enable(harness)
-
-    async with running_service(prepare) as harness:
-        await lose_a_replica(harness)
-        await harness.register(3)
-        await asyncio.sleep(8)
-        assert not computed
-        assert not harness.service.image.state.brokers[3].awaits_fill
-        assert "metadata.version 28" in (await configure(harness, "ottla.healing.paused")).message
 
 
 @on_virtual_time

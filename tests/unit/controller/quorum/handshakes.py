@@ -6,6 +6,7 @@ from typing import Any
 
 import grpc
 
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import raft_pb2
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Message, RequestVoteResponse, VoterIdentity, encode_message
@@ -93,6 +94,7 @@ def hello_message(connection: int = 1, incarnation: int = 1, **changes: Any) -> 
         "directory_id": b"b" * 16,
         "incarnation": incarnation,
         "connection": connection,
+        "software": THIS_RELEASE.message(),
     }
     return raft_pb2.Hello(**(fields | changes))
 

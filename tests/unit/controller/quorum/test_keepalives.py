@@ -26,7 +26,7 @@ from tests.unit.controller.quorum.handshakes import (
     hello_message,
 )
 
-SOFTWARE = control_pb2.Software(level_max=KEEPALIVES_LEVEL_MIN)
+SOFTWARE = control_pb2.Software(level_max=31)
 
 
 class Voter:

@@ -16,6 +16,7 @@ from controller.quorum import bootstrap
 from controller.quorum.inbox import MessagesReceived
 from controller.quorum.voter_thread import VoterThread
 from storage.vfs import read_file
+from tests.support.controller.releases import PREVIOUS_RELEASE
 from tests.unit.controller.quorum.handshakes import (
     VOTE,
     Aborted,
@@ -41,10 +42,10 @@ def voter(stated: dict[int, NodeRelease], level: int = 25) -> VoterThread:
 
 def test_a_voter_states_its_version_and_levels() -> None:
     server = raft_listener(Recorder())
-    for connection, stated in enumerate((None, NodeRelease("0.2.0", 7, 26), None), 1):
-        message = None if stated is None else stated.message()
-        list(server.Exchange(iter([]), Context(hello_message(connection, software=message))))
-        assert server.software == {2: stated or FIRST_RELEASE}  # which states nothing
+    for connection, stated in enumerate((PREVIOUS_RELEASE, THIS_RELEASE, PREVIOUS_RELEASE), 1):
+        hello = hello_message(connection, software=stated.message())
+        list(server.Exchange(iter([]), Context(hello)))
+        assert server.software == {2: stated}
 
 
 def test_a_voter_that_has_not_called_is_not_known() -> None:
@@ -52,9 +53,13 @@ def test_a_voter_that_has_not_called_is_not_known() -> None:
     assert found == {1: THIS_RELEASE, 2: FIRST_RELEASE, 3: None}
 
 
-def test_a_voter_below_the_finalized_level_is_refused_with_what_to_do() -> None:
-    events, context = Recorder(), Context(hello_message())
-    events.level = 26
+@pytest.mark.parametrize(("level", "level_max"), [(32, 31), (30, 30), (25, 0)])
+def test_a_voter_that_lacks_the_finalized_level_or_level_31_is_refused_with_what_to_do(
+    level: int, level_max: int
+) -> None:
+    software = NodeRelease("old", 7, level_max).message()
+    events, context = Recorder(), Context(hello_message(software=software))
+    events.level = level
     with pytest.raises(Aborted):
         list(raft_listener(events).Exchange(iter([batch_message()]), context))
     assert context.refusal is not None

@@ -132,10 +132,6 @@ async def test_entries_go_to_the_broker_that_leads_in_the_place_of_this_one() ->
         return await leader.topic.serve(request)
 
     sender.topic._links = cast(Any, SimpleNamespace(call=call))
-    sender.features["metadata.version"] = 26
-    with pytest.raises(ProtocolError, match="leads no partition"):
-        await sender.topic.write([b"a\n"])
-    sender.features["metadata.version"] = 27
     assert await sender.topic.write([b"a\n"]) == 1
     assert leader.leads[0].values == [b"a"]
 

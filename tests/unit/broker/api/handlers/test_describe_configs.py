@@ -107,12 +107,13 @@ def test_a_topics_own_setting_comes_before_the_brokers_and_the_default(
         ("log.cleanup.policy", "compact", OF_FILE), ("log.cleanup.policy", "delete", DEFAULT)
     ]  # fmt: skip
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
-    assert (config.value, config.config_source) == ("2", OF_FILE)
+    assert (config.value, config.config_source) == ("2", OF_CLUSTER)
     fake_broker.state.configs["topic", "t"] = {"min.insync.replicas": "3"}
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas", "no.such"]).configs
     assert (config.value, config.config_source) == ("3", OF_TOPIC)
     assert synonyms(config) == [
         ("min.insync.replicas", "3", OF_TOPIC),
+        ("min.insync.replicas", "2", OF_CLUSTER),
         ("min.insync.replicas", "2", OF_FILE),
         ("min.insync.replicas", "1", DEFAULT),
     ]
@@ -178,7 +179,7 @@ def test_a_broker_responds_for_itself_alone(fake_broker: FakeBroker) -> None:
     fake_broker.state.brokers[2] = SimpleNamespace(fenced=False)  # type: ignore[assignment]
     assert call(fake_broker, BROKER, "2").error_code == ErrorCode.INVALID_REQUEST
     result = call(fake_broker, BROKER, "")
-    assert (result.error_code, result.configs) == (0, [])
+    assert (result.error_code, [c.name for c in result.configs]) == (0, ["min.insync.replicas"])
 
 
 def test_a_broker_reports_which_program_a_controller_runs(fake_broker: FakeBroker) -> None:
@@ -231,12 +232,15 @@ def test_what_was_changed_at_run_time_goes_before_the_file(
     ]
 
 
-def test_the_default_of_all_brokers_is_what_was_set_and_no_more(fake_broker: FakeBroker) -> None:
+def test_the_default_of_all_brokers_is_what_was_set_and_the_minimum_isr(
+    fake_broker: FakeBroker,
+) -> None:
     fake_broker.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
     configs = call(fake_broker, BROKER, "").configs
     assert [(c.name, c.value, c.config_source) for c in configs] == [
         ("log.retention.ms", "3", OF_CLUSTER),
         ("max.connections", "60", OF_CLUSTER),
+        ("min.insync.replicas", "1", OF_CLUSTER),
     ]
     assert [c.name for c in call(fake_broker, BROKER, "", ["max.connections", "x"]).configs] == [
         "max.connections"
@@ -295,7 +299,8 @@ def test_stored_values_are_reported_in_canonical_form(fake_broker: FakeBroker) -
     (heartbeat,) = call(fake_broker, GROUP, "g", ["consumer.heartbeat.interval.ms"]).configs
     assert heartbeat.value == "6000"
     assert [(c.name, c.value) for c in call(fake_broker, BROKER, "").configs] == [
-        ("log.retention.ms", "7")
+        ("log.retention.ms", "7"),
+        ("min.insync.replicas", "1"),
     ]
     (policy,) = call(fake_broker, BROKER, "1", ["log.cleanup.policy"]).configs
     assert policy.value == "compact,delete"
@@ -351,7 +356,6 @@ def test_a_failure_as_a_whole() -> None:
 def test_the_cluster_has_min_insync_replicas_as_a_default_of_all_brokers(
     fake_broker: FakeBroker,
 ) -> None:
-    fake_broker.state.features["metadata.version"] = 27
     fake_broker.add_topic("t")
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
     assert config.config_source == OF_CLUSTER

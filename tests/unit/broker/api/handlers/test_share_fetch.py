@@ -39,15 +39,6 @@ async def test_an_invalid_request_opens_no_session(fields: dict[str, Any]):
 
 
 @in_loop
-async def test_both_apis_need_the_finalized_level():
-    broker = ShareBroker()
-    broker.fake_broker.state.features.clear()
-    for response in (await Worker(broker).fetch(), await Worker(broker).acknowledge()):
-        assert errors(response) == {"UNSUPPORTED_VERSION"}
-        assert "ottla upgrade finalize" in response.result().error_message
-
-
-@in_loop
 async def test_a_fetch_that_renews_acquires_nothing_and_awaits_no_write():
     broker = ShareBroker()
     broker.produce(1, 1)

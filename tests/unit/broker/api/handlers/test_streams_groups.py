@@ -227,16 +227,3 @@ async def test_a_broker_refuses_the_protocol_that_its_setting_lacks() -> None:
         for response in (await broker.call(heartbeat, JOIN), described):
             assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
         assert not await broker.cluster.groups.list_groups()
-
-
-@in_loop
-async def test_level_25_has_no_streams_groups() -> None:
-    async with started(level=25) as broker:
-        for response in (
-            await broker.call(heartbeat, JOIN),
-            await broker.call(update, push()),
-            *(await broker.call(describe, DESCRIBE)).groups,
-        ):
-            assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
-            assert "ottla upgrade finalize" in response.error_message
-        assert not await broker.cluster.groups.list_groups()

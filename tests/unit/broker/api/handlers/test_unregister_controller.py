@@ -14,15 +14,14 @@ from tests.support.broker.fake_broker import FakeBroker
 
 
 @pytest.mark.parametrize(
-    ("level", "node_id", "code"),
+    ("node_id", "code"),
     [
-        (26, 3, ErrorCode.NONE),
-        (26, 4, ErrorCode.CONTROLLER_ID_NOT_REGISTERED),
-        (25, 3, ErrorCode.UNSUPPORTED_VERSION),
+        (3, ErrorCode.NONE),
+        (4, ErrorCode.CONTROLLER_ID_NOT_REGISTERED),
     ],
 )
-def test_the_active_controller_decides_from_level_26_on(
-    fake_broker: FakeBroker, level: int, node_id: int, code: ErrorCode
+def test_the_active_controller_decides(
+    fake_broker: FakeBroker, node_id: int, code: ErrorCode
 ) -> None:
     asked = []
 
@@ -31,10 +30,9 @@ def test_the_active_controller_decides_from_level_26_on(
         if node_id != 3:
             raise ProtocolError(ErrorCode.CONTROLLER_ID_NOT_REGISTERED, "unknown")
 
-    fake_broker.state.features["metadata.version"] = level
     fake_broker.services.controller.voters = cast(Any, SimpleNamespace(unregister=unregister))
     context = fake_broker.context(ApiKey.UNREGISTER_CONTROLLER, 0)
     request = UnregisterControllerRequest(node_id)
     response = asyncio.run(unregister_controller.handle(fake_broker.services, context, request))
     assert (response.error_code, bool(response.error_message)) == (code, bool(code))
-    assert asked == ([node_id] if level == 26 else [])
+    assert asked == [node_id]

@@ -201,7 +201,7 @@ def test_adopted_topics_keep_all_records_and_internal_ones_are_compacted() -> No
     assert settings["cleanup.policy"] == "delete"
     assert topic_of(plan, "__consumer_offsets").internal
     assert plan.state.configs[TOPIC, "__consumer_offsets"]["cleanup.policy"] == "compact"
-    assert finalized_level(plan.state) == 26
+    assert finalized_level(plan.state) == 31
     assert "t-1: no broker has a log" in text_of(plan)
     assert "cleanup.policy=compact for those that were compacted" in text_of(plan)
 

@@ -13,7 +13,6 @@ from broker.replication.health.peer_watch import TICK_MS, PeerLivenessMonitor
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import BrokerView, PartitionView
-from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import BrokerRegistration
 from ottla.core.health.problems import ProblemKind
 from tests.support.broker.partitions import BROKERS, TOPIC_ID, Host, fill
@@ -25,7 +24,7 @@ SILENCE_MS = SETTINGS.follower_silence_ms_max
 class Broker:
     """Also the service and the streams of the watch."""
 
-    def __init__(self, level: int = 27) -> None:
+    def __init__(self) -> None:
         self.host = Host()
         self.responding = {2, 3}
         self.reachable = {2, 3}
@@ -33,7 +32,6 @@ class Broker:
         self.is_opening = False
         self.partitions: dict[Any, Partition] = {}
         metadata = self.metadata = MetadataCache()
-        metadata.state.features[METADATA_VERSION_FEATURE] = level
         for peer in (1, 2, 3):
             metadata.state.brokers[peer] = BrokerRegistration(
                 peer, peer * 10, bytes(16), (), f"host-{peer}", 9093, None, False, False, ()
@@ -134,13 +132,11 @@ def elect(broker: Broker, partition: Partition, leader_id: int, elr: tuple[int, 
         broker.watch.on_leader(partition)
 
 
-@pytest.mark.parametrize(
-    ("level", "responding", "proposed"), [(31, set(), [(3,)]), (31, {2}, []), (30, set(), [])]
-)
+@pytest.mark.parametrize(("responding", "proposed"), [(set(), [(3,)]), ({2}, [])])
 def test_a_leader_that_is_alone_resigns_to_an_eligible_replica_if_no_follower_can_rejoin(
-    level: int, responding: set[int], proposed: list[tuple[int, ...]]
+    responding: set[int], proposed: list[tuple[int, ...]]
 ) -> None:
-    broker = Broker(level)
+    broker = Broker()
     elect(broker, broker.lead(), 1, elr=(3,))
     broker.responding = responding
     broker.watch_for(2 * SILENCE_MS)
@@ -151,7 +147,7 @@ def test_a_leader_that_is_alone_resigns_to_an_eligible_replica_if_no_follower_ca
 def test_a_leader_resigns_to_its_only_live_follower_if_it_can_follow_that_replica(
     reachable: set[int], proposed: list[tuple[int, ...]]
 ) -> None:
-    broker = Broker(31)
+    broker = Broker()
     partition = broker.lead()
     partition.brokers_changed({**BROKERS, 3: BrokerView(30, False)})
     elect(broker, partition, 1, elr=(2,))
@@ -160,13 +156,11 @@ def test_a_leader_resigns_to_its_only_live_follower_if_it_can_follow_that_replic
     assert broker.proposed == proposed
 
 
-@pytest.mark.parametrize(
-    ("level", "min_insync", "proposed"), [(31, 2, [(1, 2)]), (31, 1, []), (30, 2, [])]
-)
+@pytest.mark.parametrize(("min_insync", "proposed"), [(2, [(1, 2)]), (1, [])])
 def test_an_unreachable_preferred_leader_joins_only_an_isr_below_its_minimum(
-    level: int, min_insync: int, proposed: list[tuple[int, ...]]
+    min_insync: int, proposed: list[tuple[int, ...]]
 ) -> None:
-    broker = Broker(level)
+    broker = Broker()
     broker.reachable = {3}
     broker.watch_for(SILENCE_MS)
     subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,), min_insync=min_insync), 2)
@@ -175,7 +169,7 @@ def test_an_unreachable_preferred_leader_joins_only_an_isr_below_its_minimum(
 
 
 def test_resignations_to_eligible_replicas_back_off() -> None:
-    broker = Broker(31)
+    broker = Broker()
     partition = broker.lead()
     broker.responding = set()
     waited_seconds = []
@@ -200,7 +194,7 @@ def test_a_broker_stays_unreachable_although_it_was_fenced_meanwhile() -> None:
         brokers[2] = replace(brokers[2], fenced=is_fenced)
         broker.watch_for(TICK_MS)
         assert [*broker.watch.problems()] == []
-    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,)), 2)
+    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,), min_insync=1), 2)
     assert broker.proposed == []
 
 
@@ -246,14 +240,6 @@ def test_a_new_leader_gives_followers_without_a_stream_the_whole_time() -> None:
     assert broker.proposed == [(1, 2)]
 
 
-def test_followers_of_an_earlier_release_may_be_silent() -> None:
-    broker = Broker(level=26)
-    broker.lead()
-    broker.responding = set()
-    broker.watch_for(10 * SILENCE_MS)
-    assert broker.proposed == []
-
-
 def test_a_broker_that_opens_logs_keeps_streams_to_all_others() -> None:
     broker = Broker()
     broker.watch_for(SILENCE_MS)
@@ -267,7 +253,7 @@ def test_the_preferred_leader_joins_only_once_it_can_be_followed() -> None:
     broker = Broker()
     broker.reachable = {3}
     broker.watch_for(SILENCE_MS)
-    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,)), 2)
+    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,), min_insync=1), 2)
     broker.watch_for(10 * SILENCE_MS)
     assert broker.proposed == []
     broker.reachable = {2, 3}

@@ -61,7 +61,7 @@ def test_a_proven_prefix_is_served_from_its_end() -> None:
     (subscribed, data) = ask(session, end=1, last_epoch=0, request=77)
     assert subscribed[:2] == (frames.SUBSCRIBED, 77)
     assert frames.SUBSCRIBED_BODY.unpack(subscribed[2])[:3] == (1, 0, 0)
-    assert data[:2] == (frames.DATA, 1)
+    assert data[:2] == (frames.LONG_DATA, 1)
     assert frames.DATA_PREFIX.unpack_from(data[2]) == (1, 0, 0)
     assert b"two" in data[2]
     assert b"one" not in data[2]

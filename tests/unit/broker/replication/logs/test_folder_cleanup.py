@@ -168,18 +168,6 @@ async def test_an_open_log_that_the_metadata_forgets_stays_on_the_disk() -> None
         await async_wait_until(lambda: not [*node.disk.manager.problems()])
 
 
-@in_loop
-async def test_below_level_27_an_unknown_folder_is_set_aside_once_metadata_has_caught_up() -> None:
-    node = StoredNode(level=26)
-    await node.filled()
-    node.delete()
-    async with node.running(is_unfenced=False) as broker:
-        await do_round(node.disk.manager.housekeeping)
-        assert node.folders() == ["t-0"]
-        broker.controller.unfenced.set()
-        await async_wait_until(lambda: node.folders() == ["t-0-stray"])
-
-
 @pytest.mark.parametrize("name", ["t", "other"])
 @pytest.mark.parametrize("away", ["never", "at the deletion", "in between", "all the time"])
 @in_loop

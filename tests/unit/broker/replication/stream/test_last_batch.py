@@ -76,10 +76,6 @@ def test_the_last_batch_that_a_truncation_leaves_is_compared() -> None:
     assert (pair.partition.machine.role, pair.partition.log.log_end_offset) == (Role.OFFLINE, 1)
 
 
-def test_below_level_29_nothing_is_compared() -> None:
-    assert outcome(after_crash([at(0)], [at(0, b"foreign")], level=28)) == "follows"
-
-
 @pytest.mark.parametrize("side", ["leader", "follower"])
 def test_a_range_that_is_given_up_proves_nothing(side: str) -> None:
     logs = [[at(0), given_up(1, 3, 0)], [at(0), at(1), at(2)]]

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable
 
 import pytest
 
-from broker.replication.state.disk_delay import DiskWriteLatency
 from broker.replication.stream import frames
 from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
@@ -20,9 +18,9 @@ ASK = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 12, last_batch=frames.LastBat
 
 def test_the_recipe_adds_a_field_that_brokers_with_and_without_it_accept() -> None:
     before, after = frames.STATE_BODY, FrameLayout("qq", trailing=("i",))
-    assert after.pack(5, 2, 77, level=28) == after.pack(5, 2, 0, level=29) == before.pack(5, 2)
-    assert after.unpack(after.pack(5, 2, 77, level=29)) == (5, 2, 77)
-    assert before.unpack(after.pack(5, 2, 77, level=29)) == (5, 2)
+    assert after.pack(5, 2, 0) == before.pack(5, 2)
+    assert after.unpack(after.pack(5, 2, 77)) == (5, 2, 77)
+    assert before.unpack(after.pack(5, 2, 77)) == (5, 2)
     assert after.unpack(before.pack(5, 2)) == (5, 2, 0)
 
 
@@ -31,8 +29,7 @@ def test_the_recipe_adds_a_field_to_data() -> None:
     pair.session.follow(pair.partition)
     pair.talk()
     fields = FrameLayout("", trailing=("?I", "q"))
-    assert fields.pack(False, 0, 77, level=28) == b""
-    packed = fields.pack(False, 0, 77, level=29)
+    packed = fields.pack(False, 0, 77)
     message = frames.encode_data_header(1, 0, 1, 0, len(batch), packed) + batch
     pair.session.receive(message)
     assert (pair.partition.log_end_offset, pair.partition.high_watermark) == (1, 1)
@@ -58,9 +55,7 @@ def test_both_ends_replicate_with_a_peer_that_appends_unknown_fields() -> None:
             values, start = (
                 frames.split_long_data_frame(body) if kind != frames.DATA else ((), start)
             )
-            fields = frames.DATA_FIELDS.pack(*values, level=29).ljust(
-                frames.DATA_FIELDS.size, b"\0"
-            )
+            fields = frames.DATA_FIELDS.pack(*values).ljust(frames.DATA_FIELDS.size, b"\0")
             return (
                 frames.encode_data_header(number, *prefix, len(body) - start, fields + b"new")
                 + body[start:]
@@ -86,14 +81,6 @@ def test_both_ends_replicate_with_a_peer_that_appends_unknown_fields() -> None:
 def test_every_body_ignores_unknown_bytes_at_its_end(name: str) -> None:
     known = bytes(range(LAYOUTS[name].size))
     assert LAYOUTS[name].unpack(known + b"new") == LAYOUTS[name].unpack(known)
-
-
-@pytest.mark.parametrize("disk", [DiskWriteLatency(), DiskWriteLatency(256, 0)])
-def test_below_level_29_subscribe_has_the_bytes_of_release_0_4(disk: DiskWriteLatency) -> None:
-    ask = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 0, disk, frames.LastBatchIdentity(98, 6, 1))
-    body = struct.pack(">16siiqqiq", bytes(16), 3, 7, 20, 99, 6, 0)
-    body += struct.pack(">II", *disk) if any(disk) else b""
-    assert frames.encode_subscribe(1, ask, 28) == frames.frame(frames.SUBSCRIBE, 1, body)
 
 
 def test_a_trailing_group_follows_an_optional_one_that_is_zero() -> None:

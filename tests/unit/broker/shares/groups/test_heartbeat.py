@@ -119,12 +119,3 @@ async def test_an_invalid_join_leaves_no_trace(
             await cluster.beat(member, *topics, member_epoch=member_epoch)
         assert raised.value.code is ErrorCode.INVALID_REQUEST
         assert (cluster.log.log_end_offset, await cluster.groups.list_groups()) == (0, [])
-
-
-@in_loop
-async def test_nothing_is_written_before_the_level_is_finalized() -> None:
-    async with ShareGroupCluster(level=25) as cluster:
-        for request in (cluster.beat("a", "t"), cluster.reset(T, 0, 5)):
-            with pytest.raises(ProtocolError, match="ottla upgrade finalize"):
-                await request
-        assert cluster.log.log_end_offset == 0

@@ -49,13 +49,10 @@ def test_the_topic_is_internal_from_level_26_on(level: int) -> None:
 
 
 @in_loop
-async def test_nothing_is_written_before_the_upgrade_or_to_a_users_topic() -> None:
+async def test_nothing_is_written_to_a_users_topic() -> None:
     async with share_brokers(level=25) as brokers:
-        with pytest.raises(ProtocolError, match="ottla upgrade finalize"):
-            await brokers.one.states.initialize(KEY, 0, 0)
-        assert not brokers.created
         brokers.add_topic(STATE, (2,))
-        brokers.apply(FeatureChanged("metadata.version", 26))
+        brokers.apply(FeatureChanged("metadata.version", 31))
         with pytest.raises(ProtocolError, match="ordinary topic"):
             await brokers.two.coordinator.topic.ensure()
         assert not brokers.two.coordinator.runtime.indexes
