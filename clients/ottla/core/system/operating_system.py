@@ -212,7 +212,7 @@ def sync_folder(path: str | os.PathLike[str]) -> bool:
     Returns False if the file system cannot sync folders, like some network shares and folders that
     a virtual machine shares with its host. Raises OSError if the sync fails.
     """
-    descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY)
+    descriptor = os.open(path or ".", os.O_RDONLY | _os.O_DIRECTORY)
     try:
         sync(descriptor, is_folder=True)
     except OSError as error:
