@@ -127,6 +127,18 @@ def test_the_life_of_a_cluster(user: User) -> None:
     assert not (user.folder / ".ottla").exists()
 
 
+def test_unset_removes_a_stored_setting_and_keeps_the_others(user: User) -> None:
+    settings = ("--set", "ottla.log.write.caching=true", "--set", "num.partitions=4")
+    user.well("up", "--detach", "--brokers", "1", "--port", first_port(1), *settings)
+    unset = ("up", "--detach", "--unset", "ottla.log.write.caching")
+    assert "already runs" in user.ottla(*unset).error
+    user.well("down")
+    user.well(*unset)
+    node_file = (user.folder / ".ottla/node-1/node.toml").read_text()
+    assert "ottla.log.write.caching" not in node_file
+    assert "num.partitions" in node_file
+
+
 def test_logs_are_shown_by_node_and_followed(one: User) -> None:
     lines = one.well("logs", "1", "--lines", "2").output.splitlines()
     assert len(lines) == 2
@@ -175,6 +187,7 @@ ELSEWHERE = ["--data", "new", "--port", FREE_PORT]
         (["up", "--set", "what", "--data", "new"], 2, "expected KEY=VALUE"),
         (["up", "--set", "num.partition=3", *ELSEWHERE], 2, "did you mean num.partitions"),
         (["up", "--set", "num.partitions=x", *ELSEWHERE], 2, "must be a whole number"),
+        (["up", "--unset", "num.partitions"], 2, "has no stored setting 'num.partitions'"),
         (["up", "--data", "/dev/null/x"], 1, "choose another folder with --data"),
         (["status", "--data", "/dev/null"], 1, "name the cluster's folder with --data"),
         (

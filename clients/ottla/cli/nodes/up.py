@@ -14,7 +14,7 @@ import shlex
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NoReturn
@@ -76,6 +76,14 @@ def up(
         typer.Option("--detach", help="Return when the cluster is ready, and leave it running."),
     ] = False,
     settings: SettingsOption = None,
+    unset: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--unset",
+            metavar="KEY",
+            help="Remove a setting that an earlier --set has stored. Repeatable.",
+        ),
+    ] = None,
     secure: Annotated[
         bool,
         typer.Option(
@@ -133,6 +141,7 @@ def up(
         detach=detach,
         secure=secure,
         quiet=json_output,
+        unset=unset or (),
     ) as (cluster, seconds):
         _warn_of_ephemeral_port(port, len(cluster.plan.nodes))
         if declaration is not None:
@@ -160,12 +169,14 @@ def started_cluster(
     detach: bool,
     secure: bool,
     quiet: bool,
+    unset: Sequence[str] = (),
 ) -> Iterator[tuple[LocalCluster, float]]:
     """Start the cluster, and yield it with the seconds that the start took.
 
     With `detach`, the cluster keeps running after the `with` block.
 
     `chosen` has the settings of --set, and `of_archive` those of --archive and --archive-lag.
+    `unset` has the names of stored settings to remove.
     """
     from ottla.tools.local.launcher import shared_launcher
 
@@ -184,7 +195,7 @@ def started_cluster(
         # If the first start fails, `left_as_found` removes what that start has created.
         with locked(data), left_as_found(data, absent_folders):
             cluster = _cluster_to_start(
-                data, brokers, port, chosen, of_archive, detach=detach, secure=secure
+                data, brokers, port, chosen, of_archive, unset, detach=detach, secure=secure
             )
             running_before = set(cluster.running())
             started = time.monotonic()
@@ -238,6 +249,7 @@ def _cluster_to_start(
     port: int | None,
     node_settings: dict[str, str],
     archive_settings: dict[str, str],
+    unset: Sequence[str],
     *,
     detach: bool,
     secure: bool,
@@ -252,7 +264,8 @@ def _cluster_to_start(
 
     cluster = LocalCluster.load(data)
     old_settings = {} if cluster is None else cluster.plan.settings
-    options = ["--set"] if node_settings else []
+    kept_settings = _without_settings(old_settings, unset)
+    options = ["--set"] * bool(node_settings) + ["--unset"] * bool(unset)
     if archive_changes := {
         name: value for name, value in archive_settings.items() if old_settings.get(name) != value
     }:
@@ -269,9 +282,7 @@ def _cluster_to_start(
     plan = cluster.plan
     count_and_port = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
     becomes_secure = secure and not plan.secure
-    is_unchanged = (
-        count_and_port == (len(plan.nodes), plan.nodes[0].client_port) and not node_settings
-    )
+    is_unchanged = count_and_port == (len(plan.nodes), plan.nodes[0].client_port) and not options
     if cluster.running() and (len(cluster.running()) == len(plan.nodes)):
         if detach and is_unchanged and not becomes_secure:
             return cluster  # The cluster already runs as requested.
@@ -284,7 +295,7 @@ def _cluster_to_start(
             raise OttlaError("some nodes of the cluster run; stop them before you change the ports")
         plan = moved(plan, count_and_port[1])
     plan = grown(plan, count_and_port[0], plan.nodes[0].client_port)
-    plan = replace(plan, settings={**plan.settings, **node_settings})
+    plan = replace(plan, settings={**kept_settings, **node_settings})
     _check_settings(plan, data, options)
     if URL_SETTING in archive_changes:
         if cluster.running():
@@ -300,6 +311,24 @@ def _cluster_to_start(
     cluster.plan = plan
     cluster.save()
     return cluster
+
+
+def _without_settings(
+    stored: Mapping[str, str | int], names: Sequence[str]
+) -> dict[str, str | int]:
+    """Return the stored settings without those of --unset. Raises BadParameter."""
+    for name in names:
+        if name not in stored:
+            raise typer.BadParameter(
+                f"the cluster has no stored setting '{name}'; it has "
+                f"{', '.join(sorted(stored)) or 'none'}",
+                param_hint="--unset",
+            )
+        if name == URL_SETTING:
+            raise typer.BadParameter(
+                "tiered topics may need the archive; change it with --archive", param_hint="--unset"
+            )
+    return {name: value for name, value in stored.items() if name not in names}
 
 
 def _create_administrator(cluster: LocalCluster) -> None:
