@@ -18,6 +18,7 @@ from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import print_json, print_table, say, suggest
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.levels import Level
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -64,7 +65,8 @@ class Levels:
 def _read_levels(admin: Admin) -> Levels:
     """Ask all brokers and controllers which levels they support."""
     brokers = admin.describe_levels()
-    voters = admin.describe_quorum().voters
+    quorum = admin.describe_quorum()
+    voters = quorum.voters
     registered_brokers = admin.describe_cluster(include_fenced=True).brokers
     voter_ids = {voter.node_id for voter in voters}
     # A voter counts as stopped if it does not respond, and any other broker if it is fenced.
@@ -78,6 +80,12 @@ def _read_levels(admin: Admin) -> Levels:
     nodes: dict[int, BrokerLevels | NodeLevels] = {**brokers, **controllers}
     finalized = max(levels.finalized for levels in brokers.values())
     latest = max(levels.level_max for levels in nodes.values())
+    outdated_ids = sorted(node_id for node_id, node in nodes.items() if node.level_max < latest)
+    obstacle = None
+    if quorum.leader_id in outdated_ids:  # it would only report an unknown level
+        obstacle = f"nodes {', '.join(map(str, outdated_ids))} run an older release: upgrade them"
+    elif latest > finalized:
+        obstacle = _why_cannot_finalize(admin, latest)
     return Levels(
         dict(sorted(nodes.items())),
         {
@@ -86,7 +94,7 @@ def _read_levels(admin: Admin) -> Levels:
         },
         finalized,
         latest,
-        _why_cannot_finalize(admin, latest) if latest > finalized else None,
+        obstacle,
     )
 
 
@@ -208,6 +216,11 @@ def finalize(
         )
     elif cluster_levels.latest == cluster_levels.finalized:
         say(f"The cluster has finalized level {cluster_levels.latest} already.")
+        if cluster_levels.latest < Level.LATEST:
+            suggest(
+                f"All nodes run an older release than this command. For level {Level.LATEST}, "
+                "upgrade them first."
+            )
     elif executed:
         say(
             f"The cluster has finalized level {cluster_levels.latest}. No node can run an older "

@@ -36,9 +36,10 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     cluster = Cluster()
     answered = {1: 90_000, 7: 80_000, 8: 89_000, 9: 89_900}
     quorum = SimpleNamespace(
+        leader_id=1,
         voters=[
             SimpleNamespace(node_id=one, last_fetch_timestamp_ms=at) for one, at in answered.items()
-        ]
+        ],
     )
 
     def controllers(_: Admin, asked: list[int]) -> dict[int, NodeLevels]:
@@ -85,6 +86,17 @@ def test_the_controllers_refusal_keeps_the_cluster_from_the_next_level(
     refused = ottla("upgrade", "finalize")
     assert refused.code == 1
     assert "node 9 is stopped" in refused.errors
+
+
+def test_the_old_nodes_are_named_while_the_active_controller_is_one_of_them(ottla, cluster):
+    cluster.refusal = "metadata.version has levels from 7 to 25, not 26"
+    cluster.brokers = {1: OLD, 2: NEW}
+    assert "nodes 1 run an older release: upgrade them" in ottla("upgrade", "status").text
+
+
+def test_finalizing_before_any_node_is_upgraded_says_so(ottla, cluster):
+    cluster.brokers, cluster.controllers = {1: OLD, 2: OLD}, {}
+    assert "All nodes run an older release" in ottla("upgrade", "finalize").text
 
 
 def test_the_status_as_json_has_the_state_of_each_node(
