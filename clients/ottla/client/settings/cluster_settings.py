@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import Any, Final, TypedDict, cast
 
 from ottla.client.security import Mechanism, Security, client_context
-from ottla.client.settings.pem_files import pair_fault
+from ottla.client.settings.pem_files import authority_fault, pair_fault
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import is_on_read_only_mount
 from ottla.core.text import terminal_input
@@ -180,10 +180,8 @@ def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
     try:
         context = client_context(authority)
     except OSError as error:
-        raise ConfigError(
-            f"cannot use {authority} for TLS: {error.strerror or error}; tls_ca, tls_cert and "
-            "tls_key name PEM files"
-        ) from None
+        cause = authority_fault(error, authority or "")
+        raise ConfigError(f"cannot use {authority} for TLS: {cause}") from None
     if certificate:
         key = settings.get("tls_key")
         # On a terminal, OpenSSL asks for the password of a key. Elsewhere nobody would answer.

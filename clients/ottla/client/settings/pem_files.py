@@ -69,6 +69,15 @@ def pair_fault(
     return f"{names[1]}: the key in {key} is damaged or unsupported ({error.strerror or error})"
 
 
+def authority_fault(error: OSError, path: str) -> str:
+    """Return the cause of an `error` of `load_verify_locations` with the file `path`."""
+    with contextlib.suppress(OSError), open(path, "rb") as file:
+        content = file.read(_FILE_BYTES_MAX)
+        if b"CERTIFICATE-----" not in content:
+            return f"it {_describe_wrong_format(content, 'CERTIFICATE', 'x509')}"
+    return f"{error.strerror or error}; tls_ca, tls_cert and tls_key name PEM files"
+
+
 def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
     """Describe a file that lacks the PEM block `label`. `tool` is the openssl command for it."""
     if PKCS12.match(data):

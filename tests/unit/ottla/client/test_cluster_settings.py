@@ -194,7 +194,10 @@ def test_tls(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"cannot use .*ca\.pem for TLS: No such file"):
         security_of({"tls_ca": missing}, never, silent)
     (tmp_path / "ca.pem").write_text("no certificate")
-    with pytest.raises(ConfigError, match="name PEM files"):
+    with pytest.raises(ConfigError, match="contains no certificate in PEM"):
+        security_of({"tls_ca": missing}, never, silent)
+    (tmp_path / "ca.pem").write_text("-----BEGIN CERTIFICATE-----", "utf-16")
+    with pytest.raises(ConfigError, match="is UTF-16; save it as UTF-8"):
         security_of({"tls_ca": missing}, never, silent)
     authorities = ssl.get_default_verify_paths().cafile
     if authorities:
