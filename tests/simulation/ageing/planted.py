@@ -128,7 +128,7 @@ def _planted(
 AGEING_PLANTED = (
     _planted("fetch unchecked", _CHECKED, _fetch_unchecked, _ROT),
     _planted("source unchecked", _REPAIRED, _source_unchecked, _ROT),
-    _planted("damaged source believed", _REPAIRED, _damaged_source_believed, _ROT),
+    _planted("damaged source believed", _REPAIRED, _damaged_source_believed, _ROT, known_seed=3),
     _planted("tombstone removed", _AGREED, partial(_removed_by_time_alone, markers=False), _KEYS),
     _planted(
         "marker removed", _AGREED, partial(_removed_by_time_alone, markers=True), _TRANSACTIONS
