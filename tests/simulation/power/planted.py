@@ -51,6 +51,7 @@ POWER_PLANTED = (
         "the coordinator's log is not synced",
         "__transaction_state is synced",
         lambda: _leave_unsynced(TRANSACTIONS_TOPIC),
+        known_seed=5,
         write_caching=False,
     ),
     _planted(
