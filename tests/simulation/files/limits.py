@@ -23,7 +23,7 @@ def _has(case: Case, pattern: str) -> bool:
 
 
 def _offset_in(failure: str) -> int | None:
-    found = re.search(r"offset (?:is )?(\d+)", failure)
+    found = re.search(r"offset(?: is |s \[| )(\d+)", failure)
     return int(found[1]) if found else None
 
 
@@ -35,9 +35,11 @@ def _is_in_tail(case: Case, failure: str) -> bool:
 
 def _tail_of_only_replica(case: Case, failure: str) -> bool:
     """Only a foreign segment explains a wrong record, and only lost bytes explain a shorter log."""
-    is_shorter = failure.startswith(("shortened", "skipped"))
+    # A replica that notices the loss leaves a gap, in which a search by time finds nothing.
+    has_gap = failure.startswith("skipped") or failure.endswith("returns -1")
+    is_shorter = has_gap or failure.startswith("shortened")
     verbs = "empty|truncate|shorten|age|exchange" if is_shorter else "swap"
-    if failure.startswith("skipped"):  # the replica has noticed, and has left a gap
+    if has_gap:
         verbs += "|remove|swap"
     is_touched = _has(case, rf"({verbs}):(\d+\.log|sealed)") or (
         is_shorter and _has(case, "age:all")
@@ -58,9 +60,10 @@ def _replaced_without_manifest(case: Case, failure: str) -> bool:
 def _foreign_before_last_segment(case: Case, failure: str) -> bool:
     offset = _offset_in(failure)
     is_sealed = offset is not None and offset < SCRIPTS[case.situation.kind].last_segment
-    is_crash = case.situation.stop is Stop.CRASH  # a power cut leaves no later segment
+    # After a power cut, the segment stays unnoticed only if the manifest is lost too.
+    is_unlisted = case.situation.stop is Stop.CRASH or _has(case, r".*:manifest")
     return (
-        is_crash
+        is_unlisted
         and is_sealed
         and _has(case, r"swap:(\d+\.log|sealed)")
         and _is_in_tail(case, failure)

@@ -60,4 +60,6 @@ def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) ->
     ],
 )
 def test_the_only_replica_skips_the_lost_offsets_of_its_newest_segment(name: str) -> None:
-    assert failure_of(name).startswith("skipped")
+    failure = failure_of(name)
+    assert failure.startswith("skipped")
+    assert limit_of(Case.parse(name), failure) is not None
