@@ -25,7 +25,6 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -462,9 +461,9 @@ class WriteQueue:
         """Write the first appends in one system call, and return their number."""
         queued, data, end_offset = first
         parts, size = [data], len(data)
-        # The copy is one call, so the event loop cannot add a step during it.
-        for step in [*islice(self.steps, 1, min(count_max, 1024))]:
-            if isinstance(step, _Step):
+        # An iterator of the deque would fail if the event loop adds a step meanwhile.
+        for index in range(1, min(count_max, 1024)):
+            if isinstance(step := self.steps[index], _Step):
                 break
             next_file, next_data, next_end_offset = step
             size += len(next_data)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import random
+import sys
 
 import pytest
 
@@ -162,3 +163,22 @@ def test_random_stories_keep_what_was_written(seed: int) -> None:
             pytest.fail(str(error))
         del model[log.log_end_offset :]
         assert crcs() == model[log.log_start_offset :]
+
+
+def test_the_event_loop_may_queue_a_step_between_any_two_instructions_of_a_writer() -> None:
+    log = hold_writes(Disk().open())
+    fill(log, 4)
+
+    def queue_a_step(frame, event, argument):
+        frame.f_trace_opcodes = True
+        log.writes.add(lambda: None)
+        return queue_a_step
+
+    previous = sys.gettrace()
+    sys.settrace(queue_a_step)
+    try:
+        log.writes.run()
+    finally:
+        sys.settrace(previous)
+    write(log)
+    assert log.written_end_offset == 4
