@@ -64,7 +64,7 @@ def test_the_leader_resigns_and_follows_its_successor(
 
             await former.server.stop(0)
             # The former leader rejoins if it catches up before broker 3, since the ISR needs it.
-            await async_wait_until(lambda: cluster.isr in ((2, 3), (1, 2, 3)))
+            await async_wait_until(lambda: successor.partition.is_leader and 3 in cluster.isr)
             isr = cluster.isr
             await produce(successor.partition, b"after")
             await async_wait_until(lambda: former.partition.high_watermark == 2)
