@@ -9,13 +9,14 @@ ARG PIP_INDEX_URL=
 ARG PIP_EXTRA_INDEX_URL=
 ARG PIP_TRUSTED_HOST=
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
+# The bytecode has line numbers but no columns, which only underline a traceback.
+ENV PYTHONNODEBUGRANGES=1
 WORKDIR /source
 RUN python -m venv --without-pip /opt/ottla
 # The libraries are a layer of their own: a change of Ottla's code does not fetch them again.
 COPY constraints.txt pyproject.toml ./
 COPY clients/pyproject.toml clients/
 COPY deploy/strip_libraries.py /
-# The libraries' bytecode has line numbers but no columns, which only underline a traceback.
 # No code imports the removed parts. Only a traceback needs a lexer of Pygments, the one for Python.
 RUN python -c "import tomllib; \
 files = [open(name, 'rb') for name in ('pyproject.toml', 'clients/pyproject.toml')]; \
@@ -23,8 +24,7 @@ root, clients = map(tomllib.load, files); server, client = root['project'], clie
 needs = server['dependencies'] + client['dependencies'] + client['optional-dependencies']['schemas']; \
 needs += root['dependency-groups']['image']; \
 print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /libraries.txt \
- && PYTHONNODEBUGRANGES=1 \
-    python -m pip --python /opt/ottla/bin/python install -q -c constraints.txt -r /libraries.txt \
+ && python -m pip --python /opt/ottla/bin/python install -q -c constraints.txt -r /libraries.txt \
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
