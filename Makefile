@@ -3,17 +3,15 @@
 # Paths are relative: make and the shell would split the path of a clone such as "ottla copy".
 VENV := .venv
 BIN := $(VENV)/bin
-# The supported versions, the newest first.
-VERSIONS := 3.15 3.14 3.13 3.12 3.11
-# 3.15 is the last choice: lmdb has no wheel for it and is built, and its protoc generates other code.
-CHOICES := $(filter-out 3.15,$(VERSIONS)) 3 3.15
+# The oldest supported version.
+PYTHON_VERSION := 3.15
 # Each candidate is run: pyenv has commands for versions that are not chosen, and Debian has Pythons
 # without ensurepip. An environment that exists keeps its Python.
-IS_SUPPORTED := -c 'import ensurepip, sys; sys.exit("%d.%d" % sys.version_info[:2] not in "$(VERSIONS)".split())'
-FOUND_PYTHON = $(shell for python in $(BIN)/python $(addprefix python,$(CHOICES)); do \
+IS_SUPPORTED := -c 'import ensurepip, sys; sys.exit(sys.version_info < tuple(map(int, "$(PYTHON_VERSION)".split("."))))'
+FOUND_PYTHON = $(shell for python in $(BIN)/python python$(PYTHON_VERSION) python3; do \
   $$python $(IS_SUPPORTED) 2>/dev/null && echo $$python && break; done)
 PYTHON ?= $(FOUND_PYTHON)
-NO_PYTHON := Ottla needs Python $(lastword $(VERSIONS)) to $(firstword $(VERSIONS)), with venv; install one, or name one with 'make PYTHON=/path/to/python …'
+NO_PYTHON := Ottla needs Python $(PYTHON_VERSION) or later, with venv; install one, or name one with 'make PYTHON=/path/to/python …'
 # An environment contains its own path, so a clone that is moved or copied needs a new one.
 READY := $(VENV)/.ready-$(firstword $(shell pwd -P | cksum))
 # With a name appended: that dependency group of pyproject.toml is installed.
@@ -108,7 +106,7 @@ $(GROUP)%: $(READY)
 up down: STOP_FIRST := yes
 version_of = $$($(1) -V 2>/dev/null | cut -d . -f 1,2)
 $(READY): pyproject.toml clients/pyproject.toml constraints.txt
-	@$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "$(NO_PYTHON)"; exit 1; }
+	@$(or $(PYTHON),false) $(IS_SUPPORTED) || { echo "$(NO_PYTHON)"; exit 1; }
 	@$(if $(STOP_FIRST),test ! -d .ottla || test ! -x $(BIN)/ottla || $(BIN)/ottla down || true)
 	@grep -qsF "$(abspath $(BIN))/" $(BIN)/pip && test "$(call version_of,$(PYTHON))" = "$(call version_of,$(BIN)/python)" || \
 	  { echo "$(PYTHON) -m venv --clear --without-pip $(VENV)"; $(PYTHON) -m venv --clear --without-pip $(VENV); }

@@ -2,7 +2,7 @@
 # Without such variables, it reads those of Kafka's images: see docs/deploy/containers.md.
 #   docker build -f deploy/Dockerfile -t ottla .
 # Behind a package index of one's own: --build-arg PIP_INDEX_URL=…; empty means pip's default.
-ARG PYTHON_IMAGE=python:3.14-slim
+ARG PYTHON_IMAGE=python:3.15-slim
 
 FROM ${PYTHON_IMAGE} AS build
 ARG PIP_INDEX_URL=

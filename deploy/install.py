@@ -18,7 +18,6 @@ import sys
 import sysconfig
 import zipfile
 from collections.abc import Mapping, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -139,27 +138,9 @@ def install(arguments: Sequence[str]) -> int:
     return subprocess.call([*_PIP_INSTALL, *arguments])
 
 
-def prepare_build_of_lmdb() -> None:
-    """Prepare to build lmdb, which has no wheel for Python 3.15.
-
-    If the machine has no C compiler, this installs Zig's. The wheels of lmdb 1.7 for "any" Python
-    do not help: they compile when they are imported.
-    """
-    if not find_spec("lmdb") and not shutil.which("patch"):
-        sys.exit("error: on Python 3.15, lmdb is built with `patch`; install that, or Python 3.14")
-    if "CC" in os.environ or shutil.which(sysconfig.get_config_var("CC").split()[0]):
-        return
-    if code := install(["ziglang"]):
-        sys.exit(code)
-    compiler = shlex.join([sys.executable, "-m", "ziglang", "cc", "-mcpu=baseline"])
-    os.environ.update(CC=compiler, LDSHARED=f"{compiler} -shared")
-
-
 if __name__ == "__main__":
     try:
         ensure_pip()
-        if sys.version_info >= (3, 15):
-            prepare_build_of_lmdb()
         sys.exit(install(sys.argv[1:]))
     except subprocess.CalledProcessError as error:
         sys.exit(f"error: {shlex.join(error.cmd)} failed\n{error.output}")

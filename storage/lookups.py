@@ -148,7 +148,7 @@ def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, or raise WorkTooLong if it has to wait."""
     try:
         return _attempt(look_up, {})
-    except (NotCached, _ComputationNeeded):
+    except NotCached, _ComputationNeeded:
         raise WorkTooLong from None
     except DataNotAvailableYet as missing:
         if missing.wait_ms:

@@ -23,11 +23,11 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version-file: .python-version
       - run: |
           brew install helm kcat postgresql@17
           echo "$(brew --prefix postgresql@17)/bin" >>"$GITHUB_PATH"
-      - run: make test selected PYTHON=python3.14
+      - run: make test selected
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

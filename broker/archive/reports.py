@@ -61,7 +61,7 @@ async def describe_cross_cluster_pins(archive: Archive) -> list[str]:
         async with asyncio.timeout(LIST_PINS_TIMEOUT_SECONDS):
             members = await cluster_ids(archive.store)
             pins = await list_pins(archive.store, members)
-    except (TimeoutError, ArchiveError):
+    except TimeoutError, ArchiveError:
         return ["The store does not list the pins."]
     notes = []
     for pin in pins:

@@ -5,7 +5,7 @@ import warnings
 
 from broker.generated import high_watermarks_pb2 as broker_dot_generated_dot_high__watermarks__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class HighWatermarksStub(object):
+class HighWatermarksStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -41,7 +41,7 @@ class HighWatermarksStub(object):
                 _registered_method=True)
 
 
-class HighWatermarksServicer(object):
+class HighWatermarksServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Tell(self, request, context):
@@ -66,7 +66,7 @@ def add_HighWatermarksServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class HighWatermarks(object):
+class HighWatermarks:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,7 @@ import warnings
 
 from broker.generated import links_pb2 as broker_dot_generated_dot_links__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class LinksStub(object):
+class LinksStub:
     """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 
@@ -77,7 +77,7 @@ class LinksStub(object):
                 _registered_method=True)
 
 
-class LinksServicer(object):
+class LinksServicer:
     """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 
@@ -189,7 +189,7 @@ def add_LinksServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Links(object):
+class Links:
     """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 

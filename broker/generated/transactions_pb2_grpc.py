@@ -5,7 +5,7 @@ import warnings
 
 from broker.generated import transactions_pb2 as broker_dot_generated_dot_transactions__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class TransactionsStub(object):
+class TransactionsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -46,7 +46,7 @@ class TransactionsStub(object):
                 _registered_method=True)
 
 
-class TransactionsServicer(object):
+class TransactionsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def WriteMarkers(self, request, context):
@@ -84,7 +84,7 @@ def add_TransactionsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Transactions(object):
+class Transactions:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -98,7 +98,7 @@ class HttpApp:
             async with deadline:
                 await self._serve(connection, scope, receive, send_response)
             return
-        except (ClientDisconnect, asyncio.CancelledError):
+        except ClientDisconnect, asyncio.CancelledError:
             connection.abandon()  # uvicorn would log the stop of the node as an error
             return
         except TimeoutError:

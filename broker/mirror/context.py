@@ -126,7 +126,7 @@ class MirrorContext:
         try:
             name, arguments = json.loads(request)
             handler = self._handlers[name]
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, f"the mirror of broker {self.node_id} has no such call"
             ) from None

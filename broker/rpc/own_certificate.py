@@ -46,7 +46,7 @@ def why_unusable(path: list[x509.Certificate], needs: CertificateRequirements | 
     leaf = path[0]
     try:
         key = leaf.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return f"gRPC does not support its key; {_KEY_ADVICE}"
     if isinstance(key, ec.EllipticCurvePublicKey):
         if key.curve.name not in _SUPPORTED_CURVES:

@@ -364,7 +364,7 @@ def _has_record_type_name(content: Content, name: str) -> bool:
         return name.startswith(prefix) and messages.issuperset(name[len(prefix) :].split("."))
     try:
         root = json.loads(content.text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     if not isinstance(root, dict):
         return bool(name == root)  # a primitive type of Avro

@@ -94,8 +94,6 @@ def compile_same_id_pattern(part: str) -> re.Pattern[bytes]:
     # The first record's part must not be null. Otherwise the bytes that follow it, such as the
     # header count and the next record, would be mistaken for an id.
     first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL_FIELD_PATTERN, _SHORT_VARINT_PATTERN)
-    # An atomic group replaces the possessive `++`, which Python before 3.11.5 gets wrong for a
-    # group.
     return re.compile(
         rb"%s(?>%s%s(?:\0|%s))+" % (first_id, record_prefix, fields, headers), re.DOTALL
     )

@@ -42,7 +42,7 @@ def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> 
     """
     try:
         schema_ids = _read_prefix_schema_ids(data, count, part == "key", step)
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         schema_ids = None
     if schema_ids is None:
         schema_ids = set()

@@ -45,7 +45,7 @@ def is_toml(text: str) -> bool:
     """Whether `text` can be parsed at all."""
     try:
         tomllib.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

@@ -44,7 +44,7 @@ def to_der(chain: Iterable[x509.Certificate]) -> list[bytes]:
 def is_issuer_of(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

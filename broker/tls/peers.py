@@ -188,7 +188,7 @@ class PeerCheckingSSLContext(ssl.SSLContext):
 
         Raises PeerRefused if `chain_rejection_reason` rejects it.
         """
-        # `SSLObject.get_verified_chain` exists only from Python 3.13 on, and has no dates.
+        # `SSLObject.get_verified_chain` has no dates.
         chain = tls._sslobj.get_verified_chain()
         encoded = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
         try:

@@ -124,7 +124,7 @@ def read_revocation_list(setting: str, path: str, authority: str) -> RevocationL
             version = (crl.last_update_utc, _crl_number(crl))
             list_versions[issuer] = max(version, list_versions.get(issuer, version))
             revoked.update((issuer, entry.serial_number) for entry in crl)
-    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion:
         raise ConfigError(
             f"{setting}: {path} is incomplete or no revocation list; expected PEM that begins "
             "with '-----BEGIN X509 CRL-----', or DER"

@@ -38,7 +38,7 @@ def make_refusal_probe(timeout_ms: int) -> ConnectionRefusedProbe:
                 _, writer = await open_connection(host, port)
         except ConnectionRefusedError:
             return True
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             return False
         writer.close()
         return False

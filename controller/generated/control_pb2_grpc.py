@@ -5,7 +5,7 @@ import warnings
 
 from controller.generated import control_pb2 as controller_dot_generated_dot_control__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class ControlStub(object):
+class ControlStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -86,7 +86,7 @@ class ControlStub(object):
                 _registered_method=True)
 
 
-class ControlServicer(object):
+class ControlServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Locate(self, request, context):
@@ -218,7 +218,7 @@ def add_ControlServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Control(object):
+class Control:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

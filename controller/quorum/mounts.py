@@ -52,7 +52,7 @@ class VoterMounts:
                 int(node_id): _VoterFolder(**{name: str(value) for name, value in fields.items()})
                 for node_id, fields in stored.items()
             }
-        except (OSError, ValueError, TypeError, AttributeError):
+        except OSError, ValueError, TypeError, AttributeError:
             self._folders = {}
         self._saved_folders = self._folders.copy()
 

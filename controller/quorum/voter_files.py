@@ -89,7 +89,7 @@ class VoterFiles:
                 raise ValueError("the text of the checksum has changed")
         except FileNotFoundError:
             return []
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             damaged.append(MARK_FILE_NAME)
             with self._mark_lock:
                 write_mark(self._vfs, self._folder, self._mark)

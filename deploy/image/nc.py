@@ -17,7 +17,7 @@ def main(arguments: list[str]) -> None:
         pairs, (host, port) = getopt.gnu_getopt(arguments, "46Nnvzq:w:")
         options = dict(pairs)
         address, seconds = (host, int(port)), float(options.get("-w", SECONDS_MAX)) or SECONDS_MAX
-    except (getopt.GetoptError, ValueError):
+    except getopt.GetoptError, ValueError:
         sys.exit(USAGE)
     try:
         with socket.create_connection(address, seconds) as connection:

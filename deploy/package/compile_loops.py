@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Final
 
 CYTHON: Final = "Cython~=3.3.2"
-PYTHON_TAG: Final = "cp311-abi3"
+PYTHON_TAG: Final = "cp315-abi3"
 STEP_SECONDS_MAX: Final = 120
 """The time limit of each program that runs. A step usually takes a few seconds."""
 
@@ -38,7 +38,7 @@ _DIRECTIVES: Final = (
     "infer_types=False,annotation_typing=False,binding=False,auto_pickle=False"
 )
 _DEFAULT_FLAGS: Final = ("-O2", "-g0", "-DNDEBUG")
-_REQUIRED_FLAGS: Final = ("-fwrapv", "-fPIC", "-shared", "-DPy_LIMITED_API=0x030B0000")
+_REQUIRED_FLAGS: Final = ("-fwrapv", "-fPIC", "-shared", "-DPy_LIMITED_API=0x030F0000")
 # This resolves every symbol and calls the entry point. It does not run the module's statements,
 # because they import the client, which a build environment lacks.
 _LOAD: Final = (

@@ -186,7 +186,7 @@ def _read_sections(
     except OSError as error:
         if is_needed and (configured_path or os.path.exists(path)):
             raise StoreError(f"cannot read the AWS profiles in {path}: {error.strerror}") from None
-    except (configparser.Error, UnicodeDecodeError):  # the error may quote a key
+    except configparser.Error, UnicodeDecodeError:  # the error may quote a key
         raise StoreError(f"{path} is not a valid file of AWS profiles") from None
     return {name: dict(parser[name]) for name in parser.sections()}
 
@@ -338,7 +338,7 @@ def _check_google_credentials_file(path: str, name: str) -> None:
         kind = json.loads(Path(path).read_bytes()).get("type")
     except OSError as error:
         raise StoreError(f"cannot read {name}: {error.strerror}") from None
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         raise StoreError(f"{name} is not a JSON object; {_GOOGLE_FILE_REMEDY}") from None
     if kind in _GOOGLE_UNSUPPORTED_TYPES:
         raise StoreError(

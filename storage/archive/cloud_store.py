@@ -159,7 +159,7 @@ class CloudStore:
                 raise
             try:
                 stored = await self.get(key)
-            except (StoreError, MissingObject):
+            except StoreError, MissingObject:
                 raise failure from None
             # `==` compares a memoryview byte by byte, which would block the event loop.
             if len(stored) != len(data) or not stored.startswith(data):

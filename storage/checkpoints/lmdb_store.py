@@ -240,7 +240,7 @@ def _new_file_options() -> dict[str, Any]:
     """
     try:
         lmdb.version(lib_version=0)
-    except (TypeError, lmdb.Error):  # an earlier version, or a build with the system's LMDB
+    except TypeError, lmdb.Error:  # an earlier version, or a build with the system's LMDB
         return {}
     return {"lib_version": 0}
 
@@ -340,7 +340,7 @@ def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
         if os.path.getsize(file) < size:
             os.truncate(file, size)
         return environment, _verify(environment)
-    except (lmdb.Error, OSError):
+    except lmdb.Error, OSError:
         environment.close()
         raise
 

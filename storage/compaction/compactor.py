@@ -95,7 +95,7 @@ A ranking before each short pass would take a time that grows with the square of
 _PASS_VALIDITY_POLL_SECONDS = 0.5
 _INTERNAL_TOPIC_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
-CompactionJobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
+CompactionJobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome]]
 """Runs a compaction job, usually in another process. Raises OSError if the job fails."""
 
 
@@ -609,9 +609,7 @@ class Compactor:
         )
 
 
-async def _next_outcome(
-    outcomes: AsyncGenerator[Outcome, None], is_valid: Callable[[], bool]
-) -> Outcome:
+async def _next_outcome(outcomes: AsyncGenerator[Outcome], is_valid: Callable[[], bool]) -> Outcome:
     """Wait for the next outcome of a pass.
 
     Raises OSError soon after the pass has become invalid, since a repair waits for the pass to end.

@@ -179,7 +179,7 @@ class KeyScanner:
                     is_whole = at == stop and not records_left and previous_delta <= last_delta
                     if is_whole and base_offset >= first_offset:
                         continue
-            except (IndexError, DecodeError):
+            except IndexError, DecodeError:
                 pass
             # The fast loop gave up on this batch. Remove the keys that it added, and parse it
             # again.

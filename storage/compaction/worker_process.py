@@ -40,7 +40,7 @@ class WorkerProcess:
         if process is not None:
             await _kill(process)
 
-    async def run(self, job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def run(self, job: CompactionJob) -> AsyncGenerator[Outcome]:
         """Yield the outcomes of `job`. Raises OSError if it fails."""
         encoded = await asyncio.to_thread(job.encode)
         process, self._idle_process = self._idle_process, None

@@ -46,9 +46,7 @@ def size_without_trailing_zeros(file: VfsFile, entry: Struct) -> int:
     return 0
 
 
-def read_entries(
-    vfs: Vfs, path: str, entry: Struct
-) -> Generator[tuple[int, tuple[int, ...]], None, None]:
+def read_entries(vfs: Vfs, path: str, entry: Struct) -> Generator[tuple[int, tuple[int, ...]]]:
     """Yield (position, fields) of each complete entry, except zeros at the end.
 
     Raises OSError if the disk fails.

@@ -294,5 +294,5 @@ def _has_log_as_prefix(longer: Log, shorter: Log) -> bool:
             and longer_slice is not None
             and bytes(shorter_slice.read()) == bytes(longer_slice.read())
         )
-    except (OSError, DecodeError, ProtocolError):
+    except OSError, DecodeError, ProtocolError:
         return False

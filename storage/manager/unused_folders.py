@@ -259,7 +259,7 @@ class UnusedFolders:
                 # file to get the real error.
                 read_file(self._vfs, os.path.join(path, names.PARTITION_METADATA))
             return topic_id or NIL_UUID
-        except (FileNotFoundError, NotADirectoryError, NewerFormat):
+        except FileNotFoundError, NotADirectoryError, NewerFormat:
             return NIL_UUID
 
     def _index_kept_folders(self, directory: LogDirectory) -> None:

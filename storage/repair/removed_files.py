@@ -115,7 +115,7 @@ def is_file_unlinked_or_replaced(vfs: Vfs, segment: Segment) -> bool:
         return segment.sealed
     try:
         return not os.path.samestat(os.fstat(file.fileno()), os.stat(path))
-    except (io.UnsupportedOperation, FileNotFoundError):  # in memory, or deleted just now
+    except io.UnsupportedOperation, FileNotFoundError:  # in memory, or deleted just now
         return False
 
 

@@ -64,7 +64,7 @@ def read_batch_run(data: memoryview, size_max: int, gap: int, batches_kept: int)
         marks, by_producer, transactional, beginnings, markers = loops.scan_headers(
             data, size_max, first.leader_epoch, gap
         )
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise DecodeError("a batch has an incomplete header") from None
     positions = {*beginnings, *markers}
     positions.update(transactional[max(0, len(transactional) - _RECENT_TRANSACTIONAL_MAX) :])

@@ -18,7 +18,7 @@ def test_the_wheels_run_the_command_line_and_a_test_cluster(tmp_path):
         subprocess.run([sys.executable, "-m", "build", "--wheel", "-o", dist, source], check=True)
     # With the pins, a new release of a library cannot fail an unrelated change.
     requirements = [*dist.glob("*.whl"), "-c", ROOT / "constraints.txt"]
-    project = create_project(tmp_path, sys.executable, requirements)
+    project = create_project(tmp_path, requirements)
     check_form(project, "compiled")
     check_command_line(project)
     check_test_cluster(project)

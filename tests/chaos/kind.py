@@ -19,7 +19,7 @@ class Harm:
     nodes: frozenset[int] = frozenset()
 
 
-Steps = Generator[Harm, None, None]
+Steps = Generator[Harm]
 Fault = Callable[[Scene, random.Random, float], Steps]
 """Made of the scene, the dice and the seconds to hold."""
 

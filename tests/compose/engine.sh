@@ -66,28 +66,32 @@ make_python() {
   mv "$home/python.part" "$home/python.tar"
 }
 
-# Debian's Python is 3.11. conda-forge has a newer one, which runs from any folder.
-fetch_newest_python() {
-  [ -x "$home/python3.14/bin/python" ] && return 0
+# Debian's Python is 3.11. conda-forge has newer ones, which run from any folder.
+fetch_python() {
+  [ -x "$home/python$1/bin/python" ] && return 0
   if ! command -v micromamba >/dev/null; then
-    echo "error: the base image needs Python 3.14; install micromamba, or start a Docker engine" >&2
+    echo "error: the base image needs Python $1; install micromamba, or start a Docker engine" >&2
     return 1
   fi
-  micromamba create -q -y -p "$home/python3.14" -c conda-forge python=3.14 pip
+  micromamba create -q -y -p "$home/python$1" -c conda-forge "python=$1" pip
 }
 
-# The images of released versions begin with 3.11.
 import_python() {
+  local version
   docker image inspect python:3.11-slim >/dev/null 2>&1 ||
     docker import -c 'ENV PIP_CERT=/etc/ssl/certs/ca-certificates.crt' \
       -c 'ENV SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt' \
       -c 'CMD ["python3"]' "$home/python.tar" python:3.11-slim >/dev/null
-  docker image inspect python:3.14-slim >/dev/null 2>&1 ||
-    docker build -q -t python:3.14-slim -f - "$home/python3.14" >/dev/null <<'END'
+  # The image of the last release has Python 3.14.
+  for version in 3.14 3.15; do
+    docker image inspect "python:$version-slim" >/dev/null 2>&1 && continue
+    fetch_python "$version"
+    docker build -q -t "python:$version-slim" -f - "$home/python$version" >/dev/null <<'END'
 FROM python:3.11-slim
 COPY . /opt/python
 ENV PATH=/opt/python/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 END
+  done
 }
 
 build_prometheus() {
@@ -109,7 +113,6 @@ build_s3() {
 # The slow parts side by side: packages, plugins, the base image.
 fetch() {
   mkdir -p "$home/config"
-  fetch_newest_python
   [ ! -f "$home/fetched" ] || ! command -v dockerd >/dev/null || return 0
   apt-get update -qq
   command -v mmdebstrap >/dev/null || install_packages mmdebstrap

@@ -1,6 +1,6 @@
 # Stands in for the image of the same name where no registry is reached: Debian's Prometheus, with
 # the entry point, the paths and the port that docker-compose.yml relies on.
-FROM python:3.14-slim
+FROM python:3.15-slim
 RUN apt-get update -qq \
  && apt-get install -qq -y --no-install-recommends prometheus wget >/dev/null \
  && rm -rf /var/lib/apt/lists/* /etc/prometheus \

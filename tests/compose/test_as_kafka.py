@@ -107,7 +107,7 @@ def client_image(engine):
     stack = Stack(f"ottla-client-{os.getpid()}", (0,) * 4, engine)
     index = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_TRUSTED_HOST")
     lines = [
-        "FROM python:3.14-slim",
+        "FROM python:3.15-slim",
         *(f"ARG {name}" for name in index),
         f"RUN python -m pip install -q confluent-kafka=={confluent_kafka.__version__}",
     ]

@@ -49,7 +49,7 @@ def check_nothing_is_lost(stack: Stack, topic: str, producer: SteadyProducer) ->
 
 def test_the_image_is_small_and_not_root(stack: Stack) -> None:
     image = json.loads(stack.docker("image", "inspect", stack.image))[0]
-    base = json.loads(stack.docker("image", "inspect", "python:3.14-slim"))[0]
+    base = json.loads(stack.docker("image", "inspect", "python:3.15-slim"))[0]
     assert image["Size"] - base["Size"] < IMAGE_BYTES_MAX
     assert image["Config"]["User"] == "10001:10001"
     assert stack.docker("exec", stack.container("broker-1"), "id", "-u").strip() == "10001"

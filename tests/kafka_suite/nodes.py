@@ -105,7 +105,7 @@ class Node:
                 channel.sendall(json.dumps({"command": command, "arguments": arguments}).encode())
                 channel.sendall(b"\n")
                 line = channel.makefile("rb").readline()
-            except (ConnectionError, FileNotFoundError):
+            except ConnectionError, FileNotFoundError:
                 return None
         response = json.loads(line or "{}")
         if "error" in response:

@@ -56,7 +56,7 @@ async def send_until_stored(cluster, data, source):
                 assert status in (200, 503), body
                 if status == 200:
                     return json.loads(body)
-            except (OSError, asyncio.IncompleteReadError):
+            except OSError, asyncio.IncompleteReadError:
                 pass
             await asyncio.sleep(0.05)
 

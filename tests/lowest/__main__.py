@@ -1,6 +1,6 @@
 """Runs the tests that depend on libraries, with the lowest allowed version of each library.
 
-The oldest supported Python must be on the PATH. Arguments go to pytest, and replace the selection.
+Arguments go to pytest, and replace the selection.
 The libraries of libraries keep the versions of constraints.txt.
 """
 

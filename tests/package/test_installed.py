@@ -17,28 +17,19 @@ from tests.support.machine.installed import (
     check_form,
     check_test_cluster,
     create_project,
-    pythons,
 )
 from tests.support.paths import ROOT
 
 APPLICATIONS = ROOT / "docs/develop/applications.md"
 MANUAL = ROOT / "docs/reference/installation.md"
 DIST = ROOT / "dist"
-PYTHONS = pythons()
-OLDEST, NEWEST = next(iter(PYTHONS)), list(PYTHONS)[-1]
-
-
-def install(version, source, form):
-    """The tests of one project run in one worker."""
-    name = f"{version}-{source}-{form}"
-    return pytest.param((version, source, form), id=name, marks=pytest.mark.xdist_group(name))
-
-
 INSTALLS = [
-    *(install(version, "wheels", "compiled") for version in list(PYTHONS)[:-1] or PYTHONS),
-    install(OLDEST, "wheels", "interpreted"),
-    install(NEWEST, "git", "compiled"),
-    install(OLDEST, "git", "interpreted"),
+    # The tests of one project run in one worker.
+    pytest.param(
+        (source, form), id=f"{source}-{form}", marks=pytest.mark.xdist_group(source + form)
+    )
+    for source in ("wheels", "git")
+    for form in ("compiled", "interpreted")
 ]
 
 
@@ -55,16 +46,15 @@ def requirements(source, form):
 @pytest.fixture(scope="module", params=INSTALLS)
 def project(request, tmp_path_factory):
     """A folder with the user's packages, and a function that runs commands there."""
-    version, source, form = request.param
+    source, form = request.param
     began = time.monotonic()
-    folder = tmp_path_factory.mktemp(f"project-{version}")
+    folder = tmp_path_factory.mktemp("project")
     wanted = requirements(source, form)
     # pip would take a wheel of the same commit from its cache, in whichever form it was built.
     if source == "git":
         wanted += ["--cache-dir", folder / "cache"]
-    # A compiled wheel needs no compiler, but the library lmdb does on Python 3.15.
-    has_compiler = (source, form) == ("git", "compiled") or version == "3.15"
-    run = create_project(folder, PYTHONS[version], wanted, has_compiler=has_compiler)
+    has_compiler = (source, form) == ("git", "compiled")
+    run = create_project(folder, wanted, has_compiler=has_compiler)
     run.source, run.form, run.install_seconds = source, form, time.monotonic() - began
     return run
 

@@ -93,7 +93,7 @@ def test_pipx(project, wheel, tmp_path):
 def test_conda(project, wheel, tmp_path):
     prefix = tmp_path / "conda"
     project.run(
-        "micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "python=3.11", "pip"
+        "micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "python=3.15", "pip"
     )
     project.run(prefix / "bin/pip", "install", wheel)
     project.check_nodes_start(prefix / "bin/ottla", prefix / "bin/python")

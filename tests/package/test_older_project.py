@@ -5,13 +5,14 @@ The git address is that of the checkout, so those cases install the last commit.
 
 import json
 import re
+import sys
 
 import pytest
 
 from tests.package.account import PIP, Account
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import first_port
-from tests.support.machine.installed import check_command_line, pythons
+from tests.support.machine.installed import check_command_line
 from tests.support.paths import ROOT, program_text
 
 README = ROOT / "README.md"
@@ -34,8 +35,7 @@ class Project(Account):
 
     def __init__(self, home, pins=PINS):
         super().__init__(home)
-        python = pythons()["3.11"]  # these libraries have no wheels for the newest Python
-        self.run(python, "-m", "venv", "--without-pip", ".venv")
+        self.run(sys.executable, "-m", "venv", "--without-pip", ".venv")
         self.run(*PIP, ".venv", "install", "pip", *pins.split())
         self.variables["PATH"] = f"{self.folder}/.venv/bin:{self.variables['PATH']}"
         self.variables["URL"] = ROOT.as_uri()

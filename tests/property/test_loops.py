@@ -75,7 +75,7 @@ def test_both_forms_find_the_same_in_headers(compiled):
     def scan(module, *arguments):
         try:
             return module.scan_headers(*arguments)
-        except (IndexError, struct.error):
+        except IndexError, struct.error:
             return "incomplete"
 
     for seed, chance in seeded():

@@ -166,7 +166,7 @@ async def run_on(
     """Run `work` with a broker's node, over the network. Raises ProtocolError."""
     try:
         response = await network.call(f"b{broker_id}", "run", work, timeout_s)
-    except (TimeoutError, Unreachable):
+    except TimeoutError, Unreachable:
         raise ProtocolError(ErrorCode.NETWORK_EXCEPTION) from None
     if isinstance(response, ProtocolError):
         raise response
@@ -462,7 +462,7 @@ class BrokerNode:
         assert self.replicas is not None
         try:
             await self.replicas.service.serve(ReplicaEnd(end), PlaintextCaller())
-        except (HandshakeRefused, StreamClosed):
+        except HandshakeRefused, StreamClosed:
             pass
         finally:
             end.close()

@@ -53,7 +53,7 @@ class Client:
         """None when there was no response, or the broker serves nobody."""
         try:
             return await self.network.call(host, kind, request, timeout_s)
-        except (TimeoutError, Unreachable):
+        except TimeoutError, Unreachable:
             return None
 
     async def refresh(self) -> None:

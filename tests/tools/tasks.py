@@ -1,7 +1,7 @@
 """Runs and lists the tasks of tests/tasks.toml, which also explains the format.
 
 The Makefile, .ci/run and the nightly workflow call this file before anything is installed, so it
-uses only the standard library of Python 3.11. The variables of make arrive in the environment.
+uses only the standard library. The variables of make arrive in the environment.
 """
 
 import argparse

@@ -42,6 +42,7 @@ def clone(tmp_path):
         shutil.copy(ROOT / name, folder / name)
     (folder / "tests/tasks.toml").write_text(TABLE)
     (folder / "source").write_text("first")
+    shutil.copy(ROOT / ".python-version", folder)
     subprocess.run(["git", "init", "-q", folder], check=True)
     return folder
 
@@ -50,8 +51,8 @@ def clone(tmp_path):
 def run(clone, tmp_path):
     """Returns the exit code, and the stages that ran."""
     programs = dict.fromkeys(["curl", "pg_ctl"], "")
-    programs |= {"apt-get": "exit 1", "python3": f'exec "{sys.executable}" "$@"'}
-    programs |= {"make": MAKE, "python3.14": "echo Python 3.14.0"}
+    programs |= {"apt-get": "exit 1", "python3.15": f'exec "{sys.executable}" "$@"'}
+    programs |= {"make": MAKE}
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
         (tmp_path / name).chmod(0o755)
@@ -80,14 +81,6 @@ def test_a_debian_package_is_needed_only_by_the_stages_that_name_it(run, clone):
     (clone / "tests/tasks.toml").write_text(TABLE + 'debian = ["fake-package"]')
     assert run("check") == (0, ["check"])
     assert run("docs") == (1, [])
-
-
-def test_without_a_system_python_the_python_of_ci_reads_the_table(run, tmp_path):
-    (tmp_path / "python3").write_text("#!/bin/sh\nexit 1")
-    (tmp_path / "python3.14").write_text(
-        f'#!/bin/sh\n[ $1 = -V ] && echo Python 3.14.0 || exec "{sys.executable}" "$@"'
-    )
-    assert run() == (0, ["check"])
 
 
 def test_all_repeats_only_the_stages_that_have_not_passed(run):

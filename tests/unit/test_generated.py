@@ -35,7 +35,6 @@ def test_every_contract_has_its_package() -> None:
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize(("name", "package"), CONTRACTS.items())
-@pytest.mark.skipif(sys.version_info >= (3, 15), reason="the pinned protoc has no wheel there")
 def test_generated_code_is_up_to_date(name: str, package: str, tmp_path: Path) -> None:
     folder = f"{package}/generated"
     done = subprocess.run(

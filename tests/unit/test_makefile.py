@@ -69,12 +69,15 @@ def test_a_dry_run_prints_the_commands_with_the_variables():
     assert "tests.kafka_suite --workers 2 --part groups --only 'A*'\n" in found.stdout
 
 
-def test_oldest_and_newest_use_the_ends_of_the_supported_versions():
-    versions = re.search(r"^VERSIONS := (.*)", (ROOT / "Makefile").read_text("utf-8"), re.M)[1]
-    newest, *_, oldest = versions.split()
-    for name, version in {"oldest": oldest, "newest": newest}.items():
-        assert f"PYTHON=python{version} " in Table({}).commands(name)[0]
-        assert Table({}).task(name).conda == [f"python{version}"]
+def test_all_files_name_the_same_python():
+    version = (ROOT / ".python-version").read_text("utf-8").strip()
+    for name, line in {
+        "Makefile": f"PYTHON_VERSION := {version}",
+        "pyproject.toml": f'requires-python = ">={version}"',
+        "clients/pyproject.toml": f'requires-python = ">={version}"',
+        "deploy/Dockerfile": f"ARG PYTHON_IMAGE=python:{version}-slim",
+    }.items():
+        assert line in (ROOT / name).read_text("utf-8").splitlines()
 
 
 def test_clean_deletes_nothing_outside_a_clone_with_a_space_in_its_name(tmp_path):
@@ -139,15 +142,13 @@ def python_that_make_chooses(folder, commands):
 @pytest.mark.parametrize(
     ("commands", "chosen"),
     [
-        ({"python3": (3, 11), "python3.11": (3, 11), "python3.14": (3, 14)}, "python3.14"),
-        ({"python3.14": None, "python3.12": (3, 12)}, "python3.12"),  # a shim of pyenv
-        ({"python3": (3, 15), "python3.15": (3, 15), "python3.11": (3, 11)}, "python3.11"),
-        ({"python3": (3, 9), "python3.15": (3, 15)}, "python3.15"),
-        ({"python3": (3, 15)}, "python3"),
-        ({"python3": (3, 13)}, "python3"),
-        ({"python3": (3, 9)}, ""),
-        ({".venv/bin/python": (3, 11), "python3.14": (3, 14)}, ".venv/bin/python"),
+        ({"python3": (3, 11), "python3.15": (3, 15)}, "python3.15"),
+        ({"python3.15": None, "python3": (3, 15)}, "python3"),  # a shim of pyenv
+        ({"python3": (3, 16)}, "python3"),
+        ({"python3": (3, 14)}, ""),
+        ({".venv/bin/python": (3, 16), "python3.15": (3, 15)}, ".venv/bin/python"),
+        ({".venv/bin/python": (3, 14), "python3.15": (3, 15)}, "python3.15"),
     ],
 )
-def test_a_new_environment_gets_the_newest_supported_python_that_runs(tmp_path, commands, chosen):
+def test_a_new_environment_gets_a_supported_python_that_runs(tmp_path, commands, chosen):
     assert python_that_make_chooses(tmp_path, commands) == chosen

@@ -21,8 +21,6 @@ REPEATING_STAGES = {
     "samples",
     "selected",
     "macos",
-    "oldest",
-    "newest",
     "lowest",
 }
 """These repeat a part of the other stages."""

@@ -29,6 +29,8 @@ LEVELS = {
 RELEASES = tuple(LEVELS)
 PREVIOUS = RELEASES[-1]
 """The release from which a running cluster is upgraded."""
+PYTHON = "python3.14"
+"""The newest Python for which the libraries of all these releases have wheels."""
 ENVIRONMENTS = ROOT / ".venv" / "released"
 PRESENT = Path(sys.executable).with_name("ottla")
 """The command of this checkout."""
@@ -43,7 +45,7 @@ def released(commit: str) -> Path:
         with tempfile.TemporaryDirectory(prefix="ottla-release-") as source:
             _run("git", "-C", ROOT, "archive", "-o", f"{source}/source.tar", commit)
             _run("tar", "-xf", f"{source}/source.tar", "-C", source)
-            _run(sys.executable, "-m", "venv", "--without-pip", environment)
+            _run(PYTHON, "-m", "venv", "--without-pip", environment)
             install = (environment / "bin/python", "-I", ROOT / "deploy/install.py")
             _run(*install, "./clients", ".", folder=source)
         ready.touch()

@@ -152,7 +152,7 @@ def _parameters(value: object) -> list[str] | None:
     """``a`` must be given, ``a=`` may be left out; after ``*`` they are given by name."""
     try:
         parameters = inspect.signature(value).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     found = []
     for one in parameters:

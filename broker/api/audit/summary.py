@@ -103,7 +103,7 @@ def call_resource_name(arguments: bytes, field: str) -> str | None:
     """
     try:
         value = json.loads(arguments[:_SUBJECT_BYTES_MAX]).get(field)
-    except (ValueError, RecursionError, AttributeError):
+    except ValueError, RecursionError, AttributeError:
         return None
     return value if isinstance(value, str) else None
 
@@ -120,7 +120,7 @@ def _without_secrets(text: str) -> str:
             if isinstance(parsed, dict)
             else _HIDDEN_PLACEHOLDER
         )
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _HIDDEN_PLACEHOLDER
 
 

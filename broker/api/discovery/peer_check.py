@@ -198,7 +198,7 @@ class CachingRefusalProbe:
         try:
             loop = asyncio.get_running_loop()
             address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):  # UnicodeError: an invalid name
+        except OSError, UnicodeError:  # UnicodeError: an invalid name
             address_infos = []
         finally:
             del self._look_ups[host]

@@ -417,7 +417,7 @@ class Fetch:
                 group_reads = run_lookup_without_waiting(
                     partial(self._read_partitions, group, bytes_left)
                 )
-            except (WorkTooLong, GapScanned):
+            except WorkTooLong, GapScanned:
                 # Some read of the group has to wait. Read only the first partition, which may
                 # pause.
                 group_reads = [

@@ -82,7 +82,7 @@ async def _allocate_producer_id(services: BrokerServices) -> InitProducerIdRespo
             producer_id = await services.producer_ids.take(
                 services.controller.allocate_producer_ids
             )
-    except (ProtocolError, TimeoutError):
+    except ProtocolError, TimeoutError:
         # The controller is only temporarily unavailable, and this code makes every client retry.
         return _error_response(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)

@@ -241,7 +241,7 @@ class ResponseWriter:
         # The flag keeps the kernel from sending the few header bytes in a packet of their own.
         try:
             sent = self._socket().send(data, SEND_MORE)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             self._watch_writable()
             return
         except OSError as error:
@@ -279,7 +279,7 @@ class ResponseWriter:
                 data = os.pread(descriptor, min(count, budget.response_bytes_max), position)
                 sent = len(data)
                 self._transport.write(data)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             self._watch_writable()
             return 0
         except (OSError, ValueError) as error:
@@ -409,6 +409,6 @@ def read_if_in_page_cache(source: FileSlice) -> bytes | None:
         return None
     try:
         data = read_if_cached(source.fileno(), source.position, size)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None  # the writer meets the same error and closes the connection with its reason
     return data if data is not None and len(data) == size else None

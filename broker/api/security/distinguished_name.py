@@ -73,7 +73,7 @@ def subject_name(certificate: bytes) -> str:
             )
             for part in _der_elements(subject.content)
         ]
-    except (IndexError, StopIteration, ValueError):
+    except IndexError, StopIteration, ValueError:
         raise ValueError("the subject of the certificate cannot be read") from None
     return ",".join(reversed(parts))
 

@@ -66,7 +66,7 @@ async def first_difference(
         if not local or (len(local), crc) == (extent.location.size, extent.location.crc32c):
             return None
         archived = await read_bytes_at_location(store, extent.location)
-    except (DamagedObject, DamagedBatch, NotRepaired):
+    except DamagedObject, DamagedBatch, NotRepaired:
         return None
 
     def compare() -> int | None:

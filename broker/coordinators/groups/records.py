@@ -123,7 +123,7 @@ def _decode_key_fast(key: bytes) -> tuple[str, str, int] | None:
             str(key[group_end + 2 : topic_end], "utf-8"),
             partition,
         )
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         return None
 
 

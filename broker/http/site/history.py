@@ -134,7 +134,7 @@ class ClusterSampler:
                 return await broker.services.controller.voters.describe(
                     int(BROKER_QUERY_TIMEOUT_SECONDS * 1000)
                 )
-        except (ProtocolError, TimeoutError):
+        except ProtocolError, TimeoutError:
             return None
 
 

@@ -216,7 +216,7 @@ class Authenticator:
                 return self.refusal()
             user, _, password = base64.b64decode(value.strip()).decode().partition(":")
             return await self.log_in_by_password(user, password, host)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return self.refusal("the Authorization header is not user:password in base64")
         except Problem as problem:
             return problem

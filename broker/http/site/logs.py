@@ -26,7 +26,7 @@ async def query_all_brokers(
         try:
             async with asyncio.timeout(BROKER_QUERY_TIMEOUT_SECONDS):
                 return await ask(broker_id)
-        except (ProtocolError, TimeoutError):
+        except ProtocolError, TimeoutError:
             return None
 
     brokers = gateway.broker.services.metadata.state.brokers

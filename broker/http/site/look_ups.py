@@ -122,7 +122,7 @@ def _versions_with_same_text(state: RegistryState, subject: str, body: bytes) ->
         fields = {name: value for name, value in json.loads(body).items() if value}
         kind, text = fields.pop("schemaType", "AVRO"), fields.pop("schema")
         texts = (text,) if kind == "PROTOBUF" else (text, encode_compact_json(json.loads(text)))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return []
     if fields:  # the body has more than a schema and its type
         return []

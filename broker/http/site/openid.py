@@ -273,7 +273,7 @@ def _parse_json(url: str, response: _Response, *, may_refuse: bool = False) -> d
     """
     try:
         document = json.loads(response.body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if isinstance(document, dict):
         if may_refuse and "error" in document:

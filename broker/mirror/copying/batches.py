@@ -141,7 +141,7 @@ def convert_batches(
                     piece, data[position : position + header.size], header, leader_epoch, open_ids
                 )
             piece.source_bytes = position + header.size
-    except (DecodeError, CannotCopy):
+    except DecodeError, CannotCopy:
         if not piece.batches:
             raise
     return piece

@@ -199,5 +199,5 @@ def _has_unknown_topics(inherited: MetadataCopy, state: ClusterState) -> bool:
         return bool(
             inherited.state().topics.keys() - state.topics.keys() - state.deleted_topics.keys()
         )
-    except (DecodeError, ConfigError):
+    except DecodeError, ConfigError:
         return True

@@ -129,7 +129,7 @@ def _position_before(segment: Segment, offset: int) -> int:
     """
     try:
         return run_from_page_cache(lambda: locate_batch(segment, offset - 1))[0]
-    except (NotCached, OSError, DecodeError):
+    except NotCached, OSError, DecodeError:
         share = (segment.next_offset - offset) / (segment.next_offset - segment.base_offset)
         return int(segment.size * (1 - 2 * share))
 

@@ -61,7 +61,7 @@ def _header_at(log: Log, offset: int, *, max_bytes: int) -> BatchHeader | None:
     try:
         log_slice = log.read(offset, max_bytes, end_offset=log.written_end_offset)
         header = None if log_slice is None else read_header(log_slice.read())
-    except (OSError, ProtocolError):  # a later read for replication handles a failed disk
+    except OSError, ProtocolError:  # a later read for replication handles a failed disk
         return None
     return header if header is not None and header.base_offset <= offset else None
 

@@ -63,7 +63,7 @@ def loopback_name_warnings(settings: NodeSettings) -> list[str]:
     for host, names in by_host.items():
         try:
             addresses = [address for *_, address in socket.getaddrinfo(host, None)]
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             continue  # the node reports this error when it binds the listener
         ips = sorted({str(ip) for ip, *_ in addresses})
         if all(map(is_loopback, ips)):

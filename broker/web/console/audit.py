@@ -42,7 +42,7 @@ class _ShownEntry:
         line = line[:_LINE_BYTES_MAX]
         try:
             fields = msgspec.json.decode(line, type=dict)
-        except (ValueError, RecursionError, msgspec.DecodeError):
+        except ValueError, RecursionError, msgspec.DecodeError:
             fields = {}
         fields = {
             name: value
@@ -161,7 +161,7 @@ def _search_file(request: PageRequest, search: _Search) -> _Step:
 def _time_text(timestamp_ms: Any) -> str:
     try:
         moment = datetime.fromtimestamp(timestamp_ms // 1000, UTC)
-    except (TypeError, ValueError, OverflowError, OSError):
+    except TypeError, ValueError, OverflowError, OSError:
         return ""
     return f"{moment:%Y-%m-%d %H:%M:%S}.{timestamp_ms % 1000:03} UTC"
 

@@ -131,7 +131,7 @@ def describe_entry(entry: Mapping[str, Any]) -> str:
     past_phrase = _ACTIONS_IN_THE_PAST.get(key) or f"{past} {phrase.partition(' ')[2]}"
     try:
         details = [*_details(entry, change, key)]
-    except (LookupError, TypeError, AttributeError, ValueError, RecursionError):
+    except LookupError, TypeError, AttributeError, ValueError, RecursionError:
         details = []  # a shortened or forged change; the raw entry shows it
     if len(details) > _ITEMS_MAX:
         details[_ITEMS_MAX:] = [_PHRASES["more"]]

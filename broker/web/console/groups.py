@@ -214,7 +214,7 @@ def reset(request: PageRequest) -> Redirect:
     """
     try:
         steps = msgspec.json.decode(request.form.get("offsets", ""), type=_PlanSteps)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         raise Problem(400, "the form has no plan; show the plan again") from None
     shown = {(name, index): offset for name in steps for index, offset, _ in steps[name]}
     planned = {(name, index): offset for name in steps for index, _, offset in steps[name]}

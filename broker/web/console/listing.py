@@ -214,7 +214,7 @@ class RecordListing:
             return position
         try:
             zone = ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             raise Problem(
                 422,
                 f"the broker does not know the time zone '{name[:60]}'; write the time with its "

@@ -218,7 +218,7 @@ class BatchProducer:
         try:
             for value, key in zip(values, outputs.keys, strict=True):
                 produce(topic, value, key)
-        except (BufferError, KafkaException):
+        except BufferError, KafkaException:
             # Subtract the values that were not reached, and the one that failed.
             return len(outputs) - length_hint(values) - 1
         return len(outputs)

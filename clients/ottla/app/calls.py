@@ -17,7 +17,7 @@ import math
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from contextvars import Context, copy_context
-from functools import cached_property, partial
+from functools import cached_property
 from itertools import islice
 from operator import length_hint
 from time import monotonic
@@ -32,7 +32,7 @@ from ottla.app.codecs.plain import bare_encoder
 from ottla.app.dispatch import Dispatch
 from ottla.app.errors import Reject, SchemaRefusedError, describe
 from ottla.app.interfaces import Services
-from ottla.app.isolation import Tasks
+from ottla.app.isolation import run_in_own_task
 from ottla.app.listener import Listener
 from ottla.app.outputs import ANY_PARTITION, Output, Outputs, Source
 from ottla.app.records import Answer, Record, header_list, headers_of, key_bytes
@@ -107,7 +107,6 @@ class Caller:
         self._services = services
         self._tracer = services.tracer
         self._halt = services.halt
-        self._tasks = Tasks(RUN_SECONDS)
         # A *bare* handler has no middleware, dependencies or time limit around it.
         self._uses_fast_path = (
             self._handlers[0].chain.is_bare and self._dispatch is None and self._tracer is None
@@ -184,9 +183,7 @@ class Caller:
         ends_at = began_at + 2 * RUN_SECONDS
         while length_hint(work.unstarted) and work.error is None:
             context = base.copy()
-            await self._tasks.run(
-                partial(self._call_in_context, work, context, base, ends_at), context
-            )
+            await run_in_own_task(self._call_in_context(work, context, base, ends_at), context)
             if monotonic() > ends_at:
                 break
         work.seconds = monotonic() - began_at
@@ -223,7 +220,7 @@ class Caller:
                             raise
                     if _contexts_differ(context, base) or cancelling() or monotonic() > ends_at:
                         break
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as error:  # also a CancelledError of a task that the handler awaited
             work.error = _find_system_exit(error) or error

@@ -13,7 +13,6 @@ import atexit
 import dis
 import gc
 import signal
-import sys
 import threading
 import weakref
 from collections import OrderedDict
@@ -24,7 +23,6 @@ from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Any, Final
 
-_F_LOCALS_IS_COPY: Final = sys.version_info < (3, 13)
 _ASSIGNMENTS: Final = ("STORE_FAST", "STORE_DEREF", "DELETE_FAST", "DELETE_DEREF")
 
 _phases: Final[OrderedDict[str, object]] = OrderedDict(start=None, stop=None)
@@ -98,9 +96,6 @@ def _is_called_by_interpreter(frame: FrameType) -> bool:
         return True
     if not code.co_argcount and not code.co_flags & CO_VARARGS:
         return False
-    # Before Python 3.13, reading `f_locals` would change the result of the function's `locals()`.
-    if _F_LOCALS_IS_COPY and ("locals" in code.co_names or "vars" in code.co_names):
-        return _is_registered_signal_handler(code)
     variables, interrupted = frame.f_locals, frame.f_back
     arguments = [variables.get(name) for name in code.co_varnames[: code.co_argcount]]
     if code.co_flags & CO_VARARGS:

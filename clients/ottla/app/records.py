@@ -77,7 +77,7 @@ def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
     """Return the headers of a fetched record. Raises UndecodableError if a name is not UTF-8."""
     try:
         headers = message.headers()
-    except (UnicodeDecodeError, SystemError):
+    except UnicodeDecodeError, SystemError:
         # confluent-kafka keeps the half-built list, and reading that would crash the process.
         message.set_headers(headers := _UNREADABLE_HEADERS)
     if headers is _UNREADABLE_HEADERS:

@@ -46,7 +46,7 @@ def delivery_seconds(settings: Mapping[str, Any]) -> float | None:
     merged = {**_PRODUCER_DEFAULTS, **settings}
     try:
         return int(merged.get("delivery.timeout.ms", merged["message.timeout.ms"])) / 1000 or None
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ConfigError("config is wrong: message.timeout.ms must be a number") from None
 
 
@@ -233,7 +233,7 @@ class Sender:
             )
             try:
                 self._thread.start()
-            except RuntimeError:  # Python 3.12 starts no thread at exit, so `send` waits itself
+            except RuntimeError:  # Python starts no thread at exit, so `send` waits itself
                 self._thread = None
             atexit.register(self.close)
         return self._producer

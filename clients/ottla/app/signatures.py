@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from types import SimpleNamespace
@@ -25,13 +26,10 @@ def name_of(function: object) -> str:
 
 def signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
     """Return the signature of a function. Its annotations may be unresolved."""
-    options: dict[str, Any] = {"follow_wrapped": follow_wrapped}
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        options["annotation_format"] = Format.FORWARDREF
     try:
-        return inspect.signature(function, **options)
+        return inspect.signature(
+            function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF
+        )
     except ValueError:  # a builtin, such as dict
         return inspect.signature(lambda *_, **__: None)
 

@@ -147,8 +147,7 @@ class SocketNetwork:
 def _wrap_in_tls(context: ssl.SSLContext, connected: socket.socket, host: str) -> ssl.SSLSocket:
     try:
         return context.wrap_socket(connected, server_hostname=host)
-    # Python 3.11.2 raises SSLZeroReturnError here.
-    except (ConnectionResetError, ssl.SSLZeroReturnError) as error:
+    except ConnectionResetError as error:
         raise ssl.SSLEOFError(error.errno, "closed during the handshake") from error
 
 

@@ -70,11 +70,10 @@ def client_context(cafile: str | None = None, *, cadata: str | None = None) -> s
     """Return Python's default TLS context, adjusted to accept the certificates that Kafka's clients
     do.
 
-    The strict checks that Python 3.13 added are off, because they reject certificate authorities
+    The strict checks are off, because they reject certificate authorities
     that lack some X.509 extensions. An intermediate authority is trusted even without its root
     certificate.
     """
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the default only from 3.13 on
     return context

@@ -48,7 +48,7 @@ def read_redelivery(headers: Sequence[Header]) -> Redelivery | None:
         return None
     try:
         fields = json.loads(headers[0][1] or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     match fields:
         case {

@@ -164,7 +164,7 @@ class Clusters:
         self._variables.check()
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any]:
         outcome = yield
         self._item = item
         if outcome.excinfo is not None or not (report := outcome.get_result()).failed:

@@ -42,7 +42,7 @@ class Listing:
             environment.setenv(name, settings.fill_in_unserved(template, port))
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_make_collect_report(self) -> Generator[None, Any, None]:
+    def pytest_make_collect_report(self) -> Generator[None, Any]:
         outcome = yield
         if outcome.excinfo is None and (report := outcome.get_result()).failed:
             report.sections.append(("Ottla", _ALWAYS_START_ADVICE))

@@ -120,7 +120,7 @@ def parse_record(line: bytes) -> NewRecord:
         raise ConfigError("is not UTF-8") from None
     except json.JSONDecodeError as error:
         raise ConfigError(f"is not JSON ({error.msg}: column {error.colno})") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ConfigError("is JSON with too many digits or levels") from None
     if not isinstance(fields, dict):
         raise ConfigError('is not a JSON object such as {"key": "a", "value": "b"}')
@@ -153,7 +153,7 @@ def _parse_bytes(fields: dict[str, Any], name: str) -> bytes | None:
         raise ConfigError(f"has both {name} and {name}_base64")
     try:
         return base64.b64decode(encoded, validate=True)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ConfigError(f"has a {name}_base64 that is not base64") from None
 
 

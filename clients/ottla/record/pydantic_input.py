@@ -211,7 +211,7 @@ def _get(value: Any, path: list[Any]) -> list[Any]:
     try:
         for step in path:
             value = value[step]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return []
     return [value]
 

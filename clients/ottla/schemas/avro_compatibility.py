@@ -79,7 +79,7 @@ def incompatibilities(
 ) -> list[Incompatibility]:
     try:
         problems = _Comparison(tolerates).compare(reader, writer)
-    except (RecursionError, OverflowError):
+    except RecursionError, OverflowError:
         return [TOO_COMPLEX]
     return [problem.inside(reader.name or reader.kind) for problem in problems]
 

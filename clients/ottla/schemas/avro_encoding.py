@@ -124,7 +124,7 @@ class Encoder:
                 with suppress(_Mismatch):
                     self._write(branch, candidate, False)
                     return candidate is value and self._write_union(union, value, False) == index
-        except (InvalidValue, RecursionError):
+        except InvalidValue, RecursionError:
             self._steps += STEPS_MAX
             return False
         return True
@@ -142,7 +142,7 @@ class Encoder:
             raise
         except LosesDigits as error:
             raise _Mismatch(str(error), is_close=True) from None
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             expected = f"{node} ({logical})" if logical else str(node)
             if node.kind in ("bytes", "fixed"):
                 expected += f" of {node.source['size']} bytes" if node.kind == "fixed" else ""
@@ -352,7 +352,7 @@ def _parse_iso_time(text: str, logical: str) -> int:
     if len(fraction) > digits:
         raise LosesDigits(f"{logical} has {digits} digits after the point; shorten {excerpt(text)}")
     if kind == "time":
-        if text.lstrip("T").startswith("24"):  # Python 3.14 reads the end of a day as its start
+        if text.lstrip("T").startswith("24"):  # Python reads the end of a day as its start
             raise ValueError
         moment = datetime.combine(_EPOCH, time.fromisoformat(text))
     else:

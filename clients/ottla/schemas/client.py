@@ -194,7 +194,7 @@ class RegistryClient:
             raise RegistryError(f"the schema registry at {self.url} {problem}", status)
         try:
             response = json.loads(content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise self._not_a_registry_error(status) from None
         if status == 200:
             return response
@@ -239,7 +239,7 @@ class RegistryClient:
             subject_version_id = str(fields["subject"]), int(fields["version"]), int(fields["id"])
             kind = str(fields.get("schemaType") or "AVRO")
             return Registered(*subject_version_id, kind, str(fields["schema"]), references, fields)
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             raise self._not_a_registry_error() from None
 
     def _not_a_registry_error(self, status: int = 200) -> RegistryError:

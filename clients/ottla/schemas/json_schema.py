@@ -68,7 +68,7 @@ class JsonSchema(Schema):
             return self._format_mismatch(writer)
         try:
             graphs = self._graph(), writer._graph()
-        except (MissingLibrary, Undecided):
+        except MissingLibrary, Undecided:
             raise
         except InvalidSchema as error:  # Another registry may have stored an invalid schema.
             reason = f"one of the two schemas is not valid: {error}"

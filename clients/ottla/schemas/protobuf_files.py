@@ -181,7 +181,7 @@ def _from_base64(text: str) -> FileDescriptorProto | None:
         names: list[object] = [*file.dependency, *file.option_dependency]
         if file.ListFields() and all(isinstance(name, str) for name in names):
             return file
-    except (ValueError, DecodeError):
+    except ValueError, DecodeError:
         pass
     raise InvalidSchema("the schema is neither a .proto file nor a file descriptor in base64")
 

@@ -12,7 +12,6 @@ from typing import Final
 
 from ottla.schemas.protobuf_well_known import file_of
 
-# Before Python 3.11.5, `(?:…)++` loses its position after a look-behind. `(?>…)++` keeps it.
 _TOKEN_PATTERN: Final = re.compile(
     r"""//[^\n]*+ | /\*.*?(?:\*/|\Z)
     | ( "(?:[^"\\\n]|\\.)*+"? | '(?:[^'\\\n]|\\.)*+'? | (?>[\w.]|(?<=\d[eE])[-+])++ | \S )""",

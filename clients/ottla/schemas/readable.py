@@ -19,6 +19,6 @@ def readable(kind: str, text: str) -> str:
             pieces.append(piece)
             if (size := size + len(piece)) > INDENTED_CHARACTERS_MAX:
                 return text
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return "".join(pieces)

@@ -515,7 +515,7 @@ def _json_bytes(value: object) -> bytes:
 def _parse_json_object(text: bytes, what: str) -> dict[str, Any]:
     try:
         document = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
         raise InvalidRecord(f"the {what} is no JSON object")

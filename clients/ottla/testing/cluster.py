@@ -567,7 +567,7 @@ class Cluster(Faults, Helpers):
                 self.start_all()
                 self._initial_users = self._control.call(1, "read_users") if self._secure else []
                 return
-            except (ConfigError, OttlaError):
+            except ConfigError, OttlaError:
                 # Another program may take a free port before the node binds it.
                 if attempt == _START_TRIES_MAX or not self._local.has_port_conflict():
                     raise

@@ -136,7 +136,7 @@ def decode_json(data: bytes | None) -> Any:
         return text
     try:
         return json.loads(text.removeprefix("\ufeff"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
 
 

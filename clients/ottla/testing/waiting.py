@@ -106,6 +106,6 @@ def blocks_event_loop() -> bool:
     """Return whether this thread runs an asyncio event loop, which a blocking wait would stall."""
     try:
         sys.modules["asyncio"].get_running_loop()
-    except (KeyError, RuntimeError):
+    except KeyError, RuntimeError:
         return False
     return True

@@ -142,7 +142,7 @@ class Replica:
             return (
                 position if next(iter_file_batches(self._segment_path(base), position), None) else 0
             )
-        except (OSError, DecodeError):
+        except OSError, DecodeError:
             return 0
 
     def _segment_path(self, base: int) -> Path:

@@ -286,7 +286,7 @@ class _ForwardingAwaitable:
     def __init__(self, value: Any) -> None:
         self._value = value
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         yield self._value
 
 

@@ -140,7 +140,7 @@ def _is_healthy(system: System) -> bool:
     try:
         system.wait_in_sync(_FIRST_TOPIC, seconds_max=10.0)
         return len(system.resident_mib()) == len(NODES)
-    except (OttlaError, OSError, RuntimeError, KeyError, WaitTimeoutError):  # a node has ended
+    except OttlaError, OSError, RuntimeError, KeyError, WaitTimeoutError:  # a node has ended
         return False
 
 

@@ -1,4 +1,4 @@
-"""Runs three nodes that count the instructions which they execute. Needs Python 3.12 or later.
+"""Runs three nodes that count the instructions which they execute.
 
     counted.py cluster FOLDER OPTIONS    prints what a client needs, and runs until its input ends
     counted.py node FOLDER ARGUMENTS     is `ottla-server ARGUMENTS`

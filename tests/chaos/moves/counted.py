@@ -85,7 +85,7 @@ class Counted(threading.Thread):
                 address = self._cluster.http_address(broker_id)
                 with urllib.request.urlopen(f"http://{address}/metrics", timeout=2) as page:
                     text = page.read().decode()
-            except (OSError, urllib.error.URLError):
+            except OSError, urllib.error.URLError:
                 continue
             for line in text.splitlines():
                 if line.startswith(_THROTTLED):

@@ -101,7 +101,7 @@ def judge(last_line: str, exit_code: int) -> tuple[bool, str, dict[str, Any]]:
     try:
         said = json.loads(last_line)
         verdict, detail = said.pop("verdict"), str(said.pop("detail"))
-    except (ValueError, KeyError, AttributeError, TypeError):
+    except ValueError, KeyError, AttributeError, TypeError:
         return False, f"no verdict; exit code {exit_code}, last line {last_line[:200]!r}", {}
     if verdict not in ("pass", "fail"):
         return False, f"the verdict is {verdict!r}", said

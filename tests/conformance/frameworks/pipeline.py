@@ -154,7 +154,7 @@ def call_http(method: str, url: str, body: Mapping[str, object] | None = None) -
     try:
         with direct.open(request, timeout=_HTTP_SECONDS_MAX) as response:
             return json.load(response)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
 
 

@@ -12,7 +12,7 @@ from tests.benchmark.instructions.counts import counted_cluster
 from tests.benchmark.instructions.sequence import CASES, SETTINGS, count_step
 
 pytestmark = pytest.mark.skipif(
-    sys.version_info[:2] != (3, 14), reason="each Python has its own bytecode"
+    sys.version_info[:2] != (3, 15), reason="each Python has its own bytecode"
 )
 
 INSTRUCTIONS_OF_SYNCS = 4_700

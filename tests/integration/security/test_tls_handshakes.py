@@ -94,7 +94,7 @@ def _ends(port: int, context: ssl.SSLContext | None) -> str:
                 client = context.wrap_socket(client, server_hostname="localhost")
             client.sendall(b"\0\0\0\x08abcdefgh")
             assert client.recv(100) == b""
-        except (ConnectionError, ssl.SSLError):
+        except ConnectionError, ssl.SSLError:
             pass
         finally:
             client.close()

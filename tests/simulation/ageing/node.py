@@ -81,7 +81,7 @@ class AgeingNode(ArchiveNode, ShareNode):
         tasks.create_task(compactor.run())
         tasks.create_task(self.scrubber.run(self.replicas.opened))
 
-    async def _compact(self, job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def _compact(self, job: CompactionJob) -> AsyncGenerator[Outcome]:
         """In place of the child process. Each segment takes as long as a job of the disk."""
         self.world.counts["compactions"] += 1
         outcomes = clean(self.disk, CompactionJob.decode(job.encode()))

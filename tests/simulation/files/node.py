@@ -57,7 +57,7 @@ class FileNode(BrokerNode):
             tasks.create_task(self.compactor.run())
         tasks.create_task(self.scrubber.run(self.replicas.opened))
 
-    async def _compact(self, job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def _compact(self, job: CompactionJob) -> AsyncGenerator[Outcome]:
         outcomes = clean(self.disk, CompactionJob.decode(job.encode()))
         while (outcome := await asyncio.to_thread(next, outcomes, None)) is not None:
             yield outcome

@@ -186,7 +186,7 @@ class Trial:
 
         try:
             await asyncio.wait_for(self._victim.process.spawn(write()), 5)
-        except (ProtocolError, TimeoutError):
+        except ProtocolError, TimeoutError:
             return False
         self._written.add(index)
         return True

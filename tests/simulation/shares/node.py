@@ -42,7 +42,7 @@ class Calls:
             response = await world.network.call(
                 f"b{broker_id}", self._kind, (world.barrier, request), _CALL_S
             )
-        except (TimeoutError, Unreachable):
+        except TimeoutError, Unreachable:
             world.faults[f"{self._kind}: no response"] += 1
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION) from None
         if isinstance(response, ErrorCode):
@@ -157,6 +157,6 @@ class ShareNode(BrokerNode):
             for topic in response.responses if is_fetch else ():
                 for data in topic.partitions:
                     data.records = as_sent(data.records)
-        except (OSError, ProtocolError):
+        except OSError, ProtocolError:
             return None  # the connection fails while it sends
         return response

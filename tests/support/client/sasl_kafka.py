@@ -88,7 +88,7 @@ class SaslKafka(FakeKafka):
             return SaslAuthenticateResponse(
                 auth_bytes=done.value, session_lifetime_ms=self.session_ms
             )
-        except (Refused, scramp.ScramException):
+        except Refused, scramp.ScramException:
             return SaslAuthenticateResponse(
                 int(ErrorCode.SASL_AUTHENTICATION_FAILED), "Authentication failed"
             )

@@ -5,35 +5,20 @@ The project has packages of the names that the server's own packages have.
 
 import os
 import re
-import shutil
 import subprocess
 import sys
-from pathlib import Path
 
 from tests.support.cluster.shell import first_port
 from tests.support.paths import program_text
 
-VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
-PYENV = Path.home() / ".pyenv/versions"
 TEST = program_text(__file__, "installed_case.py")
 FAILOVER = program_text(__file__, "installed_failover.py")
 
 
-def pythons():
-    """Interpreters by version. pyenv has commands for versions that are not chosen; these fail."""
-    found = {}
-    for version in VERSIONS:
-        candidates = [*map(str, PYENV.glob(f"{version}.*/bin/python")), f"python{version}"]
-        for path in filter(shutil.which, candidates):
-            if subprocess.run([path, "-c", ""], capture_output=True, check=False).returncode == 0:
-                found[version] = path
-    return found
-
-
-def create_project(folder, python, requirements, *, has_compiler=True):
+def create_project(folder, requirements, *, has_compiler=True):
     """Install into a new environment, and return a function that runs its commands in `folder`."""
     environment = folder / "venv"
-    subprocess.run([python, "-m", "venv", "--without-pip", environment], check=True)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", environment], check=True)
     bin_folder = environment / "bin"
     # Python compiles the modules that the tests import, which are a small part of the libraries.
     pip = (sys.executable, "-m", "pip", "--python", environment, "--disable-pip-version-check")

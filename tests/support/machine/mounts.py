@@ -7,7 +7,6 @@ unmounts the file systems and frees the loop devices.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import fcntl
 import functools
@@ -18,7 +17,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import ClassVar, Self
 
-_CLONE_NEWNS = 0x00020000
 _SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN of ext4 and xfs
 _NO_LOG_FLUSH = 2
 _LOOP_MAJOR = 7
@@ -34,10 +32,7 @@ def _run(*command: str) -> None:
 @functools.cache
 def _use_private_mounts() -> None:
     """From now on mounts of this thread and of processes started by it are seen by nobody else."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.unshare(_CLONE_NEWNS):  # os.unshare came with Python 3.12
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    os.unshare(os.CLONE_NEWNS)
     _run("mount", "--make-rprivate", "/")
 
 

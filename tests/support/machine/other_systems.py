@@ -132,8 +132,7 @@ def _remove(names: dict[str, str]) -> None:
             del members[name]
             if name in members.get("__all__", ()):
                 members["__all__"].remove(name)
-    if hasattr(os, "process_cpu_count"):  # as Python 3.13 defines it without sched_getaffinity
-        os.process_cpu_count = os.cpu_count
+    os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
 
 
 def _hide_kernel_folders(event: str, arguments: tuple[object, ...]) -> None:

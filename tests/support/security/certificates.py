@@ -22,7 +22,7 @@ class Signed:
 
 class Authority:
     def __init__(self, folder: Path, name: str = "authority", *, is_strict: bool = True) -> None:
-        """Without `is_strict`, it lacks an extension that Python demands from 3.13 on."""
+        """Without `is_strict`, it lacks an extension that Python demands."""
         self._folder = folder
         self._key = folder / f"{name}.key"
         self.certificate = folder / f"{name}.pem"

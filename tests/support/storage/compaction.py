@@ -30,7 +30,7 @@ COMPACTED = LogConfig(
 def runs_here(vfs: Vfs) -> CompactionJobRunner:
     """Runs jobs on `vfs`, in the process of the test."""
 
-    async def run(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def run(job: CompactionJob) -> AsyncGenerator[Outcome]:
         for outcome in clean(vfs, CompactionJob.decode(job.encode())):
             yield outcome
 

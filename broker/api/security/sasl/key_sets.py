@@ -127,7 +127,7 @@ def parse_keys(text: bytes) -> KeysById:
         raise ValueError(f"it is larger than {KEY_SET_BYTES_MAX} bytes")
     try:
         entries = json.loads(text)["keys"]
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         entries = None
     if not isinstance(entries, list):
         raise ValueError('it is no JSON Web Key Set, which has the form {"keys": […]}')
@@ -142,7 +142,7 @@ def parse_keys(text: bytes) -> KeysById:
             continue
         try:
             key = TokenKey(_public_key(entry), algorithms)
-        except (JoseError, KeyError, ValueError, TypeError):
+        except JoseError, KeyError, ValueError, TypeError:
             continue
         keys_by_id.setdefault(None, []).append(key)
         if isinstance(key_id := entry.get("kid"), str):

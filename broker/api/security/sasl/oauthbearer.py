@@ -123,7 +123,7 @@ class OAuthBearerExchange:
         issuer = self._validator_for_issuer(bearer)
         try:
             proof = await issuer.check(bearer)
-        except (ValueError, TypeError, OverflowError, RecursionError):
+        except ValueError, TypeError, OverflowError, RecursionError:
             raise token_error("the token is malformed") from None
         # The client may give its authorization id with or without the issuer's name prefix.
         names = (f"User:{acts_as}", f"User:{issuer.settings.name_prefix}{acts_as}")

@@ -108,7 +108,7 @@ def _check_times(
 def _time_claim(claims: Mapping[str, Any], name: str) -> int:
     try:
         return int(claims[name])
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         raise _malformed_error(f"the claim {name} is not a number") from None
 
 
@@ -128,7 +128,7 @@ def _decode_json_object(part: bytes, name: str) -> dict[str, Any]:
     data = _decode_base64url(part, name)
     try:
         parsed = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     if not isinstance(parsed, dict):
         raise _malformed_error(f"its {name} is not a JSON object")

@@ -38,7 +38,7 @@ class ConversionDraft:
         """
         try:
             return int(self.values[name])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return default
 
     def drop(self, name: str, reason: str) -> None:

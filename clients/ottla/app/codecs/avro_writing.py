@@ -346,7 +346,7 @@ def _decimal_bytes(schema: Any, number: Decimal) -> bytes:
     try:
         unscaled = int(exact.quantize(exact.scaleb(number, scale), Decimal(1)))
         return unscaled.to_bytes(schema.get("size", unscaled.bit_length() // 8 + 1), signed=True)
-    except (ArithmeticError, ValueError):
+    except ArithmeticError, ValueError:
         raise Misfit(
             f"the decimal allows {precision} digits, {scale} of them after the point; round the "
             "number, or change the schema"
@@ -369,7 +369,7 @@ def _ticks(schema: Any, value: Any) -> int:
         moment = moment.replace(tzinfo=UTC)
     try:
         moment = moment.astimezone(UTC)  # a datetime without a zone counts as local time
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         raise Misfit("the time is out of range in UTC; give it the zone UTC") from None
     micros: int = (moment - _EPOCH) // timedelta(microseconds=1)
     return micros * _TICKS_PER_SECOND[logical.rpartition("-")[2]] // 10**6

@@ -35,7 +35,7 @@ def node_of(kind: Any, aliases: tuple[Any, ...] = ()) -> nodes.Type:
     """Return the node of a type. `aliases` are the type aliases that enclose it."""
     try:
         return _without_metadata(nodes.type_info(kind))
-    except (TypeError, NameError, RecursionError):
+    except TypeError, NameError, RecursionError:
         pass
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated:

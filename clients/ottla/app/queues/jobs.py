@@ -145,7 +145,7 @@ def read_job(message: Any, topic: str) -> Job:
     try:
         progress = msgspec.json.decode(dict(headers[-1:]).get(_RETRY_HEADER) or b"", type=Progress)
         headers = headers[:-1]
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         fault = UndecodableError(
             f"the record is from {message.topic()}, and has no valid header {_RETRY_HEADER}; "
             f"send records to {topic}"

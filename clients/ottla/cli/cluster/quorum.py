@@ -203,7 +203,7 @@ def _warn_if_unfinished(change: str) -> Iterator[None]:
 
     try:
         yield
-    except (KeyboardInterrupt, DeadlineError):
+    except KeyboardInterrupt, DeadlineError:
         note(
             f"warning: {change} may still take effect. Check the voters with 'ottla quorum "
             "describe', and again after a minute or after --timeout, whichever is longer."

@@ -82,5 +82,5 @@ def _why_unavailable(address: str) -> str | None:
         return None
     try:
         return str(json.loads(body)["detail"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return f"it responds with status {status}"

@@ -250,7 +250,7 @@ def retry(
     report = retrying.Report()
     try:
         retrying.retry(target.bootstrap, options, selection, report, execute=execute)
-    except (OttlaError, KeyboardInterrupt):
+    except OttlaError, KeyboardInterrupt:
         if report != retrying.Report():
             dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
         raise

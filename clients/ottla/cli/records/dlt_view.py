@@ -225,7 +225,7 @@ def _timestamp_text(timestamp_ms: int | None) -> str:
         return "-"
     try:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds")
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return f"{timestamp_ms} ms after 1970"
 
 

@@ -90,14 +90,14 @@ def is_readable(stream: ByteStream) -> bool:
     """Return whether a read would return at once."""
     try:
         descriptor = stream.fileno()
-    except (OSError, ValueError):  # a stream in memory
+    except OSError, ValueError:  # a stream in memory
         return True
     # A terminal may have typed characters that never become a complete line.
     if os.isatty(descriptor):
         return False
     try:
         return bool(select.select([descriptor], [], [], 0)[0])
-    except (OSError, ValueError):  # Windows can wait only for sockets
+    except OSError, ValueError:  # Windows can wait only for sockets
         return os.path.isfile(descriptor)
 
 
@@ -208,7 +208,7 @@ def is_file(stream: ByteStream) -> bool:
     """Return whether the stream is a file, which can be read twice."""
     try:
         return stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

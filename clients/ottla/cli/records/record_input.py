@@ -256,7 +256,7 @@ def _json_field_names(line: bytes) -> set[str]:
     """
     try:
         document = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return set()
     has_value = isinstance(document, dict) and not document.keys().isdisjoint(VALUE_FIELDS)
     return set(document) if has_value else set()

@@ -413,7 +413,7 @@ def _wait_for_restore(admin: Admin, plan: RestorePlan) -> set[str]:
             if not pending:
                 return names - {topic.name for topic in topics}
             time.sleep(backoff.next_delay_seconds())
-    except (KeyboardInterrupt, OttlaError):
+    except KeyboardInterrupt, OttlaError:
         line.end()
         note("The cluster continues by itself; 'ottla backup status' shows the progress.")
         raise

@@ -48,7 +48,7 @@ def on_each(
                 raise OttlaError("it is stopped or fenced")
             call = table.CALLS[f"/scrub/{Action(action)}"]
             statuses.append(_call(cluster, target_id, call, Arguments(topic=topic), validate_only))
-        except (ProtocolError, AuthenticationError):
+        except ProtocolError, AuthenticationError:
             raise
         except OttlaError as error:
             statuses.append(ScrubStatus(broker_id=target_id, error=str(error)))

@@ -27,7 +27,7 @@ from ottla.protocol.messages.sasl_handshake_response import SaslHandshakeRespons
 Response = TypeVar("Response", bound=Message)
 
 
-Exchange: TypeAlias = Generator[bytes, bytes, None]
+Exchange: TypeAlias = Generator[bytes, bytes]
 """A generator that yields the client's SASL messages, and receives the broker's responses."""
 
 _OAUTHBEARER_SEPARATOR = "\x01"

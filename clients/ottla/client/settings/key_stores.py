@@ -110,7 +110,7 @@ def parse_store(data: bytes, name: str, password: str, key_password: str | None)
         raise ConfigError(
             f"{name} needs the library cryptography; install it with: {install_command('certs')}"
         ) from None
-    except (ValueError, TypeError, IndexError):
+    except ValueError, TypeError, IndexError:
         raise ConfigError(
             f"cannot read {name} as PEM, PKCS #12 or JKS: {_UNREADABLE_MESSAGE}"
         ) from None

@@ -194,7 +194,7 @@ def local_settings(folder: Path) -> ClusterSettings:
     try:
         state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
         bootstrap = state["bootstrap"]
-    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+    except OSError, ValueError, KeyError, TypeError, RecursionError:
         return settings
     if isinstance(bootstrap, str) and bootstrap:
         settings["bootstrap"] = bootstrap  # 'ottla up --port' can change it
@@ -230,7 +230,7 @@ def _addresses_if_stopped(folder: Path) -> list[str]:
         if is_alive and state.get("folder", inode) == inode:
             return []
         return [*state["bootstrap"].split(",")]
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return []
 
 

@@ -96,7 +96,7 @@ class CertificateFolder:
             return None
         try:
             key = load_pem_private_key(data, None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             key = None
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ConfigError(f"{file} must contain an EC key without a password")

@@ -49,5 +49,5 @@ class HostReport:
     def decode(cls, text: str) -> HostReport | None:
         try:
             return from_json(cls, json.loads(text))
-        except (ValueError, DecodeError):
+        except ValueError, DecodeError:
             return None

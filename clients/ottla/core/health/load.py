@@ -62,5 +62,5 @@ class BrokerLoad:
                 for client in report["clients"]
             )
             return cls(**{name: float(report[name]) for name in names}, clients=clients)
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return None

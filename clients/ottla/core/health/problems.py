@@ -220,7 +220,7 @@ class ReportedProblem:
         kind, cause, remedy = (printable(fields[name]) for name in ("kind", "cause", "remedy"))
         try:
             steps = steps_from_json(fields.get("steps", ()))
-        except (ValueError, KeyError, TypeError, OverflowError):
+        except ValueError, KeyError, TypeError, OverflowError:
             steps = ()
         return cls(node, kind, cause, remedy, steps)
 

@@ -39,7 +39,7 @@ class ConsumerPartitionKey(NamedTuple):
         """Parse an `entry_name`. Returns None for any other name."""
         try:
             fields = json.loads(name.removeprefix(PREFIX)) if name.startswith(PREFIX) else None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         match fields:
             case [str(client_id), str(host), str(topic), int(partition)]:

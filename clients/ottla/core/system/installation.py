@@ -86,7 +86,7 @@ def installed_commit(folder: str | None = None) -> str | None:
     record = Path(folder or _CLIENT_FOLDER, f"ottla-{__version__}.dist-info/direct_url.json")
     try:
         return str(json.loads(record.read_bytes())["vcs_info"]["commit_id"])
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
 
 

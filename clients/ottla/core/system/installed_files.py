@@ -72,7 +72,7 @@ class InstalledFiles:
             return True
         try:
             present = _read(path)
-        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+        except FileNotFoundError, NotADirectoryError, IsADirectoryError:
             return False  # other errors, such as a lack of descriptors, prove no change
         if present.checksum != self._files[path].checksum:
             return False

@@ -144,7 +144,7 @@ def has_peer_closed(connection: socket.socket) -> bool:
         if (option := getattr(socket, name, None)) is not None:
             try:
                 return connection.getsockopt(socket.IPPROTO_TCP, option, 256)[0] != established
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return True
     return False
 
@@ -170,7 +170,7 @@ def read_tcp_state(connection: socket.socket) -> TcpState:
         return TcpState()
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, option, _TCP_INFO_STRUCT.size)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return TcpState()
     info = info.ljust(_TCP_INFO_STRUCT.size, b"\0")  # an older kernel has fewer fields
     mean_us, deviation_us, received, shortest_us, out_of_order = _TCP_INFO_STRUCT.unpack(info)
@@ -413,7 +413,7 @@ def memory_bytes() -> int:
     sysconf = getattr(os, "sysconf", lambda _: 0)
     try:
         return max(0, int(sysconf("SC_PHYS_PAGES"))) * mmap.PAGESIZE
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -779,7 +779,7 @@ def _command_output(*command: str) -> str | None:
             timeout=_COMMAND_TIMEOUT_SECONDS,
             env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
         ).stdout.strip()
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
 
 
@@ -790,7 +790,7 @@ def open_semaphore() -> FileIO | None:
     """
     try:
         return FileIO(_os.eventfd(0, _os.EFD_SEMAPHORE | _os.EFD_CLOEXEC), "r+")
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return None
 
 
@@ -808,7 +808,7 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
     if current_core != core:
         try:
             _os.sched_setaffinity(thread.native_id, (current_core,))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
     return current_core
 

@@ -315,7 +315,7 @@ def _parse_zone(match: re.Match[str]) -> tzinfo:
 
         try:
             return ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             pass
     raise ConfigError(
         f"'{match[0]}' is not a date and time: '{name}' is no known time zone; write the time "

@@ -125,7 +125,7 @@ class ClusterFolder:
                     check_broker_count(machine.brokers, self.path / PLAN)
                 fields["removed_ids"] = tuple(fields["removed_ids"])
                 plan = Plan(**fields)
-            except (KeyError, TypeError):
+            except KeyError, TypeError:
                 raise damaged(self.path / PLAN) from None
             yield plan
 

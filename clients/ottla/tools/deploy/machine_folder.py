@@ -158,7 +158,7 @@ def read_json(file: Path) -> dict[str, Any]:
     try:
         fields = dict(json.loads(file.read_bytes()))
         version = fields.pop("version")
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise damaged(file) from None
     if version not in (1, VERSION):
         raise ConfigError(f"a newer release of Ottla has written {file}; use that release")

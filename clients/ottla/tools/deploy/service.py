@@ -141,7 +141,7 @@ def _reasons(route: str, host: str, port: int) -> str:
             f"{problem['cause']}: {problem['remedy']}" for problem in body.get("problems", ())
         ]
         return "; ".join([*problems, *body["reasons"]][:3]) or f"status {status}"
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return f"it does not respond at {Address(host, port)}"
 
 

@@ -139,7 +139,7 @@ class LocalCluster:
                 process = NodeProcess(node_id, ProcessIdentity(pid, started))
                 if process.is_alive():
                     cluster._processes[node_id] = process
-        except (AttributeError, TypeError, ValueError):
+        except AttributeError, TypeError, ValueError:
             raise ConfigError(
                 f"{directory / STATE_FILE} is damaged; restore it from a copy, or choose another "
                 "folder with --data"

@@ -253,7 +253,7 @@ class Control:
             for node_id, connection in sent.items():
                 try:
                     response = json.loads(_read_line(connection))
-                except (OSError, ValueError):
+                except OSError, ValueError:
                     continue
                 if "error" in response:
                     raise OttlaError(f"node {node_id}: {response['error']}")

@@ -55,7 +55,7 @@ def read_isolation_report(address: str, security: Security | None) -> Isolation 
                 return None
             metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
         steps = steps_from_json(steps_as_json(status.steps))  # the round trip validates the steps
-    except (OttlaError, ValueError, KeyError):
+    except OttlaError, ValueError, KeyError:
         return None
     reported = Problem(ProblemKind.BROKER_ISOLATED, status.cause, status.remedy, steps)
     problem = ReportedProblem.from_json(f"node {status.broker_id}", reported.as_json())

@@ -50,7 +50,7 @@ def claim_ports(ports: Sequence[int]) -> bool:
         return False
     try:
         _lock_port_claims(ports)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         _lock_port_claims(ports, release=True)
         return False
     _claimed_ports.extend(ports)

@@ -46,7 +46,7 @@ def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX
         return []
     try:
         reasons = json.loads(body)["reasons"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         reasons = []
     return [str(reason) for reason in reasons] or [f"it answers with status {status}"]
 
@@ -65,7 +65,7 @@ def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
         _, body = http_get(http_address, "/health/ready", ANSWER_SECONDS_MAX)
         listed = json.loads(body).get("problems", ())
         return [ReportedProblem.from_json(node, fields) for fields in listed]
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return None
 
 
@@ -102,7 +102,7 @@ def read_node_problems(
         return decode_problems(text, f"node {node_id}") if text else UncheckedReason.OLD_VERSION
     except OttlaError as error:
         return why_unseen(error)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return UncheckedReason.NO_RESPONSE
 
 

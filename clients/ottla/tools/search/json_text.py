@@ -47,7 +47,7 @@ def parse(data: bytes | str) -> Any:
     try:
         text = data if isinstance(data, str) else data.decode()
         return _PARSER.decode(text.removeprefix("\ufeff"))
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         return NOT_JSON
 
 
@@ -55,7 +55,7 @@ def is_json(data: bytes) -> bool:
     """Return whether `data` can be put into a JSON document as it is."""
     try:
         _SYNTAX_ONLY_DECODER.decode(data.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

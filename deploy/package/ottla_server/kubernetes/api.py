@@ -85,7 +85,7 @@ def _path(resource: str, group: str = "api") -> str:
 
 
 def _send(method: str, path: str, body: object) -> tuple[int, bytes]:
-    # The default context refuses the authorities of older clusters from Python 3.13 on.
+    # The default context refuses the authorities of older clusters.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(_SERVICE_ACCOUNT_FOLDER / "ca.crt")
     connection = http.client.HTTPSConnection(

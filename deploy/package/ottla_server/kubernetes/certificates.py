@@ -78,7 +78,7 @@ def _check_issuer(
 ) -> None:
     try:
         certificate.verify_directly_issued_by(authority.certificate)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         raise ConfigError(f"the secret {name} is not signed by {issuer}; {_REMEDY}") from None
 
 

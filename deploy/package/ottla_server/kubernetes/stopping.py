@@ -32,7 +32,7 @@ def wait_to_stop(node_url: str, ready_service: str, seconds_max: float) -> None:
     while time.monotonic() < deadline:
         try:
             reasons = _reasons_not_to_stop(node_url)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             silent_count += 1
             if silent_count == FAILED_REQUESTS_MAX:
                 return

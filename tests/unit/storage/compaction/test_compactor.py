@@ -245,7 +245,7 @@ def test_a_pass_that_dies_is_repeated_after_a_second_and_then_twice_as_late_each
     log.flush_sealed_segments()
     deaths = 3
 
-    async def dies(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def dies(job: CompactionJob) -> AsyncGenerator[Outcome]:
         nonlocal deaths
         if deaths:
             deaths -= 1
@@ -311,7 +311,7 @@ def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
     log = filled(disk)
     log.flush_sealed_segments()
 
-    async def hangs(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def hangs(job: CompactionJob) -> AsyncGenerator[Outcome]:
         if job.folder == log.folder:
             await asyncio.Event().wait()
         async for outcome in runs_here(disk.vfs)(job):
@@ -352,7 +352,7 @@ def test_short_passes_follow_one_ranking_for_a_second(pass_ms: int, expected: st
     add_segment("a")  # only a part of this log is dirty, so it ranks last
     add_segment("b")
 
-    async def takes_time(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def takes_time(job: CompactionJob) -> AsyncGenerator[Outcome]:
         if not compacted:
             add_segment("c")
         compacted.extend(name for name, log in logs.items() if log.folder == job.folder)
@@ -378,7 +378,7 @@ def test_no_further_pass_starts_once_memory_is_short(monkeypatch) -> None:
         log.seal(log.active_segment)
         log.flush()
 
-    def uses_memory(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    def uses_memory(job: CompactionJob) -> AsyncGenerator[Outcome]:
         monkeypatch.setattr("storage.compaction.compactor.budget", SimpleNamespace(is_short=True))
         return runs_here(disk.vfs)(job)
 
@@ -400,7 +400,7 @@ def test_a_log_that_was_emptied_meanwhile_keeps_what_it_has_now() -> None:
     log = filled(disk)
     log.flush_sealed_segments()
 
-    async def empties(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def empties(job: CompactionJob) -> AsyncGenerator[Outcome]:
         async for outcome in runs_here(disk.vfs)(job):
             log.reset_to(0)
             for number in range(60):

@@ -150,7 +150,7 @@ def test_an_erased_log_can_be_truncated_to_its_start_and_below(offset: int) -> N
 def test_a_truncation_during_an_erasure_brings_back_no_record() -> None:
     disk, log = with_deleted_records()
 
-    async def truncates(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+    async def truncates(job: CompactionJob) -> AsyncGenerator[Outcome]:
         async for outcome in runs_here(disk.vfs)(job):
             log.truncate_to(15)
             yield outcome

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import sys
 import weakref
 from collections import Counter
 from dataclasses import replace
@@ -73,7 +72,6 @@ def idle_instructions(count: int) -> Counter[str]:
     return Counter({name: count for path, name, count, _ in counts if path.startswith("storage/")})
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 def test_an_idle_log_costs_only_the_check_that_its_file_exists() -> None:
     more = idle_instructions(1_000) - idle_instructions(10)
     assert more.keys() <= {"find_removed_by_path"}

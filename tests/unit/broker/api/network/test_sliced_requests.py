@@ -57,7 +57,7 @@ class Client:
         """None if the broker has closed the connection."""
         try:
             head = await self.reader.readexactly(4)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return None
         rest = await self.reader.readexactly(*struct.unpack(">i", head))
         return cast(MetadataResponse, Response(KEY, 13, head + rest).decode())

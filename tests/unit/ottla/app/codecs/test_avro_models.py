@@ -53,7 +53,7 @@ class Dog(BaseModel):
 
 
 class Sum(BaseModel):
-    parts: "list[Paid | Refunded | Sum | Product]"
+    parts: list[Paid | Refunded | Sum | Product]
 
 
 class Product(Sum):

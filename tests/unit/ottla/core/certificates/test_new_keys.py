@@ -122,7 +122,7 @@ def test_key_and_certificate_match_wherever_the_command_stops(
             disk = FailingDisk(patch, step, error, is_lasting)
             try:
                 renew_alice(copy)
-            except (KeyboardInterrupt, SystemExit, ConfigError):
+            except KeyboardInterrupt, SystemExit, ConfigError:
                 assert disk.steps_left < 0
         if disk.steps_left >= 0:
             break

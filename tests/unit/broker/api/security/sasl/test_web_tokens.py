@@ -74,7 +74,7 @@ def pyjwt_accepts(token, entry, algorithm):
     try:
         key = jwt.PyJWK(entry, algorithm).key
         jwt.decode(token, key, [algorithm], options, audience=SETTINGS.audience, issuer="idp")
-    except (jwt.PyJWTError, ValueError):  # the latter: a key too short for the digest
+    except jwt.PyJWTError, ValueError:  # the latter: a key too short for the digest
         return False
     return True
 
