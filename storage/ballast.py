@@ -16,7 +16,7 @@ import contextlib
 import logging
 import os
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from storage import names
 from storage.errors import DISK_FULL_ERRNOS
@@ -24,7 +24,6 @@ from storage.vfs import OpenMode, Vfs, write_all
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 BALLAST_FILE_BYTES: Final = 512 << 10
 BALLAST_FILES_MAX: Final = 16
@@ -33,7 +32,7 @@ _DISK_TO_BALLAST_RATIO_MIN: Final = (
 )
 
 
-def retry_freeing_ballast(
+def retry_freeing_ballast[T](
     vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False
 ) -> T:
     """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.

@@ -6,7 +6,6 @@ import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import TypeVar
 
 from ottla.core.configs.broker_configs import (
     LOG_CLEANER_BACKOFF_MS,
@@ -20,8 +19,6 @@ from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting
 
 NEVER = 2**63 - 1
 _DAY_MS = 24 * 3600 * 1000
-
-_N = TypeVar("_N", int, float)
 
 
 class TimestampType(Enum):
@@ -221,7 +218,9 @@ class LogConfig:
         )
 
 
-def _parse_number(text: str | None, fallback: _N, convert: Callable[[str], _N], rule: str) -> _N:
+def _parse_number[N: (int, float)](
+    text: str | None, fallback: N, convert: Callable[[str], N], rule: str
+) -> N:
     if text is None:
         return fallback
     try:

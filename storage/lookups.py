@@ -16,7 +16,7 @@ import contextlib
 import threading
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, TypeAlias, cast
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import (
@@ -32,8 +32,6 @@ from storage.process.slicing import (
 )
 from storage.process.threads import reader_pool
 from storage.vfs import NotCached, run_from_page_cache
-
-T = TypeVar("T")
 
 LOADS_BEFORE_BLOCKING_MAX: Final = 32
 """After a look-up has waited this many times for missing data, it runs with blocking reads.
@@ -98,7 +96,7 @@ class _LookupState(threading.local):
 _current_lookup: Final = _LookupState()
 
 
-async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
+async def run_lookup[T](look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
     """Return the result of `look_up`. Whenever it lacks data, load that and run it again.
 
     Other tasks run between the calls, but not between the last call and the return. `wait_ms_max`
@@ -131,7 +129,7 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
     return look_up()
 
 
-def run_lookup_or_pause(look_up: Callable[[], T]) -> T:
+def run_lookup_or_pause[T](look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, and pause the current `Work` if the look-up has to wait.
 
     Outside a `Work`, this raises WorkTooLong instead, as `run_lookup_without_waiting` does.
@@ -144,7 +142,7 @@ def run_lookup_or_pause(look_up: Callable[[], T]) -> T:
     return wait(run_lookup(look_up))
 
 
-def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
+def run_lookup_without_waiting[T](look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, or raise WorkTooLong if it has to wait."""
     try:
         return _attempt(look_up, {})
@@ -156,7 +154,7 @@ def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
         raise
 
 
-def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
+def compute_for_lookup[T](key: Hashable, compute: Callable[[Pace], T]) -> T:
     """Run a part of a look-up that may take long, and return its result.
 
     The result is cached under `key` for the next attempt of the look-up, so equal keys must mean
@@ -177,7 +175,7 @@ def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
 
 
 @no_pauses
-def _attempt(look_up: Callable[[], T], outcomes: dict[Hashable, Any]) -> T:
+def _attempt[T](look_up: Callable[[], T], outcomes: dict[Hashable, Any]) -> T:
     """Run the look-up once, from the page cache only.
 
     `no_pauses` keeps other tasks from running.

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import grpc.aio
 
@@ -28,8 +28,6 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
-
-Item = TypeVar("Item")
 
 _RETRIABLE_CODES = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUOTA_EXCEEDED})
 _TIMEOUT_MESSAGE: Final = (
@@ -54,7 +52,6 @@ _GRACE_MS: Final = 1_000
 partition.
 """
 
-Result = TypeVar("Result")
 
 _has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left", default=bool)
 """A function that returns whether the client of the current request has disconnected."""
@@ -184,7 +181,7 @@ class CommandSender:
         return self._rng.uniform(settings.retry_ms_min, settings.retry_ms_max) / 1000
 
 
-async def run_with_disconnect_check(
+async def run_with_disconnect_check[Result](
     has_left: Callable[[], bool], request: Awaitable[Result]
 ) -> Result:
     """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
@@ -203,7 +200,7 @@ async def run_with_disconnect_check(
         _has_client_left.reset(token)
 
 
-def split_for_commands(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+def split_for_commands[Item](items: Sequence[Item]) -> Iterator[Sequence[Item]]:
     """Split the items of a request into parts for several commands.
 
     Use it only for items that succeed or fail independently of each other.
@@ -282,7 +279,7 @@ async def controller_time_limit(
         raise
 
 
-async def await_controller(call: Awaitable[Result], timeout_ms: int) -> Result:
+async def await_controller[Result](call: Awaitable[Result], timeout_ms: int) -> Result:
     """Return the controller's response, or raise the error of `controller_time_limit`."""
     async with controller_time_limit(
         timeout_ms, "the controller did not respond in time", _GRACE_MS

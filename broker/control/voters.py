@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import grpc.aio
 
@@ -19,14 +19,6 @@ from ottla.core.addresses import Address
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-
-Response = TypeVar(
-    "Response",
-    pb.DescribeQuorumResponse,
-    pb.ChangeVotersResponse,
-    pb.DescribeHealingResponse,
-    pb.CallMoverResponse,
-)
 
 _RPC_TIMEOUT_MARGIN_MS: Final = 2_000
 """The broker waits this much longer than the controller, whose timeout error has more detail."""
@@ -173,7 +165,14 @@ class VoterAdmin:
         _raise_if_error(response.error_code, response.message)
         return response.result_json
 
-    async def _send_with_retries(
+    async def _send_with_retries[
+        Response: (
+            pb.DescribeQuorumResponse,
+            pb.ChangeVotersResponse,
+            pb.DescribeHealingResponse,
+            pb.CallMoverResponse,
+        )
+    ](
         self, send: Callable[[KnownController, int], Awaitable[Response]], timeout_ms: int
     ) -> tuple[Response, bool]:
         """Send a call to the active controller, with retries.

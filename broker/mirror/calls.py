@@ -12,16 +12,14 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 from ottla.core.text.typed_json import as_json
 from storage.process.slicing import Work, paced, run_coroutine
 
-T = TypeVar("T")
-
 
 class Arguments(Protocol):
-    def __call__(self, kind: type[T], /) -> T:
+    def __call__[T](self, kind: type[T], /) -> T:
         """Return the call's arguments as this dataclass, or raise INVALID_REQUEST."""
         ...
 

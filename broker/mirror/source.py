@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Concatenate, Final, cast
 
 from broker.mirror.source_network import InterruptibleSockets, ReadOnlyNetwork
 from broker.mirror.source_network import SourceError as SourceError
@@ -47,10 +47,6 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 if TYPE_CHECKING:
     from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 
-P = ParamSpec("P")
-T = TypeVar("T")
-Item = TypeVar("Item")
-Response = TypeVar("Response", bound=Message)
 
 RETRIES_MS_MAX: Final = 5_000
 _FETCH_VERSION_MIN: Final = 10
@@ -107,7 +103,7 @@ class Source:
             self._thread.submit(self._disconnect)
             self._thread.shutdown(wait=False)
 
-    async def call(
+    async def call[**P, T](
         self, function: Callable[Concatenate[Cluster, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Run `function(cluster, ...)` in the thread."""
@@ -116,7 +112,7 @@ class Source:
             self._thread, self._run, lambda cluster: function(cluster, *args, **kwargs)
         )
 
-    async def request(
+    async def request[Response: Message](
         self,
         broker_id: int | None,
         key: ApiKey,
@@ -175,7 +171,7 @@ class Source:
 
         return await self.call(read)
 
-    def _run(self, function: Callable[[Cluster], T]) -> T:
+    def _run[T](self, function: Callable[[Cluster], T]) -> T:
         """Run `function` in the thread, and convert the client's errors to SourceError."""
         try:
             if self._cluster is None:
@@ -305,14 +301,14 @@ class _SourceCluster(Cluster):
             for connection in self.wait_responses(idle, 0):
                 connection.close()
 
-    def for_brokers(self, node_ids: Iterable[int], function: Callable[[int], T]) -> list[T]:
+    def for_brokers[T](self, node_ids: Iterable[int], function: Callable[[int], T]) -> list[T]:
         node_ids = [*node_ids]
         if len(node_ids) > 1:
             with contextlib.suppress(ClientError):  # `function` reports each unreachable broker
                 self._refresh_broker_addresses(node_ids)
         return super().for_brokers(node_ids, function)
 
-    def _each(self, items: Sequence[Item], function: Callable[[Item], T]) -> list[T]:
+    def _each[Item, T](self, items: Sequence[Item], function: Callable[[Item], T]) -> list[T]:
         """Call `function` in a thread for each item, so neither round trips nor time-outs
         add up.
         """

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from functools import partial
 from struct import Struct
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client.network import CLOSED, SocketNetwork, SocketTransport
 from ottla.core.checks import check
@@ -36,8 +36,6 @@ from ottla.protocol.header import RequestHeader
 from ottla.protocol.messages.incremental_alter_configs_request import IncrementalAlterConfigsRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
-
-T = TypeVar("T")
 
 SLOW_RESPONSE_SECONDS: Final = 1.0
 """A response is slow if its bytes take longer than this to arrive."""
@@ -210,7 +208,7 @@ class _ReadOnlyTransport(SocketTransport):
         sockets.note_response(size, seconds)
         return data
 
-    def _retry_while_link_busy(self, operation: Callable[[], T]) -> T:
+    def _retry_while_link_busy[T](self, operation: Callable[[], T]) -> T:
         """Run a socket operation, and repeat it after a timeout while the link receives a slow
         response.
         """

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Generic, Self, TypeVar, cast
-
-ProtocolT = TypeVar("ProtocolT", bound=asyncio.BaseProtocol)
+from typing import Self, cast
 
 
-class PendingConnection(asyncio.Protocol, Generic[ProtocolT]):
+class PendingConnection[ProtocolT: asyncio.BaseProtocol](asyncio.Protocol):
     """A temporary protocol that creates the real one when the connection is ready.
 
         with PendingConnection(make_protocol) as pending:

@@ -10,9 +10,7 @@ both, a client that is alone can use the whole limit.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 EVICTION_MARGIN_ITEMS: Final = 2
 """An item is evicted for a newcomer only if its owner has more than this many items above the
@@ -26,7 +24,7 @@ def fair_share_owner(principal: str | None, host: str) -> str:
     return host if principal in (None, "User:ANONYMOUS") else str(principal)
 
 
-class ItemsByOwner(Generic[T]):
+class ItemsByOwner[T]:
     """Tracks which owner has which items. Each operation takes constant time."""
 
     def __init__(self) -> None:

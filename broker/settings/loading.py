@@ -17,7 +17,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from broker.settings import listener_names, toml_text
 from broker.settings.declared import (
@@ -45,8 +45,6 @@ from storage.process.setting_fields import (
     SettingSpec,
     environment_name,
 )
-
-Settings = TypeVar("Settings")
 
 _OTHER_VARIABLES: Final = frozenset(
     {
@@ -81,7 +79,7 @@ class MisnamedEnvVariablesError(ConfigError):
 
 
 @dataclass(frozen=True, slots=True)
-class LoadedSettings(Generic[Settings]):
+class LoadedSettings[Settings]:
     """Loaded settings, with the source of each value that is not a default."""
 
     settings: Settings
@@ -115,7 +113,7 @@ def _display_value(spec: SettingSpec, value: Any) -> str:
     return HIDDEN if spec.secret else without_secrets(str(format_setting_value(value)))
 
 
-def load(
+def load[Settings](
     settings_type: type[Settings],
     *,
     text: str = "",
@@ -237,7 +235,7 @@ def parse_value_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
     return parse_setting_value(spec, value, where)
 
 
-def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
+def with_texts[Settings](settings: Settings, texts: Mapping[str, str]) -> Settings:
     """Return a copy of `settings` with the values in `texts`.
 
     Raises ConfigError for an invalid value or an unknown name.
@@ -284,7 +282,7 @@ def _group_by_listener(listener_values: Mapping[ListenerSetting, Any]) -> dict[s
     return by_listener
 
 
-def override_with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
+def override_with_values[Settings](settings: Settings, found: Mapping[str, Any]) -> Settings:
     """Return a copy of `settings` with the values in `found`, which must have the right types."""
     changes: dict[str, Any] = {}
     for field, hint in typed_fields(type(settings)):

@@ -14,7 +14,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from broker.tls.files import converted_certificates, load_authorities, load_certificate_and_key
 from ottla.core.errors import ConfigError
@@ -32,7 +32,6 @@ Their certificate may only have been not yet valid.
 _X509_NO_CHECK_TIME_FLAG: Final = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python's ssl does not name."""
 
-T = TypeVar("T")
 FileFingerprint: TypeAlias = "tuple[int, ...] | None"
 """The numbers from `stat` that change with a file, or None if the file is missing."""
 
@@ -62,7 +61,7 @@ def file_fingerprint(path: str) -> FileFingerprint:
     return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-class ReloadingPemValue(Generic[T]):
+class ReloadingPemValue[T]:
     """A value that the node makes from its PEM files, for example a TLS context.
 
     It checks the files at short intervals. If they changed, it makes a new value for new

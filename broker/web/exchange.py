@@ -16,15 +16,13 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
 from broker.http.site.messages import Call, Reply, Request, Respond, encode_frame
 from broker.http.site.problems import PROBLEM_JSON_MEDIA_TYPE, Problem
 from broker.ports.fair_share import FairShareBudget, fair_share_owner
-
-T = TypeVar("T")
 
 
 class RequestCancelled(BaseException):
@@ -97,7 +95,7 @@ class Exchange:
         self._is_cancelled |= reply is None
         self._incoming_replies.put((call_id, reply))
 
-    def call(self, call: Call[T]) -> T:
+    def call[T](self, call: Call[T]) -> T:
         """Return the result of a call. The node limits the wait. Raises Problem."""
         call_id = self.start(call)
         self.wait([call_id], None)
@@ -195,7 +193,7 @@ class Exchange:
         return self.request.body
 
 
-class Router(Generic[T]):
+class Router[T]:
     """Finds what serves a path. In a pattern, `{name}` stands for one segment."""
 
     def __init__(self, routes: Iterable[tuple[str, T]]) -> None:

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from controller.decisions import (
     account_commands,
@@ -65,8 +65,6 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 
-Message = TypeVar("Message")
-
 
 class AllowedSender(Enum):
     """Who may send a command."""
@@ -76,7 +74,7 @@ class AllowedSender(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class CommandSpec(Generic[Message]):
+class CommandSpec[Message]:
     """One entry of COMMANDS. `Message` is the type of the command's field."""
 
     sender: AllowedSender

@@ -10,7 +10,6 @@ import json
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import GoalState
@@ -34,8 +33,6 @@ from ottla.protocol.calls.moves import (
 from storage.process.interpreter import compute_in_thread
 
 logger = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 async def call_mover(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
@@ -132,7 +129,7 @@ async def _accept_broker_data_loss(mover: Mover, arguments: Arguments, commits: 
     return [*losses, *folder_losses]
 
 
-async def _plan_and_commit(
+async def _plan_and_commit[T](
     mover: Mover,
     request: Callable[[ClusterState, DiskReports, Arguments], tuple[pb.Command, T]],
     arguments: Arguments,

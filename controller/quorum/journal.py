@@ -25,7 +25,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, TypeAlias, TypeVar, overload
+from typing import NamedTuple, TypeAlias, overload
 
 from crc32c import crc32c
 
@@ -42,7 +42,6 @@ from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, read_file
 
 Entry: TypeAlias = tuple[bytes, int, int]  # command, index, term
-_T = TypeVar("_T")
 
 FILE_NAME = "journal"
 NEW_FILE_NAME = "journal.new"
@@ -417,7 +416,7 @@ class Journal:
         self._checksum = checksum
         self.synced = SyncedFileState(self.header.generation, self._size, self._end, checksum)
 
-    def _run_or_mark_broken(self, action: Callable[[], _T]) -> _T:
+    def _run_or_mark_broken[T](self, action: Callable[[], T]) -> T:
         """Run `action`. If it raises OSError, the journal accepts no more records."""
         check(not self._is_broken, "the journal is closed or failed")
         try:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -18,7 +18,6 @@ from storage.errors import DISK_FULL_ERRNOS
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 
@@ -44,7 +43,7 @@ class DiskSpaceWaiter:
         self._is_waiting = False
         self._cancelled = threading.Event()
 
-    def repeat(self, write: Callable[[], T]) -> T:
+    def repeat[T](self, write: Callable[[], T]) -> T:
         """Call `write` until the disk has space for it. Raises StoppedOnFullDisk after `cancel`.
 
         `write` must be safe to repeat. If it syncs data, it must also write that data each time,

@@ -14,13 +14,11 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import check_key
 from storage.vfs import Buffer, OpenMode, Vfs, write_bypassing_cache
-
-T = TypeVar("T")
 
 INCOMPLETE_FOLDER: Final = ".incomplete"
 INCOMPLETE_FILE_AGE_SECONDS_MAX: Final = 3600
@@ -75,7 +73,7 @@ class FolderStore:
             for listed in page:
                 yield listed
 
-    async def _run_in_thread(self, action: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread[T](self, action: str, work: Callable[[], T]) -> T:
         def checked() -> T:
             self._check_folder_exists()
             result = work()

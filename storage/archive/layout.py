@@ -23,14 +23,12 @@ from __future__ import annotations
 
 import zlib
 from struct import Struct
-from typing import Final, TypeVar
+from typing import Final
 
 from crc32c import crc32c
 from google.protobuf.message import DecodeError, Message
 
 from storage.archive.store import ArchiveError, DamagedObject
-
-M = TypeVar("M", bound=Message)
 
 NEWEST_ENVELOPE_VERSION: Final = 2
 """The newest envelope version. Only manifests have version 2, from metadata.version 28 on."""
@@ -96,7 +94,7 @@ def encode(message: Message) -> bytes:
     return _ENVELOPE_STRUCT.pack(_MAGIC, getattr(message, "format", 0) or 1, crc32c(body)) + body
 
 
-def decode(kind: type[M], key: str, data: bytes) -> M:
+def decode[M: Message](kind: type[M], key: str, data: bytes) -> M:
     """Decode an object.
 
     Raises DamagedObject, or ArchiveError if a newer release wrote the object.

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 from google.protobuf.message import DecodeError, Message
@@ -23,8 +23,6 @@ from storage.archive import layout
 from storage.archive.packing import put
 from storage.archive.store import DamagedObject, MissingObject, Store
 from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page, Partition
-
-M = TypeVar("M", bound=Message)
 
 _ON_LOOP_CODING_BYTES_MAX: Final = 64 * 1024
 """A larger message is encoded or decoded in a thread, so that it does not block the event loop."""
@@ -35,7 +33,7 @@ One manifest may be committed but not yet published, and a repair may have writt
 """
 
 
-async def read_message(store: Store, kind: type[M], key: str) -> M:
+async def read_message[M: Message](store: Store, kind: type[M], key: str) -> M:
     data = await store.get(key)
     if len(data) > _ON_LOOP_CODING_BYTES_MAX:
         return await asyncio.to_thread(layout.decode, kind, key, data)

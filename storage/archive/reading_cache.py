@@ -24,7 +24,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
@@ -37,7 +37,6 @@ from storage.process.slicing import Work
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _Key: TypeAlias = tuple[str, int, int]
 """Identifies a part of an object in the cache."""
 
@@ -68,7 +67,7 @@ class ReadCounts:
     """Downloads that a reader had to start. Downloads of the read-ahead do not count."""
 
 
-class _CachedPart(Generic[T]):
+class _CachedPart[T]:
     __slots__ = ("begun_ms", "failure", "is_spent", "size", "used_ms", "value", "waiters")
 
     def __init__(self, size: int, now_ms: int) -> None:
@@ -83,7 +82,7 @@ class _CachedPart(Generic[T]):
         self.waiters: WaiterCallbacks = {}
 
 
-class DownloadCache(Generic[T]):
+class DownloadCache[T]:
     """Downloads and parses parts of objects, and keeps about `bytes_max` of them in memory.
 
     `parse` runs inside a `Work` (in slices, between which the event loop runs), and raises

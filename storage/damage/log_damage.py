@@ -29,7 +29,7 @@ import logging
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, NoReturn, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, NoReturn, Protocol, TypeAlias
 
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ProtocolError
@@ -50,7 +50,6 @@ __all__ = ["Damage", "LogDamage", "NotRepaired"]
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _Coroutine: TypeAlias = Coroutine[Any, Any, object]
 _Job: TypeAlias = Callable[[], _Coroutine]
 
@@ -463,7 +462,7 @@ class LogDamage:
         while self._task is not None:
             await asyncio.wait([self._task])
 
-    async def in_thread(self, work: Callable[[], T]) -> T:
+    async def in_thread[T](self, work: Callable[[], T]) -> T:
         """Run `work` in a thread, or at once while the jobs run without an event loop."""
         return work() if self._is_inline else await asyncio.to_thread(work)
 

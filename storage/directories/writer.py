@@ -33,7 +33,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from io import FileIO
 from queue import SimpleQueue
-from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol, TypeAlias
 
 from ottla.core.clock import Clock
 from ottla.core.system.operating_system import (
@@ -53,7 +53,6 @@ from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 """The work, the callback for the event loop, and the flag `yielding` (see `WorkerThread.start`)."""
@@ -241,7 +240,7 @@ class DiskLatencyMeter:
         return longest_ms, self.current_operation_age_ms
 
 
-class _ThreadedBatchRunner(Generic[T]):
+class _ThreadedBatchRunner[T]:
     """Passes items to `work` in a thread, and afterwards to `done` on the event loop.
 
     An exception in either function is set on the future `crashed`, and ends the rounds.

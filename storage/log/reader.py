@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, NoReturn, TypeVar, TypeVarTuple
+from typing import NamedTuple, NoReturn
 
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.damage.log_damage import LogDamage
@@ -27,9 +27,6 @@ from storage.segments.search import TimestampAndOffset
 from storage.segments.segment_list import SegmentList
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 
 class LogEndSample(NamedTuple):
@@ -141,7 +138,7 @@ class LogReader:
         """Whether more than `bytes_max` lie between the start of a slice and the log's end."""
         return self._segments.bytes_from(found.base_offset) - found.position > bytes_max
 
-    def _look_up(self, find: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    def _look_up[*Arguments, T](self, find: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Call `find`, and turn damage and disk errors into the errors that the log's callers
         expect.
         """

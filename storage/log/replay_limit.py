@@ -11,11 +11,9 @@ import heapq
 from collections.abc import Mapping
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from storage.log.health import LogHealth
-
-T = TypeVar("T")
 
 REPLAY_WORK_MAX: Final = 200_000
 """The most work that recovery should replay, for all logs of a broker together."""
@@ -39,7 +37,7 @@ class ReplayWork:
     """The wall time of the first append to replay, or 0 if a snapshot is due at once."""
 
 
-def choose_logs_to_snapshot(
+def choose_logs_to_snapshot[T](
     replays: Mapping[T, ReplayWork], work_max: int, timestamp_ms: int
 ) -> list[T]:
     """Choose the logs that should take a recovery snapshot, at most SNAPSHOTS_PER_ROUND_MAX.
@@ -71,10 +69,7 @@ class ReplayedLog(Protocol):
     def health(self) -> LogHealth: ...
 
 
-LogT = TypeVar("LogT", bound=ReplayedLog)
-
-
-class ReplayBacklog(Generic[LogT]):
+class ReplayBacklog[LogT: ReplayedLog]:
     """The logs that recovery may have to replay. Their totals are cached until the next `add`."""
 
     def __init__(self) -> None:

@@ -11,15 +11,12 @@ import asyncio
 import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from storage.checkpoints.cache import Checkpoints
 from storage.log.log import Log
 from storage.manager.open_logs import OpenLogs
 
 _log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class CheckpointWriter:
@@ -75,7 +72,7 @@ class CheckpointWriter:
         if not self._committing or self._committing.done():
             self._committing = self.commit_in_thread()
 
-    def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Call `work` in the thread, in order with the commits."""
         return asyncio.get_running_loop().run_in_executor(self._executor, work)
 

@@ -5,12 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar, TypeVarTuple
 
 from storage.directories.directory import LogDirectory
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 
 class DirectoryThreads:
@@ -21,7 +17,7 @@ class DirectoryThreads:
             directory: ThreadPoolExecutor(1, "log-flush") for directory in directories
         }
 
-    def run(
+    def run[*Arguments, T](
         self, directory: LogDirectory, work: Callable[[*Arguments], T], *arguments: *Arguments
     ) -> asyncio.Future[T]:
         """Call `work` in the directory's thread, after the work that is queued there."""

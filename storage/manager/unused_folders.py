@@ -21,7 +21,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
@@ -41,7 +41,6 @@ from storage.vfs import Vfs, read_file
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 PATHS_SHOWN_MAX: Final = 3
 
@@ -427,7 +426,7 @@ class UnusedFolders:
         folder.directory.remove_from_used_logs(folder.key)
 
     @staticmethod
-    def _run_if_online(directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:
+    def _run_if_online[T](directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:
         """Call `work` if the directory is online. The directory goes offline if its disk fails."""
         try:
             if not directory.offline:

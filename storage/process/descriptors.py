@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Final, TypeVarTuple
+from typing import Final
 
 from storage.errors import OUT_OF_DESCRIPTORS_ERRNOS
-
-Arguments = TypeVarTuple("Arguments")
 
 RETRY_PAUSE_MS: Final = 100
 WAIT_MS_MAX: Final = 60_000
 
 
-def retry_on_descriptor_shortage(
+def retry_on_descriptor_shortage[*Arguments](
     step: Callable[[*Arguments], object], *arguments: *Arguments
 ) -> None:
     """Call `step`, and repeat it while no file descriptor is free.

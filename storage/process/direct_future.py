@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class DirectFuture(asyncio.Future[T]):
+class DirectFuture[T](asyncio.Future[T]):
     """Calls `on_done` from `finish`, `fail` and `cancel`. It can also be awaited like any future.
 
     `on_done` runs in the middle of its caller's work, so it must not raise, and must not start

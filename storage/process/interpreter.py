@@ -8,9 +8,7 @@ import ctypes
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 GIL_SWITCH_SECONDS: Final = 0.00025
 
@@ -40,7 +38,7 @@ def short_gil_switch_interval() -> Iterator[None]:
                 sys.setswitchinterval(_usual_switch_seconds)
 
 
-async def compute_in_thread(function: Callable[[], T]) -> T:
+async def compute_in_thread[T](function: Callable[[], T]) -> T:
     """Run Python code that cannot pause, such as an import, in a thread."""
     with short_gil_switch_interval():
         return await asyncio.to_thread(function)

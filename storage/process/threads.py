@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakValueDictionary
 
 from ottla.record.compression import (
@@ -25,8 +25,6 @@ from ottla.record.compression import (
 from storage.process.memory import MIB, BufferKind, budget
 from storage.process.slicing import PAUSING_PACE, Pace, wait
 from storage.vfs import NotCached, run_from_page_cache
-
-T = TypeVar("T")
 
 INLINE_READ_BYTES_MAX: Final = 128 * 1024
 """A larger read is made by a thread, even from the page cache."""
@@ -49,7 +47,7 @@ _decompression_semaphores: Final[
 ] = WeakValueDictionary()
 
 
-def read_bytes(read: Callable[[], T], size: int, pace: Pace) -> T:
+def read_bytes[T](read: Callable[[], T], size: int, pace: Pace) -> T:
     """Call a function that reads `size` bytes of an open file."""
     if size <= INLINE_READ_BYTES_MAX:
         if pace is not PAUSING_PACE:

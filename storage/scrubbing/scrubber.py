@@ -19,7 +19,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -47,7 +47,6 @@ from storage.vfs import replace_file
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 TICK_MS: Final = 5_000
 SAVE_INTERVAL_MS_MIN: Final = 250
@@ -389,7 +388,7 @@ class DirectoryScrubber:
             async with asyncio.timeout(pause_ms / 1000):
                 await self.changed.wait()
 
-    async def _in_thread(self, job: Callable[[], T]) -> T:
+    async def _in_thread[T](self, job: Callable[[], T]) -> T:
         """Run `job`, and charge its CPU time to the limit."""
         # Without a CPU clock, `float()` always returns 0.
         cpu_clock = float if self._scrubber.cpu is None else self._scrubber.cpu.thread_time

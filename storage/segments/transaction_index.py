@@ -318,9 +318,8 @@ def _position_of(data: bytearray, offset: int) -> int:
     """Return where the first entry begins whose marker is at or above `offset`."""
 
     def marker_offset(position: int) -> int:
-        last_offset: int
         _, _, _, last_offset, _ = _ENTRY_STRUCT.unpack_from(data, position)
-        return last_offset
+        return int(last_offset)
 
     positions = range(0, len(data), _ENTRY_STRUCT.size)
     first = bisect_left(positions, offset, key=marker_offset)

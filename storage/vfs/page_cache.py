@@ -15,12 +15,10 @@ import io
 import os
 import threading
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.core.system.operating_system import read_without_waiting, write_directly
 from storage.vfs.interface import Buffer, VfsFile, pwrite_all
-
-T = TypeVar("T")
 
 _SCRATCH_BUFFER: Final = memoryview(
     bytearray(64 << 10)
@@ -46,7 +44,7 @@ class _ThreadState(threading.local):
 thread_state: Final = _ThreadState()
 
 
-def run_from_page_cache(look_up: Callable[[], T]) -> T:
+def run_from_page_cache[T](look_up: Callable[[], T]) -> T:
     """Run `look_up` with reads from the page cache alone, and return its result.
 
     Raises NotCached at the first read that would wait, so `look_up` must tolerate being aborted at

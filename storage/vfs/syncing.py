@@ -5,18 +5,16 @@ from __future__ import annotations
 import io
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.core.system import operating_system
 from storage.vfs.interface import Vfs, VfsFile
-
-T = TypeVar("T")
 
 BACKGROUND_GROUP_SIZE: Final = 32
 """How many files background work syncs together. Producers' syncs queue behind such a group."""
 
 
-def in_groups(items: Iterable[T]) -> Iterator[list[T]]:
+def in_groups[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Yield the items in lists of BACKGROUND_GROUP_SIZE at most."""
     iterator = iter(items)
     while group := [*islice(iterator, BACKGROUND_GROUP_SIZE)]:
@@ -45,7 +43,7 @@ def sync_folders_together(
         vfs.fsync_dir(path)
 
 
-def _begin_all(
+def _begin_all[T](
     items: Iterable[T], begin: Callable[[T], int | None], before_call: Callable[[], object]
 ) -> Iterable[T]:
     """Begin the sync of each item, and return those that still need a sync of their own."""

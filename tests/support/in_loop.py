@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec
-
-Arguments = ParamSpec("Arguments")
+from typing import Any
 
 
-def in_loop(
+def in_loop[**Arguments](
     test: Callable[Arguments, Coroutine[Any, Any, None]],
 ) -> Callable[Arguments, None]:
     """``@in_loop async def test_…``; fixtures and parameters are passed on."""

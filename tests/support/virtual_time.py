@@ -8,14 +8,12 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.simulation.loop import VirtualLoop
 
-T = TypeVar("T")
 
-
-def run_on_virtual_time(main: Coroutine[Any, Any, T]) -> T:
+def run_on_virtual_time[T](main: Coroutine[Any, Any, T]) -> T:
     """Like `asyncio.run`."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)

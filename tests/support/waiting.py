@@ -16,11 +16,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 SECONDS_MAX = 90.0
 
-T = TypeVar("T")
 What = str | Callable[[], object]
 """What a test waits for. A function is called only after a timeout, to show the last state."""
 
@@ -51,7 +49,7 @@ def attempts(
             time.sleep(pause_seconds)
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T],
     what: What = "",
     *,
@@ -65,7 +63,7 @@ def wait_until(
     return result
 
 
-async def async_wait_until(
+async def async_wait_until[T](
     condition: Callable[[], T],
     what: What = "",
     *,

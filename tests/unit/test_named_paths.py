@@ -90,7 +90,7 @@ def test_each_pattern_of_the_import_contracts_matches_a_module():
     """import-linter checks only layers, ignored imports and own modules without a wildcard."""
     modules = own_modules()
     for contract in TOOLS["importlinter"]["contracts"]:
-        assert "unmatched_ignore_imports_alerting" not in contract, contract["name"]
+        assert "unmatched_ignored_imports_alerting" not in contract, contract["name"]
         for name in (*contract.get("source_modules", ()), *contract.get("forbidden_modules", ())):
             if name.partition(".")[0] not in PACKAGES:
                 existing_module(name)

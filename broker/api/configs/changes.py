@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from broker.api.configs.loggers import alter_loggers
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, resource_kind_of
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from broker.api.configs.topic_policy import TopicPolicy
     from broker.control.client import ControllerClient
 
-EntryT = TypeVar("EntryT")
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
 
@@ -123,7 +122,7 @@ async def alter_resources(
     return outcomes
 
 
-def response_entries(
+def response_entries[EntryT](
     outcomes: Iterable[AlterResourceResult],
     make_entry: Callable[[int, str | None, int, str], EntryT],
 ) -> list[EntryT]:

@@ -13,7 +13,7 @@ wrong.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import (
     CloseConnection,
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _CORRELATION_ID_BYTES: Final = 4
-ResponseT = TypeVar("ResponseT", SaslHandshakeResponse, SaslAuthenticateResponse)
 
 
 def handshake(
@@ -175,7 +174,9 @@ def _check_user_not_blocked(services: BrokerServices, proof: VerifiedIdentity) -
         )
 
 
-async def _delay_failure(sasl: Authentication, response: ResponseT) -> ResponseT:
+async def _delay_failure[ResponseT: (SaslHandshakeResponse, SaslAuthenticateResponse)](
+    sasl: Authentication, response: ResponseT
+) -> ResponseT:
     """Return a failure's response after a delay, which slows password guessing and retries."""
     await asyncio.sleep(sasl.listener.failure_delay_ms / 1000)
     return response

@@ -5,11 +5,9 @@ This module does no I/O.
 
 from __future__ import annotations
 
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from broker.ports.fair_share import ItemsByOwner
-
-T = TypeVar("T")
 
 GUARANTEED_UNAUTHENTICATED_CONNECTIONS: Final = 32
 """Up to this many unauthenticated connections may evict authenticated ones, so that new clients can
@@ -18,7 +16,7 @@ log in. The number is lowered to a quarter of all connections if that is less.
 _AUTHENTICATED_PER_UNAUTHENTICATED: Final = 3
 
 
-class ConnectionEvictionPolicy(Generic[T]):
+class ConnectionEvictionPolicy[T]:
     """Tracks the connections of a broker by owner, and chooses one to close for a new one.
 
     A *guest* has not finished its handshake or its login, and counts for its address. Every other

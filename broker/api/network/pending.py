@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class CapturedException:
@@ -20,7 +18,7 @@ class CapturedException:
         self.error = error
 
 
-async def result_or_captured_exception(reply: Coroutine[Any, Any, T]) -> T | CapturedException:
+async def result_or_captured_exception[T](reply: Coroutine[Any, Any, T]) -> T | CapturedException:
     """Return the result of a handler's coroutine, or its exception as a `CapturedException`."""
     try:
         return await reply

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import OrderedDict
-from typing import Final, TypeVar
+from typing import Final
 
 DELAY_MS_MAX: Final = 3_000
 """The longest delay."""
@@ -37,10 +37,8 @@ DELAY_DOUBLINGS_MAX: Final = 8
 KEYS_MAX: Final = 10_000
 """The most keys in each table. The key that was unused for the longest time is forgotten."""
 
-Value = TypeVar("Value")
 
-
-def _put_in_lru_table(table: OrderedDict[int, Value], key: int, value: Value) -> None:
+def _put_in_lru_table[Value](table: OrderedDict[int, Value], key: int, value: Value) -> None:
     table[key] = value
     table.move_to_end(key)
     if len(table) > KEYS_MAX:

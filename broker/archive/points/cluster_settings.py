@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS
@@ -48,7 +48,6 @@ from storage.process.slicing import paced, sorted_with_pauses
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
 
-T = TypeVar("T")
 
 TIMEOUT_MS: Final = 15_000
 IN_FLIGHT_COMMANDS_MAX: Final = 32
@@ -142,7 +141,7 @@ def missing_settings(
     groups, or an old block on the account, could lock the operator out.
     """
 
-    def lacking(values: Mapping[str, T], own: Mapping[str, T]) -> dict[str, T]:
+    def lacking[T](values: Mapping[str, T], own: Mapping[str, T]) -> dict[str, T]:
         for key, value in values.items():
             if own.get(key, value) != value:
                 notes.add("This cluster keeps its own values of {}.", key)

@@ -17,7 +17,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from broker.control.metadata_cache import MetadataCache
 from broker.control.restore_mark import RESTORE_MARK_KEY
@@ -40,7 +40,6 @@ from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 CONCURRENT_LOG_DOWNLOADS_MAX: Final = 4
@@ -263,7 +262,7 @@ class RestoredLogBuilder:
             raise DamagedObject(key, "lacks the topic")
         return _SourceTopic(manifest, topics[restore.source_topic_id])
 
-    async def _retry_store_request(
+    async def _retry_store_request[T](
         self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress
     ) -> T:
         """Repeat a request while the store is down."""

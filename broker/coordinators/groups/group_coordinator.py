@@ -24,7 +24,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
-from broker.coordinators.groups.kind import KindSpecificRequest, ResultT, TopicsView
+from broker.coordinators.groups.kind import KindSpecificRequest, TopicsView
 from broker.coordinators.groups.machine import GroupStateMachine
 from broker.coordinators.groups.records import KEY_PREFIXES_KEEPING_OLD_VALUES
 from broker.coordinators.groups.refusals import MachineRequestHandler, with_leadership_proof
@@ -214,7 +214,7 @@ class GroupCoordinator:
             request.group_id, lambda m, ticket, turn: m.heartbeat(request, ticket, turn)
         )
 
-    def ask(self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]:
+    def ask[ResultT](self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]:
         """Submit a request that only one type of group supports, such as ConsumerGroupHeartbeat."""
         try:
             request.check()

@@ -17,7 +17,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, ClassVar, Final, Generic, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, ClassVar, Final, Protocol, TypeAlias, cast
 
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.requests import (
@@ -33,8 +33,6 @@ from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
-GroupT = TypeVar("GroupT", bound=Group)
-ResultT = TypeVar("ResultT")
 GroupRequestHandler: TypeAlias = Callable[[Any, RequestTicket, DecisionEffects[Record]], None]
 
 
@@ -69,7 +67,7 @@ class TopicsView:
 NO_TOPICS: Final = TopicsView({})
 
 
-class KindSpecificRequest(Generic[ResultT]):
+class KindSpecificRequest[ResultT]:
     """A request that only one kind of groups supports. `ResultT` is the type of its result."""
 
     __slots__ = ()
@@ -128,7 +126,7 @@ class GroupContext:
         self.deadlines.forget(group_id)
 
 
-class GroupTypeHandler(ABC, Generic[GroupT]):
+class GroupTypeHandler[GroupT: Group](ABC):
     """Handles the requests for one type of group, in one partition of __consumer_offsets."""
 
     name: ClassVar[str]
@@ -223,6 +221,7 @@ class GroupTypeHandler(ABC, Generic[GroupT]):
 
     def abandon(self, group: GroupT, ticket: RequestTicket, turn: DecisionEffects[Record]) -> None:
         """Handle the lost connection of a request that waits for its response."""
+        return  # only classic groups have such requests
 
     def _unknown_member_error(self) -> ProtocolError:
         return ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, f"the group is a {self.name} group")

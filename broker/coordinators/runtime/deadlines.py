@@ -5,9 +5,6 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import Generic, TypeVar
-
-KeyT = TypeVar("KeyT", bound=Hashable)
 
 
 def earlier_deadline(one_ms: int | None, other_ms: int | None) -> int | None:
@@ -17,7 +14,7 @@ def earlier_deadline(one_ms: int | None, other_ms: int | None) -> int | None:
     return min(one_ms, other_ms)
 
 
-class DeadlineQueue(Generic[KeyT]):
+class DeadlineQueue[KeyT: Hashable]:
     """A priority queue of keys by deadline. All times are monotonic ms.
 
     The entry of a key may be earlier than its true deadline, but never later. Postponing a deadline

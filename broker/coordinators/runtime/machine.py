@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from struct import Struct
-from typing import Final, Generic, Protocol, Self, TypeAlias, TypeVar
+from typing import Final, Protocol, Self, TypeAlias, TypeVar
 
 from ottla.core.errors import DecodeError
 
@@ -71,7 +71,7 @@ class DecisionTime:
 
 
 @dataclass(slots=True)
-class DecisionEffects(Generic[RecordT]):
+class DecisionEffects[RecordT]:
     """Collects the effects of handling one request or deadline: records, responses and metrics.
 
     The runtime applies them in the order of the numbered fields.

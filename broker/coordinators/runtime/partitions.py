@@ -14,7 +14,9 @@ class GroupedPartitions(frozenset[tuple[TopicT, int]]):
     topics: list[tuple[TopicT, list[int]]]
 
 
-def by_topic(partitions: Iterable[tuple[TopicT, int]]) -> list[tuple[TopicT, list[int]]]:
+def by_topic[TopicT: (str, bytes)](
+    partitions: Iterable[tuple[TopicT, int]],
+) -> list[tuple[TopicT, list[int]]]:
     """Return (topic, partitions) for each topic, both sorted. A topic is a name or an id."""
     if isinstance(partitions, GroupedPartitions):
         return partitions.topics

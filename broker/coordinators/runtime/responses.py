@@ -11,19 +11,16 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import Work, paced, pause
 
 CONCURRENT_SUBMISSIONS_MAX: Final = 256
 """The most groups or transactions of one request that are submitted at the same time."""
-KeyT = TypeVar("KeyT")
-ResultT = TypeVar("ResultT")
-ResponseT = TypeVar("ResponseT")
 
 
-def respond_when_done(
+def respond_when_done[ResultT, ResponseT](
     future: asyncio.Future[ResultT],
     succeed: Callable[[ResultT], ResponseT],
     fail: Callable[[ErrorCode, str | None], ResponseT],
@@ -41,7 +38,7 @@ def respond_when_done(
     return response
 
 
-def _to_response(
+def _to_response[ResultT, ResponseT](
     future: asyncio.Future[ResultT],
     succeed: Callable[[ResultT], ResponseT],
     fail: Callable[[ErrorCode, str | None], ResponseT],
@@ -58,7 +55,7 @@ def _propagate_cancellation(future: asyncio.Future[Any], response: asyncio.Futur
         future.cancel()
 
 
-def _propagate_result(
+def _propagate_result[ResponseT, ResultT](
     response: asyncio.Future[ResponseT],
     succeed: Callable[[ResultT], ResponseT],
     fail: Callable[[ErrorCode, str | None], ResponseT],
@@ -77,7 +74,7 @@ def _propagate_result(
             response.add_done_callback(lambda _: response.cancelled() and task.cancel())
 
 
-def _complete_response(
+def _complete_response[ResponseT](
     response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT]
 ) -> None:
     complete: Callable[[], None]
@@ -96,7 +93,7 @@ def failed_future(code: ErrorCode, message: str) -> asyncio.Future[Any]:
     return future
 
 
-def submit_each(
+def submit_each[KeyT, ResultT](
     keys: Sequence[KeyT], submit: Callable[[KeyT], asyncio.Future[ResultT]]
 ) -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
     """Submit a request for each key, and yield each key with its result or its error.

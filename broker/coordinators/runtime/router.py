@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, Generic
+from typing import Any, Final
 
 from broker.coordinators.runtime.internal_topic import InternalTopic, wait_until
-from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
+from broker.coordinators.runtime.machine import (
+    CoordinatorStateMachine,
+    DecisionEffects,
+    RequestTicket,
+)
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
-from broker.coordinators.runtime.shard import MachineT
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import coordinator_partition
@@ -22,7 +25,7 @@ _FIRST_LEADER_EPOCH: Final = 0
 """The leader epoch of a new partition. Its log is short, so it loads quickly."""
 
 
-class ShardRouter(Generic[MachineT]):
+class ShardRouter[MachineT: CoordinatorStateMachine[Any]]:
     """Finds the shard of a key, and submits decisions to it.
 
     The broker that creates the topic tells clients at once which broker is their coordinator. That

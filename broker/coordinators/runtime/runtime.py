@@ -21,13 +21,17 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, Generic
+from typing import Any, Final
 
 from broker.coordinators.runtime.deadlines import DeadlineQueue
 from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_replayed_committed
-from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
+from broker.coordinators.runtime.machine import (
+    CoordinatorStateMachine,
+    DecisionEffects,
+    RequestTicket,
+)
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
-from broker.coordinators.runtime.shard import CoordinatorShard, MachineT, ShardLimits
+from broker.coordinators.runtime.shard import CoordinatorShard, ShardLimits
 from broker.replication.interfaces import TransactionMarker
 from ottla.core import checked
 from ottla.core.clock import Clock
@@ -47,7 +51,7 @@ A damaged batch can prevent the load for days, and then causes a warning every t
 _NEVER_MS: Final = 2**62
 
 
-class CoordinatorRuntime(Generic[MachineT]):
+class CoordinatorRuntime[MachineT: CoordinatorStateMachine[Any]]:
     """The shards of one internal topic."""
 
     def __init__(

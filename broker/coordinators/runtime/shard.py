@@ -20,7 +20,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from broker.coordinators.runtime.deadlines import earlier_deadline
 from broker.coordinators.runtime.machine import (
@@ -60,8 +60,6 @@ PRODUCER_FENCING_ERRORS: Final = frozenset(
     {ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
 
-MachineT = TypeVar("MachineT", bound=CoordinatorStateMachine[Any])
-
 
 @dataclass(frozen=True, slots=True)
 class ShardLimits:
@@ -92,7 +90,7 @@ class _PendingCommit:
     is_resolved: bool = False
 
 
-class CoordinatorShard(Generic[MachineT]):
+class CoordinatorShard[MachineT: CoordinatorStateMachine[Any]]:
     """A state machine with three states. All methods run on the event loop and return at once.
 
         LOADING   `machine` is None: the log is being replayed, or will be at `retry_at_ms`

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 import grpc
 import grpc.aio
@@ -41,8 +41,6 @@ CONCURRENT_TRANSACTION_WAIT_MS_MAX: Final = 500
 retry only after its own, longer pause. Usually the coordinator does this waiting, but a coordinator
 of release 0.4 or earlier does not.
 """
-
-ResponseT = TypeVar("ResponseT")
 
 
 class LocalMarkerWriter(Protocol):
@@ -222,7 +220,7 @@ class TransactionChannel:
 
     # ---- calls
 
-    async def _call(
+    async def _call[ResponseT](
         self, broker_id: int, call: Callable[[TransactionsAsyncStub], Awaitable[ResponseT]]
     ) -> ResponseT:
         """Make one call. Raises COORDINATOR_NOT_AVAILABLE if it fails in any way."""

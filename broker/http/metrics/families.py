@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from prometheus_client import generate_latest
 from prometheus_client.core import (
@@ -34,7 +34,6 @@ This must exceed all caps on series together. Otherwise each scrape would evict 
 next scrape needs.
 """
 
-_CounterOrGauge = TypeVar("_CounterOrGauge", CounterMetricFamily, GaugeMetricFamily)
 TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
@@ -76,9 +75,9 @@ class FixedFamiliesCollector:
         return self._families
 
 
-def add_samples(
-    family: _CounterOrGauge, series: Iterable[tuple[Sequence[object], float]]
-) -> _CounterOrGauge:
+def add_samples[CounterOrGauge: (CounterMetricFamily, GaugeMetricFamily)](
+    family: CounterOrGauge, series: Iterable[tuple[Sequence[object], float]]
+) -> CounterOrGauge:
     """Add a sample for each (label values, value)."""
     for labels, value in series:
         family.add_metric([str(label) for label in labels], value)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from broker.generated.gateway_pb2 import LogsRequest, TopicRange
 from broker.http.gateway.gateway import Gateway
@@ -12,12 +12,10 @@ from broker.http.site.messages import LogOffsetsAndSizes
 from ottla.core.errors import ProtocolError
 from storage.process.slicing import paced
 
-T = TypeVar("T")
-
 BROKER_QUERY_TIMEOUT_SECONDS: Final = 3.0
 
 
-async def query_all_brokers(
+async def query_all_brokers[T](
     gateway: Gateway, ask: Callable[[int], Awaitable[T]]
 ) -> dict[int, T | None]:
     """Return the report of each unfenced broker, or None for a broker that fails or is late."""

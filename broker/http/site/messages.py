@@ -13,15 +13,13 @@ request's user to each call.
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
+from typing import Any, ClassVar, Final, TypeAlias
 
 import msgspec
 from msgspec import Raw, Struct, field
 
 from broker.http.site.samples import ClusterTrafficSample
 from ottla.core.security.acls import Operation, ResourceType
-
-T = TypeVar("T")
 
 PLACEHOLDER_BOOTSTRAP_ADDRESS: Final = "this-broker.invalid:1"
 """The bootstrap address of the web process's clients. It is never resolved."""
@@ -257,7 +255,7 @@ class SchemaRecords(Struct):
 # ---- from the web process
 
 
-class Call(Struct, Generic[T], tag=True):
+class Call[T](Struct, tag=True):
     """A call from the web process to the node. `returns` is the type of its result."""
 
     returns: ClassVar[Any] = None

@@ -12,15 +12,13 @@ import hmac
 from collections import Counter
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote, unquote
 
 from broker.api.security.sasl.exchange import VerifiedIdentity
 from broker.http.site.openid import LoginAttempt, OpenIdProvider
 from broker.http.site.problems import Problem
 from broker.settings.node import OpenIdSettings
-
-T = TypeVar("T")
 
 REDIRECT_TARGET_CHARACTERS_MAX: Final = 1_500
 """The longest target in a cookie. nginx refuses a response whose headers exceed 4 KiB."""
@@ -72,7 +70,7 @@ class SingleSignOnFlow:
     def cookie_name(state: str) -> str:
         return "ottla-login-" + state.encode().hex()[:24]
 
-    async def _run_in_thread(self, host: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread[T](self, host: str, work: Callable[[], T]) -> T:
         """Run `work` in a thread.
 
         Raises Problem 429 if the address `host` uses too many threads.

@@ -42,13 +42,13 @@ async def sample_source(
     link: MirrorLink, source: Source, group_source: Source, names: Collection[str]
 ) -> SourceSample:
     """Read the source's logs and groups at the same time. Raises SourceError."""
-    logs: SourceSample
     logs, groups = await gather_or_cancel(
         _sample_logs(source, names), _sample_groups(link, group_source, names)
     )
     if groups.faults:  # the retries for the logs may have outlasted an election
         groups = await _sample_groups(link, group_source, names)
-    return replace(logs, groups=groups)
+    sample: SourceSample = replace(logs, groups=groups)
+    return sample
 
 
 async def _sample_logs(source: Source, names: Collection[str]) -> SourceSample:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from broker.mirror.source import SourceError, read_topics
 from broker.mirror.syncing.source_groups import query_coordinators
@@ -29,10 +29,9 @@ RECENT_ACTIVITY_WINDOW_MS: Final = 60_000
 LISTED_CLIENTS_MAX: Final = 500
 """The most groups that are listed, and also the most producers."""
 MEMBERS_MAX: Final = 20
-Key = TypeVar("Key", bound=Hashable)
 
 
-class ChangeTracker(Generic[Key]):
+class ChangeTracker[Key: Hashable]:
     """Remembers when each value was seen to change."""
 
     def __init__(self) -> None:

@@ -206,12 +206,12 @@ class LinkRunner:
         counts_before = self._partition_counts(topics)
         sources = map(self._source, ("topics", "groups", "settings"))
         await gather_or_cancel(*(source.confirmed_topics(topics) for source in sources))
-        groups: GroupCopyRoundResult
-        groups, *_ = await gather_or_cancel(
+        results = await gather_or_cancel(
             self._final_group_sync(topics),
             self._sync_topics(topics),
             self._sync_settings(group_ids),
         )
+        groups: GroupCopyRoundResult = results[0]
         faults = [
             f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
         ]

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from broker.mirror.source import missing_permission_text, read_topics
 from ottla.client.administration.acls import describe_acls
@@ -46,7 +46,6 @@ from ottla.protocol.messages.offset_fetch_response import OffsetFetchResponse
 Commits: TypeAlias = dict[TopicPartition, tuple[int, str]]
 """Offsets with their metadata."""
 
-T = TypeVar("T")
 
 NAMES_PER_REQUEST: Final = 200
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
@@ -74,12 +73,12 @@ class SourceGroupOffsets:
         return sums
 
 
-def split_into_requests(items: Sequence[T]) -> list[list[T]]:
+def split_into_requests[T](items: Sequence[T]) -> list[list[T]]:
     starts = range(0, len(items), NAMES_PER_REQUEST)
     return [[*items[start : start + NAMES_PER_REQUEST]] for start in starts]
 
 
-def query_coordinators(
+def query_coordinators[T](
     cluster: Cluster,
     ask: Callable[[Connection, list[ListedGroup]], T],
     faults: list[str],

@@ -15,6 +15,7 @@ import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 from broker.api import resolved
 from broker.api.discovery.endpoints import has_left
@@ -310,7 +311,7 @@ class BrokerRole:
         logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, listener_text)
         line = f"ottla-server node {self._parts.settings.node_id} serves {listener_text}\n"
         if not self._parts.settings.process_log.is_json_output:
-            self._parts.start(group, asyncio.to_thread(print, line, end="", flush=True))
+            self._parts.start(group, asyncio.to_thread(partial(print, line, end="", flush=True)))
         self._parts.readiness.stage = None
         await stop.wait()
         self._parts.readiness.stage = STOPPING_STAGE

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from broker.api.handlers.spec import (
     Handler,
@@ -53,7 +53,6 @@ _GROUP_MEMBER_APIS: Final = frozenset(
 _TOPIC_LOOKUP_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
 TOPICS_PER_CONNECTION_MAX: Final = 10_000
 """The most topic names that are stored for one connection."""
-T = TypeVar("T")
 
 
 class MemberConnections:
@@ -188,7 +187,7 @@ class ControlledNode:
         parts.clock = self.clock
         parts.wrap_handlers = self._wrap_handlers
 
-    def state(self, kind: Callable[[ControlledNode], T]) -> T:
+    def state[T](self, kind: Callable[[ControlledNode], T]) -> T:
         """Return the node's only instance of `kind`, in which a command keeps its state.
 
         The first call creates the instance.

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from controller.decisions.deletion_commands import check_unprotected
 from controller.metadata.state import TOPIC
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
     from storage.segments.segment import Segment
 
-T = TypeVar("T")
 
 SUGGESTED_PARTITIONS_MAX: Final = 4
 SUGGESTED_TOPICS_MAX: Final = 8
@@ -67,7 +66,7 @@ class DiskSpace:
     def covers(self, lacking: DiskSpace) -> bool:
         return self.size_bytes >= lacking.size_bytes and self.inodes >= lacking.inodes
 
-    def choose_fewest_covering(self, offers: Mapping[T, DiskSpace], count_max: int) -> list[T]:
+    def choose_fewest_covering[T](self, offers: Mapping[T, DiskSpace], count_max: int) -> list[T]:
         """Choose at most `count_max` keys of `offers` that together free this much space. Returns
         [] if they cannot."""
         lacking, remaining = self, dict(offers)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Coroutine, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.machine import (
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 UNLOAD_AFTER_IDLE_MS: Final = 60_000
 """A share partition without work is unloaded after one to two such periods."""
@@ -216,7 +215,7 @@ class SharePartition:
         offer = machine.offer(records_max, rules)
         return offer if offer and offer.offset < readable_end_offset(self.replica, rules) else None
 
-    def _read(
+    def _read[T](
         self,
         read: Callable[[Partition, DeliveryPlan, ResponseBudget, ShareGroupRules], T],
         offer: DeliveryPlan,

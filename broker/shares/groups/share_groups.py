@@ -12,7 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from functools import partial
 from itertools import islice
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from broker.coordinators.groups.kind import KindSpecificRequest, TopicsView
 from broker.coordinators.groups.modern.group import JOIN_MEMBER_EPOCH
@@ -33,7 +33,6 @@ from storage.process.slicing import paced, run_coroutine
 
 WAIT_SECONDS_MAX: Final = 5.0
 """How long a job waits for the earlier jobs of its group."""
-ResultT = TypeVar("ResultT")
 logger = logging.getLogger(__name__)
 FIRST_STATE_EPOCH: Final = 0
 """The state epoch of a first initialization. It is below the epoch of every reset, so a repeated or
@@ -54,7 +53,9 @@ class PerGroupJobQueue:
         if group_id not in self._tasks:
             self._start(group_id, job())
 
-    async def run(self, group_id: str, job: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
+    async def run[ResultT](
+        self, group_id: str, job: Callable[[], Coroutine[Any, Any, ResultT]]
+    ) -> ResultT:
         """Run a job after the earlier ones.
 
         Raises COORDINATOR_LOAD_IN_PROGRESS if these take too long, and NOT_COORDINATOR if `cancel`
@@ -83,7 +84,9 @@ class PerGroupJobQueue:
             if is_affected(group_id):
                 task.cancel()
 
-    def _start(self, group_id: str, job: Coroutine[Any, Any, ResultT]) -> asyncio.Task[ResultT]:
+    def _start[ResultT](
+        self, group_id: str, job: Coroutine[Any, Any, ResultT]
+    ) -> asyncio.Task[ResultT]:
         task = self._tasks[group_id] = asyncio.create_task(run_coroutine(job))
         # A job that is cancelled at once has not begun, so its coroutine must be closed.
         task.add_done_callback(lambda _: job.close())
@@ -94,7 +97,7 @@ class PerGroupJobQueue:
 class GroupCoordinatorLike(Protocol):
     """The part of GroupCoordinator that this module needs."""
 
-    def ask(self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]: ...
+    def ask[ResultT](self, request: KindSpecificRequest[ResultT]) -> asyncio.Future[ResultT]: ...
 
     def topics_view(self) -> TopicsView: ...
 
@@ -215,7 +218,7 @@ class ShareGroups:
         await self._execute_state_changes(group_id, work)
         return set(work.deletions)
 
-    async def _run_admin_job(
+    async def _run_admin_job[ResultT](
         self, group_id: str, change: Callable[[], Awaitable[ResultT]]
     ) -> ResultT:
         """Run `change` as a job of the group, and refuse joins meanwhile."""
@@ -251,7 +254,7 @@ class ShareGroups:
         await self._groups.ask(FinishShareStateChanges(group_id, work))
 
 
-async def _call_for_each_key(
+async def _call_for_each_key[ResultT](
     method: Callable[[SharePartitionKey], asyncio.Future[ResultT]],
     keys: Iterable[SharePartitionKey],
     harmless: ErrorCode | None = None,

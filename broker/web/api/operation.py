@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequest
 from ottla.tools.search import Schemas
-
-Q = TypeVar("Q")
-B = TypeVar("B")
 
 JSON_MEDIA_TYPE: Final = "application/json"
 EVENT_STREAM_MEDIA_TYPE: Final = "text/event-stream"
 
 
 @dataclass(frozen=True, slots=True)
-class ValidatedApiRequest(Generic[Q, B]):
+class ValidatedApiRequest[Q, B]:
     """A checked request. `path` has the decoded parameters of the path."""
 
     user: UserRequest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from broker.http.routes import CONSOLE_PATH
@@ -15,8 +15,6 @@ from broker.web.records.schemas import Schemas
 from broker.web.records.writing import IdempotentRecordWriter
 from broker.web.user_request import UserRequest
 from ottla.core.security.acls import Operation, ResourceType
-
-T = TypeVar("T")
 
 ROWS_PER_PAGE: Final = 100
 FORM_BYTES_MAX: Final = 64 * 1024
@@ -35,7 +33,7 @@ class ConsoleServices:
 
 
 @dataclass(frozen=True, slots=True)
-class TablePage(Generic[T]):
+class TablePage[T]:
     """One page of a list. `first` counts from 1."""
 
     rows: Sequence[T]
@@ -75,7 +73,7 @@ class PageRequest:
         may_read = self.user.may(Operation.READ, ResourceType.TOPIC, name)
         return link(f"/topics/{name}/records" if may_read else f"/topics/{name}", **query)
 
-    def paginate(
+    def paginate[T](
         self,
         rows: Sequence[T],
         size: int = ROWS_PER_PAGE,
@@ -122,7 +120,7 @@ class PageRequest:
         )
 
 
-def _sort_none_last(
+def _sort_none_last[T](
     rows: Sequence[T], value_of: Callable[[T], Any], is_descending: bool
 ) -> list[T]:
     rows_with_value = sorted(

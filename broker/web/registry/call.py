@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -22,8 +22,6 @@ from broker.web.registry.errors import (
 from broker.web.registry.parsing import Parser
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import ID_MAX, Record, RegistryState, Version
-
-T = TypeVar("T")
 
 BODY_NESTING_MAX: Final = 32
 """The most levels of objects and arrays in a body. Only `metadata` and `ruleSet` can nest deeply.
@@ -125,7 +123,7 @@ class RegistryRequest:
             if self.text(name):
                 raise unsupported_feature_error(f"the parameter '{name}'")
 
-    def page(self, items: list[T]) -> list[T]:
+    def page[T](self, items: list[T]) -> list[T]:
         """Apply the query's `offset` and `limit`. A negative limit means no limit."""
         try:
             offset, limit = int(self.text("offset") or 0), int(self.text("limit") or -1)
@@ -133,7 +131,7 @@ class RegistryRequest:
             raise RegistryError(Code.BAD_REQUEST, "offset and limit must be numbers") from None
         return items[max(offset, 0) :][: limit if limit >= 0 else None]
 
-    def body(self, kind: type[T]) -> T:
+    def body[T](self, kind: type[T]) -> T:
         """Decode the body as JSON, regardless of its Content-Type."""
         data = self.data.removeprefix(b"\xef\xbb\xbf")
         if data[:2] in (b"\xff\xfe", b"\xfe\xff"):

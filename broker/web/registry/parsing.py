@@ -5,15 +5,13 @@ from __future__ import annotations
 import hashlib
 import threading
 from collections import OrderedDict
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from broker.web.registry.errors import INCONCLUSIVE_ERRORS
 from ottla.schemas import formats
 from ottla.schemas.formats import InvalidSchema, Schema
 from ottla.schemas.protobuf_repair import compact
 from ottla.schemas.state import Content, RegistryState
-
-T = TypeVar("T")
 
 CACHE_CHARACTERS_MAX: Final = 6_000_000
 CACHE_ENTRY_CHARACTERS_MIN: Final = 5_000
@@ -92,7 +90,7 @@ class Parser:
         return identity
 
 
-class _LruCache(Generic[T]):
+class _LruCache[T]:
     """Drops the least recently used values while the sum of the sizes exceeds a limit."""
 
     def __init__(self, size_max: int) -> None:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from ottla.app.errors import UndecodableError
 from ottla.record.encoding import Key as Key
 from ottla.record.encoding import header_bytes
 from ottla.record.encoding import key_bytes as key_bytes
-
-T = TypeVar("T")
 
 Headers: TypeAlias = Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
 HeaderList: TypeAlias = list[tuple[str, str | bytes | None]]
@@ -19,7 +17,7 @@ _UNREADABLE_HEADERS: Final[HeaderList] = []
 
 
 @dataclass(slots=True)
-class Record(Generic[T]):
+class Record[T]:
     """A value with its origin. A handler receives it if its parameter is a `Record[T]`."""
 
     value: T
@@ -44,7 +42,7 @@ class Record(Generic[T]):
 
 
 @dataclass(slots=True)
-class Answer(Generic[T]):
+class Answer[T]:
     """A handler's answer with its own key or headers. `Answer(None)` is a tombstone."""
 
     value: T

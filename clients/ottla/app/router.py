@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from types import EllipsisType
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from ottla.app import signatures
 from ottla.app.codecs import check_annotation
@@ -20,8 +20,6 @@ from ottla.app.dispatch import Dispatch, merged
 from ottla.app.listener import DEFAULT_RETRY, Listener
 from ottla.app.retries import Errors, checked_delays
 from ottla.core.errors import ConfigError
-
-Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 
 class Router:
@@ -54,7 +52,7 @@ class Router:
             self._declare(listener)
         router._parents.append(self)
 
-    def middleware(self, function: Handler) -> Handler:
+    def middleware[Handler: Callable[..., Any]](self, function: Handler) -> Handler:
         """Run ``async def around(record, call_next)`` around each call.
 
         The middleware that is added first is the outermost. A middleware returns ``await
@@ -70,7 +68,7 @@ class Router:
         self.middlewares.append(function)
         return function
 
-    def listener(
+    def listener[Handler: Callable[..., Any]](
         self,
         topic: str | re.Pattern[str],
         *more_topics: str | re.Pattern[str],

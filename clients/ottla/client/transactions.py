@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import TypeVar
 
 from ottla.client.administration.hidden import hides
 from ottla.client.connections.cluster import Cluster
@@ -33,8 +32,6 @@ from ottla.protocol.messages.write_txn_markers_request import (
     WriteTxnMarkersRequest,
 )
 from ottla.protocol.messages.write_txn_markers_response import WriteTxnMarkersResponse
-
-_Result = TypeVar("_Result")
 
 STATE_TOPIC = "__transaction_state"
 STATES = (
@@ -276,16 +273,16 @@ def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
     return _retry_until_coordinators_stable(cluster, ask)
 
 
-def _retry_until_coordinators_stable(
-    cluster: Cluster, ask_brokers: Callable[[], _Result]
-) -> _Result:
+def _retry_until_coordinators_stable[Result](
+    cluster: Cluster, ask_brokers: Callable[[], Result]
+) -> Result:
     """Repeat `ask_brokers` until it has reached every coordinator.
 
     A coordinator that is down or moving may still know transactions, so this waits for it.
     Raises DeadlineError if the coordinator is not available in time.
     """
 
-    def attempt() -> _Result:
+    def attempt() -> Result:
         before = _transaction_topic_leaders(cluster)
         result = ask_brokers()
         if _transaction_topic_leaders(cluster) != before:

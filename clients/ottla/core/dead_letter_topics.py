@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.core.configs.group_configs import DEAD_LETTER_TOPIC_SETTINGS
-
-_Value = TypeVar("_Value", bound=str | None)
 
 _TOPIC_SUFFIXES: Final = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
 _SHARE_TOPIC_PREFIX: Final = "dlq."
@@ -29,7 +27,9 @@ def source_topic(dead_letter_topic: str) -> str | None:
     return None
 
 
-def with_letter_retention(topic: str, settings: Mapping[str, _Value]) -> dict[str, _Value | str]:
+def with_letter_retention[Value: str | None](
+    topic: str, settings: Mapping[str, Value]
+) -> dict[str, Value | str]:
     """Return the settings of a new topic, with `retention.ms=-1` if it is a dead letter topic.
 
     A letter can be the only trace of a record that was never processed. A value in `settings` has

@@ -11,7 +11,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Container, Iterator
 from enum import Enum
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, TypeAlias, cast
 
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.entity_table import PATHS
@@ -33,7 +33,6 @@ class EntityType(Enum):
 
 
 Entity: TypeAlias = "str | bytes | int"
-MessageT = TypeVar("MessageT", bound=Message)
 
 
 def entities(
@@ -52,7 +51,7 @@ def entities(
     return {entity_type: list(values) for entity_type, values in found.items()}
 
 
-def split(
+def split[MessageT: Message](
     request: MessageT, version: int, types: Container[EntityType], keeps: Callable[[Any], bool]
 ) -> tuple[MessageT | None, list[MessageT]]:
     """Return `request` without the rejected entities, and a list of requests with only those

@@ -15,12 +15,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Sequence
-from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
+from typing import Any, ClassVar, Protocol, TypeAlias
 
 from ottla.protocol.parts import Part
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
-T = TypeVar("T")
 
 
 class Pacer(Protocol):
@@ -45,7 +44,7 @@ class Pacer(Protocol):
         """Note that the reader is about to decode a text of `size` bytes."""
         ...
 
-    def writing(self, items: Sequence[T]) -> Iterable[T]:
+    def writing[T](self, items: Sequence[T]) -> Iterable[T]:
         """Return the elements to write for an array whose length has just been written."""
         ...
 

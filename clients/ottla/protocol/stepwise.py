@@ -12,14 +12,12 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.core.errors import DecodeError
 from ottla.protocol import wire
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.parts import RecordsSource
-
-T = TypeVar("T")
 
 STEP_ELEMENTS: Final = 64
 SHORT_ELEMENTS_MAX: Final = 16
@@ -113,7 +111,7 @@ class Stepwise:
                 raise DecodeError(f"a text has {size} bytes; the limit is {self._text_bytes_max}")
             self._pause(size // _TEXT_BYTES_PER_ELEMENT)
 
-    def writing(self, items: Sequence[T]) -> Iterator[T]:
+    def writing[T](self, items: Sequence[T]) -> Iterator[T]:
         # Copy the array: its length is already written, and other code may change it during a
         # pause.
         items = tuple(items)
@@ -153,7 +151,7 @@ class _NonPausingPacer:
         if size > TEXT_BYTES_MAX:
             raise DecodeError("the text is not short")
 
-    def writing(self, items: Sequence[T]) -> Iterable[T]:
+    def writing[T](self, items: Sequence[T]) -> Iterable[T]:
         return items
 
 

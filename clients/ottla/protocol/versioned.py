@@ -7,15 +7,13 @@ consumer protocol's subscriptions and assignments, which clients put into JoinGr
 from __future__ import annotations
 
 import struct
-from typing import TypeVar, cast
+from typing import cast
 
 from ottla.core.errors import DecodeError
 from ottla.protocol.message import Buffer, Message
 
 _VERSION_STRUCT = struct.Struct(">h")
 VERSION_SIZE = _VERSION_STRUCT.size
-
-MessageT = TypeVar("MessageT", bound=Message)
 
 
 def encode_versioned(message: Message, version: int) -> bytes:
@@ -38,7 +36,7 @@ def peek_version(data: Buffer) -> int:
     return int(version)
 
 
-def decode_versioned(
+def decode_versioned[MessageT: Message](
     kind: type[MessageT], data: Buffer, *, newer_as_newest: bool = False
 ) -> tuple[MessageT, int]:
     """Return the message and its version. Raises DecodeError for an unknown version.

@@ -14,13 +14,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ottla.core.errors import DecodeError
 from ottla.protocol.message import Buffer, Pacer
 from ottla.protocol.parts import Part, RecordsSource
-
-T = TypeVar("T")
 
 INT32_MAX = 2**31 - 1
 VARINT_BYTES_MAX = 5
@@ -134,13 +132,13 @@ def _short_array_structs(code: str) -> list[struct.Struct]:
     return [struct.Struct(f">{count}{code}") for count in range(_SHORT_ARRAY_MAX + 1)]
 
 
-class _ArrayReader(Protocol[T]):
+class _ArrayReader[T](Protocol):
     def __call__(
         self, data: Buffer, position: int, count: int, pacer: Pacer | None = None
     ) -> tuple[list[T], int]: ...
 
 
-def _read_array_in_steps(
+def _read_array_in_steps[T](
     read: _ArrayReader[T], data: Buffer, position: int, count: int, pacer: Pacer
 ) -> tuple[list[T], int]:
     """Read an array of numbers or UUIDs, with one call of `read` for each step of `pacer`."""

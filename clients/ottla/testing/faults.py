@@ -12,7 +12,7 @@ import difflib
 import itertools
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self
 
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
 from ottla.protocol.api import API_SPECS, ApiKey, ApiSpec
@@ -26,8 +26,6 @@ _POLL_SECONDS: Final = 0.005
 
 FAULTS_MAX: Final = 1_000
 
-
-T = TypeVar("T")
 
 SECONDS_MAX: Final = 3_600
 """The longest delay that a fault may add to a response or a disk write, inclusive."""
@@ -325,7 +323,7 @@ def check_seconds(seconds: object) -> None:
         raise ConfigError(f"seconds must be above 0 and at most {SECONDS_MAX}, not {seconds!r}")
 
 
-def _look_up_name(kind: str, name: str, known: Mapping[str, T], example: str) -> T:
+def _look_up_name[T](kind: str, name: str, known: Mapping[str, T], example: str) -> T:
     spellings = {_normalize_name(known_name): known_name for known_name in known}
     if _normalize_name(name) in spellings:
         return known[spellings[_normalize_name(name)]]

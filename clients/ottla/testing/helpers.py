@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import methodcaller
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.testing.access import HelperClient
@@ -56,7 +56,6 @@ _USE_AIO_ADVICE: Final = (
     "In an async test, await the same method of `cluster.aio`."
 )
 
-T = TypeVar("T")
 
 __tracebackhide__ = methodcaller("errisinstance", (OttlaError, AssertionError))
 """Makes pytest show the line of the test instead of the frames of this module."""
@@ -364,7 +363,7 @@ class Helpers(ABC):
         nodes = [f"Node {node_id} is stopped or paused." for node_id in sorted(absent)]
         return nodes + self._describe_faults()
 
-    def __attempt(self, attempt: Callable[[HelperClient], T], access: HelperClient) -> T:
+    def __attempt[T](self, attempt: Callable[[HelperClient], T], access: HelperClient) -> T:
         if not self._control.unpaused_nodes():
             raise NotYet("no node of the test cluster runs")
         return attempt(access)
@@ -380,7 +379,7 @@ class Helpers(ABC):
         search = RecordSearch(self.__received_records(topic), expected)
         return self.__wait(partial(search.take, count=count), timeout, topic)
 
-    def __wait(
+    def __wait[T](
         self, attempt: Callable[[HelperClient], T], timeout: float, topic: str | None = None
     ) -> T:
         """Retry `attempt` until it raises no NotYet.

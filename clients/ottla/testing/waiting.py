@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
 from ottla.core.errors import ConfigError, OttlaError, ProtocolError
@@ -17,8 +17,6 @@ POLL_SECONDS: Final = 0.02
 SECONDS_MAX: Final = 3_600
 """The longest time-out that a test may pass to a helper, inclusive."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
 """The event that `in_thread` sets when the async call for which this thread works has ended."""
@@ -42,7 +40,7 @@ def deadline_after(seconds: object) -> int:
     return CLOCK.now_ms() + round(seconds * 1000)
 
 
-def wait(attempt: Callable[[], T], seconds: float) -> T:
+def wait[T](attempt: Callable[[], T], seconds: float) -> T:
     """Call `attempt` until it succeeds, and return its result.
 
     The call is retried if it raises NotYet, or an error that a failover can cause, such as a lost
@@ -75,7 +73,7 @@ def is_cancelled() -> bool:
     return _cancelled.get(threading.Event()).is_set()
 
 
-def in_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
+def in_thread[**P, T](function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Return an async version of `function` that runs in a thread.
 
     Cancelling the call ends the `wait` in that thread.

@@ -11,13 +11,12 @@ import logging
 import sys
 from collections.abc import Callable
 from types import CodeType, FrameType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.core.errors import InvariantError
 
 logger = logging.getLogger(__name__)
 
-FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
 is_strict = False
 """Whether every call of `pause` or `paced` is checked, so that a misplaced call raises. Tests set
@@ -27,7 +26,7 @@ _no_pause_code_objects: Final[dict[int, CodeType]] = {}  # by id, because hashin
 _reported: Final[set[str]] = set()
 
 
-def no_pauses(function: FunctionT) -> FunctionT:
+def no_pauses[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
     """Forbid pauses in `function` and in all that it calls.
 
     This adds no cost to a call: instead, each pause searches the call stack for a decorated

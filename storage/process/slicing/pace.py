@@ -16,11 +16,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Final, TypeVar
+from typing import Final
 
 from storage.process.slicing.work import pause, wait
-
-T = TypeVar("T")
 
 BRIEF_PACE_STEPS_MAX: Final = 512
 """The most steps that a `BriefPace` allows.
@@ -45,7 +43,7 @@ class Pace:
         A subclass may pause or raise WorkTooLong here.
         """
 
-    def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
+    def in_thread[T](self, threads: Executor, function: Callable[[], T]) -> T:
         """Call a slow function that releases the GIL for most of its time.
 
         This base class calls it directly. `PAUSING_PACE` runs it in `threads`, and `BriefPace`
@@ -65,7 +63,7 @@ class BriefPace(Pace):
         if self._steps > BRIEF_PACE_STEPS_MAX:
             raise WorkTooLong
 
-    def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
+    def in_thread[T](self, threads: Executor, function: Callable[[], T]) -> T:
         raise WorkTooLong
 
 
@@ -75,7 +73,7 @@ class _SlicedPace(Pace):
     def step(self, count: int) -> None:
         pause(count)
 
-    def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
+    def in_thread[T](self, threads: Executor, function: Callable[[], T]) -> T:
         return wait(asyncio.get_running_loop().run_in_executor(threads, function))
 
 

@@ -24,7 +24,7 @@ end it.
 """
 
 
-async def for_each_in_slices(items: Iterable[T], work: Callable[[T], object]) -> None:
+async def for_each_in_slices[T](items: Iterable[T], work: Callable[[T], object]) -> None:
     """Call `work` with each item, and let other tasks run after each slice.
 
     The items are copied at the call, so `work` must expect an item to be out of date.
@@ -38,7 +38,7 @@ async def for_each_in_slices(items: Iterable[T], work: Callable[[T], object]) ->
             slice_end = now() + TURN_MS / 1000
 
 
-def run_steps_without_pausing(steps: Steps[T]) -> T:
+def run_steps_without_pausing[T](steps: Steps[T]) -> T:
     """Run all steps at once, and return their result."""
     while True:
         try:
@@ -48,7 +48,7 @@ def run_steps_without_pausing(steps: Steps[T]) -> T:
             return result
 
 
-async def run_one_step_per_loop_turn(steps: Steps[T]) -> T:
+async def run_one_step_per_loop_turn[T](steps: Steps[T]) -> T:
     """Run one step in each turn of the event loop, and return the result."""
     while True:
         try:
@@ -59,7 +59,9 @@ async def run_one_step_per_loop_turn(steps: Steps[T]) -> T:
         await asyncio.sleep(0)
 
 
-def steps_for_each(items: Iterable[T], work: Callable[[T], object], per_step: int) -> Steps[None]:
+def steps_for_each[T](
+    items: Iterable[T], work: Callable[[T], object], per_step: int
+) -> Steps[None]:
     """Call `work` with each item, and yield after every `per_step` items.
 
     `items` must not change until the last step.

@@ -16,7 +16,7 @@ import heapq
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from ottla.core.errors import InvariantError
 from storage.process.slicing import guard
@@ -25,7 +25,6 @@ from storage.process.slicing.turns import SHORT_WORK_THRESHOLD_MS, TimeSliceSche
 if TYPE_CHECKING:
     from greenlet import greenlet
 
-T = TypeVar("T")
 
 STEPS_BEFORE_FIRST_PAUSE: Final = 64
 """Work pauses only after this many steps, so that a small request runs to its end even if the event
@@ -45,7 +44,7 @@ def pause(steps: int = 1) -> None:
         work.step(steps)
 
 
-def paced(items: Iterable[T]) -> Iterable[T]:
+def paced[T](items: Iterable[T]) -> Iterable[T]:
     """Return the items with a `pause` before each.
 
     Copy a collection first if other tasks change it. An empty collection also calls `pause` once.
@@ -58,7 +57,7 @@ def paced(items: Iterable[T]) -> Iterable[T]:
     return items if work is None else _iter_with_pauses(items, work)
 
 
-def wait(awaitable: Awaitable[T]) -> T:
+def wait[T](awaitable: Awaitable[T]) -> T:
     """Wait for `awaitable` inside a `Work`, and return its result."""
     if _thread_state.work is None or not guard.may_pause():
         raise InvariantError("a function waits where it cannot pause")
@@ -77,7 +76,7 @@ def sorted_with_pauses(items: Iterable[str]) -> Iterable[str]:
     return paced(heapq.merge(*runs))
 
 
-def register_check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
+def register_check_after_pauses[T](check: Callable[[set[T]], None], item: T) -> None:
     """Register `check` to run after each later pause of the current work.
 
     `check` receives the set of all items that were registered with it. It must raise an exception
@@ -92,7 +91,7 @@ def current_work() -> Work[Any] | None:
     return _thread_state.work
 
 
-def start(function: Callable[[], T]) -> T | Coroutine[Any, Any, T]:
+def start[T](function: Callable[[], T]) -> T | Coroutine[Any, Any, T]:
     """Call a function that may pause.
 
     Returns its result if it ends without a pause. Otherwise returns a coroutine that runs the rest.
@@ -116,12 +115,12 @@ def detach(function: Callable[[], None]) -> None:
         task.add_done_callback(_detached_tasks.discard)
 
 
-async def run_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
+async def run_coroutine[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run `coroutine`, which may both pause and await, and return its result."""
     return await Work(lambda: _drive_coroutine(coroutine))
 
 
-class Work(Generic[T]):
+class Work[T]:
     """A function that runs in slices. Await it once, for its result.
 
     `advance` runs the first slice without a task. If the awaiting task is cancelled, CancelledError
@@ -269,7 +268,7 @@ def _new_worker_greenlet() -> greenlet:
     return greenlet(serve)
 
 
-def _iter_with_pauses(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
+def _iter_with_pauses[T](items: Iterable[T], work: Work[Any]) -> Iterator[T]:
     step = work.step
     if not items:
         step(1)
@@ -290,7 +289,7 @@ class _ForwardingAwaitable:
         yield self._value
 
 
-def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
+def _drive_coroutine[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine inside the current `Work`, and turn each of its awaits into a wait of that
     work.
     """
@@ -308,5 +307,5 @@ def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
         return cast(T, end.value)
 
 
-async def _finish(work: Work[T]) -> T:
+async def _finish[T](work: Work[T]) -> T:
     return await work

@@ -12,14 +12,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from itertools import chain
 from pathlib import Path
-from typing import TypeVar
 
 from ottla.client.admin import Admin
 from ottla.client.model import PartitionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.waiting import attempts
-
-T = TypeVar("T")
 
 NODES = (1, 2, 3)
 PARTITIONS = 3
@@ -131,7 +128,7 @@ def cpu_seconds_with_children(pids: Sequence[int]) -> float:
     return sum(sum(_read_family(pid, cpu_seconds_of)) for pid in pids)
 
 
-def _read_family(node_pid: int, read: Callable[[int], T]) -> list[T]:
+def _read_family[T](node_pid: int, read: Callable[[int], T]) -> list[T]:
     """Read something of a node and of its descendants. Only a descendant may have ended."""
     found = [read(node_pid)]
     for pid in set(_family(node_pid)) - {node_pid}:

@@ -7,7 +7,7 @@ import contextlib
 import json
 import urllib.request
 from collections.abc import Callable, Collection
-from typing import Any, TypeVar
+from typing import Any
 
 import confluent_kafka as ck
 
@@ -21,10 +21,9 @@ from tests.chaos.year.model import PROFILES, Reading, Record
 from tests.support.waiting import attempts
 
 VISITOR_PREFIX = "visitor-"
-T = TypeVar("T")
 
 
-def retry(action: Callable[[], T]) -> T:
+def retry[T](action: Callable[[], T]) -> T:
     """Repeat an action that may take effect twice, until it succeeds."""
     last = None
     for _ in attempts(lambda: f"an end of {last!r}", seconds_max=SECONDS_MAX, pause_seconds=0.5):

@@ -6,7 +6,7 @@ clusters, through one *link* for each source cluster.
 
 from __future__ import annotations
 
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -17,8 +17,6 @@ from ottla.core.checks import check
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls import table
-
-T = TypeVar("T")
 
 METADATA_CATCH_UP_MS: Final = 10_000
 """How long a call waits until this broker has the controller's latest metadata."""
@@ -43,7 +41,7 @@ async def handle_mirror_call(context: CallContext, parsed: object) -> object:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"a mirror has no action '{shown(action)}'")
     from broker.mirror.calls import AdminCall
 
-    def arguments(kind: type[T]) -> T:
+    def arguments[T](kind: type[T]) -> T:
         check(isinstance(parsed, kind), "a call has one type of arguments", action=action)
         return cast(T, parsed)
 

@@ -8,18 +8,18 @@ runs a long function in slices, between which other tasks run.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, Generic
+from typing import TYPE_CHECKING, Any, Final
 
 from broker.api.security.access import CLUSTER_NAME, RequiredAccess, ResourceType
 from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES, PermissionChecker
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.typed_json import as_json, from_json
-from ottla.protocol.calls.call import ArgumentsT, Call, CallPendingError, ResultT
+from ottla.protocol.calls.call import Call, CallPendingError
 from ottla.protocol.calls.table import CALLS
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
@@ -60,7 +60,7 @@ class CallContext:
 
 
 @dataclass(frozen=True)
-class CallHandler(Generic[ArgumentsT, ResultT]):
+class CallHandler[ArgumentsT, ResultT]:
     """A call, and the function that serves it. The function reports failures as ProtocolError."""
 
     call: Call[ArgumentsT, ResultT]
@@ -69,7 +69,8 @@ class CallHandler(Generic[ArgumentsT, ResultT]):
 
 def handler_of(call: Call[Any, Any]) -> CallHandler[Any, Any]:
     """Return the handler of a call. Its module is imported on first use, for a faster start."""
-    handlers = import_module(f"broker.api.handlers.calls.{call.family}").HANDLERS
+    module = import_module(f"broker.api.handlers.calls.{call.family}")
+    handlers: Iterable[CallHandler[Any, Any]] = module.HANDLERS
     return next(handler for handler in handlers if handler.call is call)
 
 
@@ -109,7 +110,7 @@ async def _run_handler(
     return await handler_of(call).handle(context, arguments)
 
 
-def _parse_arguments(call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
+def _parse_arguments[ArgumentsT](call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
     try:
         if len(text) > call.arguments_bytes_max:
             raise ValueError(f"they have more than {call.arguments_bytes_max} bytes")

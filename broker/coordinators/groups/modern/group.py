@@ -13,7 +13,7 @@ from abc import abstractmethod
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from itertools import chain
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Final
 
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.modern.records import (
@@ -25,7 +25,6 @@ from broker.coordinators.groups.modern.records import (
     TargetAssignmentRecord,
     TargetEpochRecord,
     TopicPartitions,
-    UnitT,
 )
 from broker.coordinators.runtime.partitions import GroupedPartitions, by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -47,12 +46,9 @@ The size is the number of assigned partitions plus this amount per member. Up to
 ERROR_QUOTE_CHARACTERS_MAX: Final = 255
 """The most characters of a client's string that an error message quotes."""
 _UNGROUPED_PARTITIONS_MAX: Final = 2_000
-MemberT = TypeVar("MemberT")
-CurrentT = TypeVar("CurrentT")
-_ValueT = TypeVar("_ValueT")
 
 
-class ServerAssignedGroup(Group, Generic[MemberT, UnitT, CurrentT]):
+class ServerAssignedGroup[MemberT, UnitT, CurrentT](Group):
     """A group whose members only send heartbeats, and whose coordinator assigns the work.
 
     A change of members or topics starts a new group epoch. The assignor then computes a target for
@@ -291,7 +287,9 @@ def pregroup_by_topic(partitions: TopicPartitions) -> TopicPartitions:
     return prepared
 
 
-def put_or_delete_if_none(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:
+def put_or_delete_if_none[ValueT](
+    values: dict[str, ValueT], key: str, value: ValueT | None
+) -> None:
     """Apply the value of a record, which is None for a tombstone."""
     if value is None:
         values.pop(key, None)

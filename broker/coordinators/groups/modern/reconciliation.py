@@ -14,10 +14,12 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Final, Protocol, TypeVar
 
 from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH, ServerAssignedGroup
-from broker.coordinators.groups.modern.records import MemberAssignment, MemberState, UnitT
+from broker.coordinators.groups.modern.records import MemberAssignment, MemberState
 from broker.coordinators.groups.requests import CommitRequest
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
+
+UnitT = TypeVar("UnitT")
 
 FAST_HEARTBEAT_INTERVAL_MS_MIN: Final = 500
 FAST_HEARTBEAT_MS_PER_MEMBER: Final = 10
@@ -123,7 +125,7 @@ class ReconcilingGroup(ServerAssignedGroup[MemberT, UnitT, ProgressT]):
         return ProtocolError(code, f"the member is in epoch {self.current(member_id).member_epoch}")
 
 
-def check_member_epoch(
+def check_member_epoch[UnitT](
     current: MemberAssignment[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
 ) -> None:
     """Raise FENCED_MEMBER_EPOCH unless the heartbeat has the member's current epoch.
@@ -145,7 +147,7 @@ def check_member_epoch(
     )
 
 
-def reconcile(
+def reconcile[UnitT, ProgressT: MemberAssignment[Any]](
     current: ProgressT,
     target: frozenset[UnitT],
     target_epoch: int,

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
-from typing import Any, Final, Generic, NamedTuple, Self, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, Self, TypeAlias
 
 from broker.coordinators.groups.stored import GroupStateRecord
 from broker.coordinators.runtime.machine import VERSION_STRUCT, DatedRecord, read_version
@@ -24,7 +24,6 @@ NO_PARTITIONS: Final[TopicPartitions] = frozenset()
 RECORD_BYTES_PER_PARTITION: Final = 4
 RECORD_BYTES_PER_TOPIC: Final = 24
 """The estimated sizes of a partition and of a topic in the record of a member's partitions."""
-UnitT = TypeVar("UnitT")
 
 
 class MemberState(IntEnum):
@@ -49,7 +48,7 @@ class StoredGroupEpoch:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberAssignment(Generic[UnitT]):
+class MemberAssignment[UnitT]:
     """A member's epoch and its units of work: partitions, or the tasks of a streams group."""
 
     member_epoch: int

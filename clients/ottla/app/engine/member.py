@@ -23,7 +23,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from itertools import groupby
 from queue import Empty, SimpleQueue
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -41,7 +41,6 @@ from ottla.app.topics import create_missing_topics
 from ottla.core.errors import OttlaError
 
 logger = logging.getLogger("ottla.app")
-T = TypeVar("T")
 
 FETCH_RECORDS_MAX: Final = 8_000
 """The most records in one fetch. Each fetch costs several switches between threads."""
@@ -313,7 +312,7 @@ class Member:
         # So the member itself must check that its id is unchanged.
         return bool(self._member_id) and self._consumer.memberid() == self._member_id
 
-    def _call_on_member_thread(self, function: Callable[[], T]) -> T:
+    def _call_on_member_thread[T](self, function: Callable[[], T]) -> T:
         result: Future[Any] = Future()
 
         def job() -> None:
@@ -362,7 +361,7 @@ class Member:
             self._held.close()
             self.closed.set_result(None)
 
-    def _retry_request(self, subject: str, request: Callable[[], T]) -> T:
+    def _retry_request[T](self, subject: str, request: Callable[[], T]) -> T:
         """Repeat a request until it succeeds, the cluster refuses it, or the membership ends."""
         while not (self._is_closing or self._is_lost):
             try:

@@ -25,7 +25,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
-from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from ottla.app.engine.bookmark import Bookmark, fits
 from ottla.app.engine.coverage import Coverage
@@ -54,7 +54,7 @@ RecordFilter: TypeAlias = Callable[[list[R], Coverage], list[R]]
 
 
 @dataclass(slots=True, eq=False)
-class Run(Generic[R]):
+class Run[R: FetchedRecord]:
     """Records of one partition, in ascending order, that one worker handles in turn."""
 
     queue: PartitionQueue[R]
@@ -66,7 +66,7 @@ class Run(Generic[R]):
     """The failures of the run's only record."""
 
 
-class PartitionQueue(Generic[R]):
+class PartitionQueue[R: FetchedRecord]:
     """The unfinished records of one partition, starting at `bookmark`.
 
     Records must be added in ascending order. With `is_serial`, all records are ordered as if they

@@ -14,10 +14,16 @@ from collections import OrderedDict
 from collections.abc import Collection
 from heapq import heapify, heappop, heappush
 from itertools import count
-from typing import Final, Generic
+from typing import Final
 
 from ottla.app.engine.bookmark import Bookmark
-from ottla.app.engine.partition_queue import Partition, PartitionQueue, R, RecordFilter, Run
+from ottla.app.engine.partition_queue import (
+    FetchedRecord,
+    Partition,
+    PartitionQueue,
+    RecordFilter,
+    Run,
+)
 from ottla.core.errors import OttlaError
 
 # A fetch starts only below these limits, so one fetch can exceed them. The byte limits count only
@@ -34,7 +40,7 @@ HELD_RECORDS_MAX: Final = 200_000
 HELD_BYTES_MAX: Final = 256 * 2**20
 
 
-class Scheduler(Generic[R]):
+class Scheduler[R: FetchedRecord]:
     """Schedules the partitions of one listener round-robin. Retries that are due come first."""
 
     def __init__(self) -> None:

@@ -21,10 +21,10 @@ import math
 from collections import deque
 from collections.abc import Callable, Container, Hashable
 from itertools import islice
-from typing import Final, Generic
+from typing import Final
 
 from ottla.app.admission import Admission
-from ottla.app.engine.partition_queue import R, Run
+from ottla.app.engine.partition_queue import FetchedRecord, Run
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.outages import Breaker, FailureHistory
 
@@ -45,7 +45,7 @@ _OVERDUE_SEARCH_RECORDS_MAX: Final = 500
 """How many failed records, and how many untried records, a probe searches for an overdue record."""
 
 
-class Triage(Generic[R]):
+class Triage[R: FetchedRecord]:
     """Starts the runs of one listener, and handles their failures. Times are seconds.
 
     `report` receives each failure once, with the delay that follows it. If the delay is None,
@@ -274,5 +274,5 @@ class Triage(Generic[R]):
             self._scheduler.retry(run, 1000 * (now if delay == math.inf else now + delay))
 
 
-def _key_of(run: Run[R]) -> Hashable:
+def _key_of[R: FetchedRecord](run: Run[R]) -> Hashable:
     return run.queue.partition, run.queue.order_key(run.records[0])

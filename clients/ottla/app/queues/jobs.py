@@ -110,7 +110,7 @@ class Job:
         A copy may have been written during the current test, so the original's offset is checked
         too.
         """
-        records = [self.delivered] if self.fault else [self.delivered, self.original]
+        records: list[Any] = [self.delivered] if self.fault else [self.delivered, self.original]
         return any(
             starts.is_earlier(record.topic(), record.partition(), record.offset())
             for record in records

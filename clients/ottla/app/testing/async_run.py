@@ -7,7 +7,7 @@ from typing import Any, overload
 
 from ottla.app.codecs import Format
 from ottla.app.records import Headers, Key, Record, Sent
-from ottla.app.testing.run import TIMEOUT_SECONDS, DeadLetter, Run, T
+from ottla.app.testing.run import TIMEOUT_SECONDS, DeadLetter, Run
 
 
 class AsyncRun:
@@ -39,7 +39,7 @@ class AsyncRun:
         )
 
     @overload
-    async def next(self, topic: str, kind: type[T], *, timeout: float = ...) -> Record[T]: ...
+    async def next[T](self, topic: str, kind: type[T], *, timeout: float = ...) -> Record[T]: ...
     @overload
     async def next(
         self, topic: str, kind: object = None, *, timeout: float = ...

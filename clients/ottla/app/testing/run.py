@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, overload
 
 from ottla.app.codecs import (
     Format,
@@ -36,8 +36,6 @@ from ottla.app.testing.topics import POLL_SECONDS, Topics, receives
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import OttlaError
 from ottla.dead_letters.failure import Failure, read_failure
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS: Final = 10.0
 _READ_TIMEOUT_SECONDS: Final = 0.1
@@ -120,7 +118,7 @@ class Run:
         return sent
 
     @overload
-    def next(self, topic: str, kind: type[T], *, timeout: float = ...) -> Record[T]: ...
+    def next[T](self, topic: str, kind: type[T], *, timeout: float = ...) -> Record[T]: ...
     @overload
     def next(self, topic: str, kind: object = None, *, timeout: float = ...) -> Record[Any]: ...
     def next(
@@ -330,7 +328,7 @@ def _decode_key(record: ConsumerRecord) -> str | None:
     return None if record.key is None else record.key.decode("utf-8", "surrogateescape")
 
 
-def _retry_until_schema_arrives(convert: Callable[[], T]) -> T:
+def _retry_until_schema_arrives[T](convert: Callable[[], T]) -> T:
     deadline = time.monotonic() + 3 * TIMEOUT_SECONDS  # a broker may have to load its registry
     while True:
         try:

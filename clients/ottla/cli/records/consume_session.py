@@ -10,7 +10,7 @@ import signal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from types import FrameType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ottla.cli.records.record_output import RecordPrinter
 from ottla.cli.records.topic_selection import TopicSelection
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 _POLL_SECONDS = 0.5
 _RECORDS_MAX = 500
-_Record = TypeVar("_Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +63,9 @@ def new_consumer(session: Session, group: str | None, reset: Start | None) -> Co
     )
 
 
-def polls(
-    session: Session, poll: Callable[[float, int], list[_Record]], records_max: int = _RECORDS_MAX
-) -> Iterator[list[_Record]]:
+def polls[Record](
+    session: Session, poll: Callable[[float, int], list[Record]], records_max: int = _RECORDS_MAX
+) -> Iterator[list[Record]]:
     """Yield the records of each poll, until Ctrl-C, --max-messages or --timeout ends the command.
 
     A poll never requests more records than may still be printed.

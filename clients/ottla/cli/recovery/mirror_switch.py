@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import Annotated, TypeVar, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -45,8 +45,6 @@ from ottla.protocol.calls.mirror_switch import (
     SwitchError,
     SwitchReport,
 )
-
-Report = TypeVar("Report", SwitchReport, ReverseReport)
 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the link.")]
 OnlyTopics = Annotated[
@@ -204,7 +202,9 @@ def reverse(
     _print_report_or_fail(report, _reverse_mirror_lines(report, executed), executed, json_output)
 
 
-def _run_switch_for_report(call: Callable[[], Report]) -> Report:
+def _run_switch_for_report[Report: (SwitchReport, ReverseReport)](
+    call: Callable[[], Report],
+) -> Report:
     """Run a switch and return its report, even if the switch was refused."""
     try:
         return call()

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -41,7 +41,6 @@ app = typer.Typer(no_args_is_help=True)
 
 CLIENT_PORT = 9092
 DAYS_MAX = 36_500
-Parsed = TypeVar("Parsed")
 
 OutOption = Annotated[
     Path, typer.Option("--out", "-o", help="Folder of the authority and its certificates.")
@@ -372,7 +371,7 @@ def require_cryptography(command: str) -> None:
         ) from None
 
 
-def _parse_option(parse: Callable[[str], Parsed], text: str, option: str) -> Parsed:
+def _parse_option[Parsed](parse: Callable[[str], Parsed], text: str, option: str) -> Parsed:
     try:
         return parse(text)
     except ValueError as error:

@@ -19,7 +19,7 @@ from ottla.core.security.accounts import (
     CutOffEffect,
 )
 from ottla.protocol.calls import table
-from ottla.protocol.calls.call import ArgumentsT, Call, ResultT
+from ottla.protocol.calls.call import Call
 from ottla.protocol.calls.user import (
     UserChange,
     UserName,
@@ -98,7 +98,9 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
     )
 
 
-def ask_if_supported(cluster: Cluster, call: Call[UserName, ResultT], name: str) -> ResultT | None:
+def ask_if_supported[ResultT](
+    cluster: Cluster, call: Call[UserName, ResultT], name: str
+) -> ResultT | None:
     """Send a question about a user. Returns None if the cluster lacks the call, or refuses it."""
 
     def attempt() -> ResultT | None:
@@ -118,7 +120,7 @@ def ask_if_supported(cluster: Cluster, call: Call[UserName, ResultT], name: str)
     return cluster.retry("describing a user", attempt)
 
 
-def send_change(
+def send_change[ArgumentsT](
     cluster: Cluster, name: str, call: Call[ArgumentsT, tuple[int, ...]], change: ArgumentsT
 ) -> list[int]:
     """Send a change with retries, and return the brokers that have not confirmed it."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client.administration.calls import send_call
 from ottla.client.connections.cluster import Cluster
@@ -26,9 +26,7 @@ from ottla.protocol.calls.backup import (
     Selection,
     TopicProgress,
 )
-from ottla.protocol.calls.call import ArgumentsT, Call
-
-T = TypeVar("T")
+from ottla.protocol.calls.call import Call
 
 WORK_MS_MAX: Final = 3_600_000
 """How long a broker may work on a call that uses the archive's store.
@@ -105,7 +103,7 @@ def release(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> lis
     return [*_send_backup_call(cluster, table.ARCHIVE_RELEASE, selection, validate_only)]
 
 
-def _send_backup_call(
+def _send_backup_call[ArgumentsT, T](
     cluster: Cluster,
     call: Call[ArgumentsT, T],
     arguments: ArgumentsT,

@@ -21,14 +21,7 @@ from ottla.client.errors import ConnectionLostError, UnsupportedApiError, protoc
 from ottla.core.errors import DecodeError
 from ottla.core.text.typed_json import encode_without_defaults, from_json
 from ottla.protocol.api import ApiKey
-from ottla.protocol.calls.call import (
-    PROBE,
-    SOFTWARE_NAME,
-    ArgumentsT,
-    Call,
-    CallPendingError,
-    ResultT,
-)
+from ottla.protocol.calls.call import PROBE, SOFTWARE_NAME, Call, CallPendingError
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 
@@ -45,7 +38,7 @@ class ProbeLostError(ConnectionLostError):
     """The connection broke before the call was sent. A new connection will use the old form."""
 
 
-def send_call(
+def send_call[ArgumentsT, ResultT](
     connection: Connection,
     call: Call[ArgumentsT, ResultT],
     arguments: ArgumentsT,

@@ -13,7 +13,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from ottla.client.administration.calls import send_call
 from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
@@ -50,8 +50,6 @@ from ottla.protocol.calls.mirror_switch import (
 )
 from ottla.protocol.extensions.archive_names import MIRROR_SETTING
 
-T = TypeVar("T")
-
 ARGUMENT_CHARACTERS_MAX: Final = 32_767
 """The limit of a string in Kafka's protocol."""
 WORK_MS_MAX: Final = 120_000
@@ -66,7 +64,7 @@ _CALL_STILL_PENDING: Final = object()
 """The result of an attempt while the broker is still working on the call."""
 
 
-def ask(
+def ask[T](
     cluster: Cluster,
     action: Action,
     arguments: object,
@@ -115,7 +113,7 @@ def ask(
     return cast(T, response)
 
 
-def _split_into_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+def _split_into_calls[T](items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     """Split `items` into chunks whose JSON fits into one call."""
     start = length = 0
     for index, item in enumerate(items):

@@ -20,7 +20,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Change
 from ottla.protocol.calls import table
-from ottla.protocol.calls.call import Call, ResultT
+from ottla.protocol.calls.call import Call
 from ottla.protocol.calls.moves import (
     PARTITIONS_MAX,
     Arguments,
@@ -116,7 +116,7 @@ def _split_into_calls(assignments: Sequence[Assignment]) -> Iterator[tuple[Assig
         yield tuple(assignments[start : start + PARTITIONS_MAX])
 
 
-def _call(
+def _call[ResultT](
     cluster: Cluster, call: Call[Arguments, ResultT], arguments: Arguments, validate_only: bool
 ) -> ResultT:
     def attempt() -> ResultT | ProtocolError:

@@ -29,7 +29,7 @@ from ottla.core.security.accounts import (
 from ottla.core.text.typed_json import encode_without_defaults, from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls import table
-from ottla.protocol.calls.call import ArgumentsT, Call, CallPendingError, NoArguments, ResultT
+from ottla.protocol.calls.call import Call, CallPendingError, NoArguments
 from ottla.protocol.calls.lookups import DeletedTopic, HiddenQuestion, RegistryOffer
 from ottla.protocol.calls.mirror import STILL_WORKING
 from ottla.protocol.calls.user import PasswordChange, UserChange, UserSelection, UserStatus
@@ -65,7 +65,7 @@ It treats the reserved name `LISTING` as an ordinary topic.
 """
 
 
-def send(
+def send[ArgumentsT, ResultT](
     connection: Connection,
     declared: Call[ArgumentsT, ResultT],
     arguments: ArgumentsT,

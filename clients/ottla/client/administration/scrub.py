@@ -15,7 +15,7 @@ from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import AuthenticationError
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.calls import table
-from ottla.protocol.calls.call import Call, ResultT
+from ottla.protocol.calls.call import Call
 from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, ScrubStatus
 
 GIVE_UP_MS_MAX: Final = 600_000
@@ -106,7 +106,7 @@ def give_up(
     )
 
 
-def _call(
+def _call[ResultT](
     cluster: Cluster,
     broker_id: int,
     call: Call[Arguments, ResultT],

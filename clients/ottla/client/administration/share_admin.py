@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import TypeVar
 
 from ottla.client.configs import ResourceKind
 from ottla.client.connections.cluster import Cluster
@@ -47,8 +46,6 @@ from ottla.protocol.messages.describe_share_group_offsets_request import (
 from ottla.protocol.messages.describe_share_group_offsets_response import (
     DescribeShareGroupOffsetsResponse,
 )
-
-_Result = TypeVar("_Result")
 
 
 def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, ShareOffset]:
@@ -159,9 +156,9 @@ def records_in_flight(
     return in_flight
 
 
-def _retry_at_coordinator(
-    cluster: Cluster, group_id: str, what: str, attempt: Callable[[GroupCoordinatorLink], _Result]
-) -> _Result:
+def _retry_at_coordinator[Result](
+    cluster: Cluster, group_id: str, what: str, attempt: Callable[[GroupCoordinatorLink], Result]
+) -> Result:
     link = GroupCoordinatorLink(cluster, group_id)
     try:
         return cluster.retry(f"{what} of {link.subject}", lambda: attempt(link))

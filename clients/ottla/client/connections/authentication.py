@@ -9,7 +9,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from dataclasses import replace
-from typing import Protocol, Self, TypeAlias, TypeVar
+from typing import Protocol, Self, TypeAlias
 
 from ottla.client.errors import AuthenticationError, ClientError, LoginRefusedError
 from ottla.client.options import ClientOptions
@@ -23,9 +23,6 @@ from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRe
 from ottla.protocol.messages.sasl_authenticate_response import SaslAuthenticateResponse
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from ottla.protocol.messages.sasl_handshake_response import SaslHandshakeResponse
-
-Response = TypeVar("Response", bound=Message)
-
 
 Exchange: TypeAlias = Generator[bytes, bytes]
 """A generator that yields the client's SASL messages, and receives the broker's responses."""
@@ -46,7 +43,9 @@ class Connection(Protocol):
     is_accepted: bool
 
     def open(self, address: Address, options: ClientOptions, /) -> Self: ...
-    def request(self, key: ApiKey, message: Message, kind: type[Response], /) -> Response: ...
+    def request[Response: Message](
+        self, key: ApiKey, message: Message, kind: type[Response], /
+    ) -> Response: ...
     def close(self) -> None: ...
 
 

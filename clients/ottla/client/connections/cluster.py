@@ -22,7 +22,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from ottla.client.connections.connection import Address, Connection
 from ottla.client.connections.views import LeaderEpochs, brokers_of
@@ -47,10 +47,6 @@ from ottla.protocol.messages.metadata_response import (
     MetadataResponse,
     MetadataResponseTopic,
 )
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
 _METADATA_VERSION_WITH_CURRENT_EPOCHS = 9
@@ -210,7 +206,9 @@ class Cluster(ClientContext):
         problem = f"no cluster answers at {addresses} ({'; '.join(reasons)})"
         return NoClusterError(f"{problem}: {remedy}", problem=problem)
 
-    def ask(self, key: ApiKey, message: Message, response_type: type[Response]) -> Response:
+    def ask[Response: Message](
+        self, key: ApiKey, message: Message, response_type: type[Response]
+    ) -> Response:
         """Send a request to any broker, without retries."""
         return self.control().request(key, message, response_type)
 
@@ -230,7 +228,7 @@ class Cluster(ClientContext):
         self._connections[node_id] = opened
         return opened
 
-    def for_brokers(
+    def for_brokers[Result](
         self, node_ids: Iterable[int], function: Callable[[int], Result]
     ) -> list[Result]:
         """Call `function` with each broker id, and return the results. Raises the first error.
@@ -240,7 +238,9 @@ class Cluster(ClientContext):
         """
         return self._each([*node_ids], function)
 
-    def _each(self, items: Sequence[Item], function: Callable[[Item], Result]) -> list[Result]:
+    def _each[Item, Result](
+        self, items: Sequence[Item], function: Callable[[Item], Result]
+    ) -> list[Result]:
         """Call `function` with each item in turn. A subclass may run the calls in parallel."""
         return [function(item) for item in items]
 
@@ -505,7 +505,7 @@ class Cluster(ClientContext):
             return None
         return description.partitions[partition]
 
-    def retry(
+    def retry[Result](
         self, what: str, attempt: Callable[[], Result], timeout_ms: int | None = None
     ) -> Result:
         """Call `attempt` until it succeeds, fails for good, or the deadline passes.
@@ -615,7 +615,9 @@ class Change:
         self._done_code = done_code
         self._is_response_lost = False
 
-    def ask(self, key: ApiKey, request: Message, response: type[Response]) -> Response:
+    def ask[Response: Message](
+        self, key: ApiKey, request: Message, response: type[Response]
+    ) -> Response:
         """Send the request once."""
         try:
             return self._cluster.ask(key, request, response)

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from struct import Struct
-from typing import TypeVar, cast
+from typing import cast
 
 from ottla import __version__
 from ottla.client.errors import (
@@ -35,8 +35,6 @@ from ottla.protocol.header import RequestHeader, ResponseHeader
 from ottla.protocol.message import Message
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
-
-Response = TypeVar("Response", bound=Message)
 
 SOFTWARE_NAME = "ottla-python"
 SOFTWARE_VERSION = __version__
@@ -167,7 +165,7 @@ class Connection:
         self.is_accepted = was_accepted  # a response to ApiVersions does not prove a login
         return {api.api_key: (api.min_version, api.max_version) for api in response.api_keys}
 
-    def request(
+    def request[Response: Message](
         self,
         key: ApiKey,
         message: Message,
@@ -184,7 +182,7 @@ class Connection:
         pending = self.send(key, message, version=version, timeout_ms=timeout_ms)
         return self.receive(pending, response_type, timeout_ms)
 
-    def request_all(
+    def request_all[Response: Message](
         self,
         key: ApiKey,
         messages: Iterable[Message],
@@ -245,7 +243,7 @@ class Connection:
             self._in_flight.append(pending)
         return pending
 
-    def receive(
+    def receive[Response: Message](
         self, pending: Pending, response_type: type[Response], timeout_ms: int | None = None
     ) -> Response:
         """Wait for the response to a request. Responses to earlier requests are kept for their

@@ -5,8 +5,6 @@ The client looks the coordinator up when it needs it, and again after the coordi
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.connection import Address, Connection
 from ottla.client.errors import ConnectionLostError, check_code
@@ -15,8 +13,6 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
 from ottla.protocol.messages.find_coordinator_response import FindCoordinatorResponse
-
-Response = TypeVar("Response", bound=Message)
 
 GROUP = 0
 """The key type of a group in FindCoordinator. TRANSACTION is that of a transactional id."""
@@ -48,7 +44,7 @@ class GroupCoordinatorLink:
         self._cluster = cluster
         self._connection: Connection | None = None
 
-    def ask(
+    def ask[Response: Message](
         self,
         key: ApiKey,
         message: Message,

@@ -12,7 +12,7 @@ client waits only briefly for a witness, because it can continue without the res
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from ottla.client.connections.connection import Address, Connection
 from ottla.client.connections.views import brokers_of, newest
@@ -21,9 +21,6 @@ from ottla.core.errors import OttlaError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 SHORT_CONNECT_TIMEOUT_MS: Final = 500
 """The connect time-out that is used while another broker could serve instead.
@@ -52,7 +49,7 @@ _FAILED_BROKER_BACKOFF_MS: Final = 10_000
 class MapFunction(Protocol):
     """Calls a function with each item, perhaps in parallel."""
 
-    def __call__(
+    def __call__[Item, Result](
         self, items: Sequence[Item], function: Callable[[Item], Result]
     ) -> list[Result]: ...
 

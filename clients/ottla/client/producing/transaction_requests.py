@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.coordinator import TRANSACTION, GroupCoordinatorLink
@@ -54,8 +54,6 @@ _TXN_OFFSET_COMMIT_VERSION_CLASSIC = 4
 _PARTITION_LEVEL_ERRORS = frozenset(
     {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 )
-
-Result = TypeVar("Result")
 
 
 class ProducerIdentity(NamedTuple):
@@ -219,5 +217,5 @@ class TransactionRequests:
 
         return self._retry("committing" if is_commit else "aborting", attempt)
 
-    def _retry(self, what: str, attempt: Callable[[], Result]) -> Result:
+    def _retry[Result](self, what: str, attempt: Callable[[], Result]) -> Result:
         return self._cluster.retry(f"{what} {self.subject}", attempt)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.connection import Connection
@@ -32,7 +32,6 @@ from ottla.protocol.messages.share_fetch_response import ShareFetchResponse
 
 PartitionId: TypeAlias = tuple[Uuid, int]
 """A topic's id and a partition's index."""
-_Response = TypeVar("_Response", ShareFetchResponse, ShareAcknowledgeResponse)
 
 _OPEN_EPOCH: Final = 0
 _CLOSE_EPOCH: Final = -1
@@ -126,13 +125,13 @@ class ShareSession:
             self._request(ApiKey.SHARE_ACKNOWLEDGE, request, ShareAcknowledgeResponse)
         self._disconnect()
 
-    def _request(
+    def _request[Response: (ShareFetchResponse, ShareAcknowledgeResponse)](
         self,
         key: ApiKey,
         request: ShareFetchRequest | ShareAcknowledgeRequest,
-        response_type: type[_Response],
+        response_type: type[Response],
         wait_ms: int = 0,
-    ) -> _Response:
+    ) -> Response:
         if self._connection is None:
             raise ConnectionLostError(f"the session with broker {self._leader_id} has ended")
         timeout_ms = self._cluster.options.request_timeout_ms + wait_ms

@@ -35,7 +35,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 from ipaddress import IPv6Address, ip_address
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from ottla.core.security.acls import (
     GROUP_PREFIX,
@@ -71,7 +71,6 @@ _PROBE_RESOURCE_NAME: Final = "hardcode"
 access any resource of a type.
 """
 
-_Key = TypeVar("_Key")
 _Pattern: TypeAlias = tuple[PatternType, str]
 _AddressRange: TypeAlias = tuple[int, int, int] | str
 """A range of addresses as (IP version, prefix length, prefix bits), or any other host as text."""
@@ -415,7 +414,7 @@ def _parse_address_range(host: str) -> _AddressRange:
     return address.version, length, int(address) >> bit_count - length
 
 
-def _adjust_count(counter: Counter[_Key], key: _Key, change: int) -> None:
+def _adjust_count[Key](counter: Counter[Key], key: Key, change: int) -> None:
     counter[key] += change
     if not counter[key]:
         del counter[key]

@@ -10,11 +10,9 @@ import json
 from dataclasses import fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from ottla.core.errors import DecodeError
-
-T = TypeVar("T")
 
 
 def as_json(value: Any) -> dict[str, Any]:
@@ -22,7 +20,7 @@ def as_json(value: Any) -> dict[str, Any]:
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
-def from_json(kind: type[T], value: Any) -> T:
+def from_json[T](kind: type[T], value: Any) -> T:
     """Build a value of the type `kind` from parsed JSON. Raises DecodeError."""
     try:
         decoded: T = _decode_value(kind, value)

@@ -24,13 +24,10 @@ from __future__ import annotations
 
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum, auto
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation
-
-ArgumentsT = TypeVar("ArgumentsT")
-ResultT = TypeVar("ResultT")
 
 SOFTWARE_NAME: Final = "ottla-python-calls"
 PROBE: Final = ""
@@ -61,7 +58,7 @@ class Source(Enum):
 
 
 @dataclass(frozen=True)
-class Call(Generic[ArgumentsT, ResultT]):
+class Call[ArgumentsT, ResultT]:
     """The declaration of one of Ottla's own calls: its name, its types and the rights that it
     needs.
     """

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
@@ -44,7 +44,6 @@ _WORST_CASE_TOPIC_SETTINGS: Final[tuple[Settings, ...]] = (
 If a new cluster default can lose records of any topic, it also loses records of a topic with one of
 these settings.
 """
-_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -345,9 +344,9 @@ class _Planner:
                     Consent.LOCKOUT, f"you are logged in as {name}, whose password changes"
                 )
 
-    def _items_to_prune(
-        self, section: str, unnamed: Iterable[_Item], text: Callable[[_Item], str] = str
-    ) -> list[_Item]:
+    def _items_to_prune[Item](
+        self, section: str, unnamed: Iterable[Item], text: Callable[[Item], str] = str
+    ) -> list[Item]:
         """Return the items that pruning removes. Without pruning, list the items in `Plan.unnamed`
         and return none.
         """

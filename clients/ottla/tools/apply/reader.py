@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from enum import Enum
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client.options import ignore
 from ottla.client.settings.cluster_settings import read_secret
@@ -70,7 +70,6 @@ _ACL_KEYS: Final = (
 )
 _TOPIC_KEYS: Final = ("partitions", "replication-factor", "settings", "delete")
 _USER_KEYS: Final = ("password-env", "password-file", "groups")
-_Member = TypeVar("_Member", bound=Enum)
 
 
 def read_declaration(path: Path, *, needs_passwords: bool = True) -> Declaration:
@@ -245,7 +244,7 @@ def _add_acl_entries(declaration: Declaration, node: Node) -> None:
     )
 
 
-def _parse_enum(node: Node, kind: type[_Member]) -> _Member:
+def _parse_enum[Member: Enum](node: Node, kind: type[Member]) -> Member:
     words = {member.name.lower().replace("_", "-"): member for member in kind}
     return words[node.choice([word for word in words if word not in ("any", "match")])]
 

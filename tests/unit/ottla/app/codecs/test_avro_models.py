@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Network
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
 import fastavro
@@ -23,7 +23,6 @@ from ottla.schemas.avro import parse
 from tests.support.app.codec_registry import server as server
 from tests.support.app.codec_registry import settled
 
-T = TypeVar("T")
 NOW = datetime(2020, 1, 2, 3, 4, 5, 6, UTC)
 
 
@@ -60,7 +59,7 @@ class Product(Sum):
     pass
 
 
-class Page(BaseModel, Generic[T]):
+class Page[T](BaseModel):
     items: list[T]
 
 
