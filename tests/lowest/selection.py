@@ -49,6 +49,7 @@ TESTS = (
 
 CLIENT_ALONE = {
     "cryptography": ("tests/unit/ottla/cli/test_certs.py",),
+    "msgspec": ("tests/unit/ottla/app",),
     "prometheus-client": ("tests/unit/ottla/app",),
 }
 """The tests of each library whose bound is lower without the server."""
@@ -58,9 +59,9 @@ TOOLS = (
     "asyncpg",
     "fastapi",
     "freezegun",
-    "httpx",  # the test client of starlette 1.0 does not know httpx2
+    "httpx2",
     "hypothesis",
-    "kafka-python[lz4,snappy,zstd]",
+    "kafka-python[snappy,zstd]",
     "kio",
     "opentelemetry-sdk",
     "promql-parser",
@@ -73,5 +74,5 @@ TOOLS = (
 )
 """What these tests import. The whole group `test` would demand newer libraries."""
 
-OLDER_TOOLS = {"click": Version("8.1.8"), "fastapi": Version("0.163.2"), "httpx": Version("0.28.1")}
+OLDER_TOOLS = {"click": Version("8.1.8")}
 """Tools that constraints.txt lacks, or has in a version that does not fit the older libraries."""

@@ -1,4 +1,4 @@
-"""A project with the libraries of January 2025 installs Ottla as the manual says.
+"""A project with old libraries installs Ottla as the manual says.
 
 The git address is that of the checkout, so those cases install the last commit.
 """
@@ -17,16 +17,17 @@ from tests.support.paths import ROOT, program_text
 
 README = ROOT / "README.md"
 MANUAL = ROOT / "docs/reference/installation.md"
-RELEASED = "c46c308"
-"""The commit of 0.5.0."""
+RELEASED = "690308b"
+"""The commit of 0.8.0."""
 PINS = """
-    annotated-types==0.7.0 anyio==4.8.0 click==8.1.8 confluent-kafka==2.8.0 fastapi==0.115.8
-    grpcio==1.70.0 h11==0.14.0 idna==3.10 iniconfig==2.0.0 markdown-it-py==3.0.0 mdurl==0.1.2
-    packaging==24.2 pluggy==1.5.0 prometheus-client==0.21.1 protobuf==5.29.3 pydantic==2.10.6
-    pydantic-core==2.27.2 pygments==2.19.1 pytest==8.3.4 pyyaml==6.0.2 rich==13.9.4
-    shellingham==1.5.4 sniffio==1.3.1 starlette==0.45.3 typer==0.15.1 typing-extensions==4.12.2
-    uvicorn==0.34.0
+    annotated-types==0.7.0 anyio==4.8.0 click==8.1.8 confluent-kafka==2.16.2 fastapi==0.115.8
+    grpcio==1.84.0 h11==0.14.0 idna==3.10 iniconfig==2.0.0 markdown-it-py==3.0.0 mdurl==0.1.2
+    packaging==24.2 pluggy==1.5.0 prometheus-client==0.21.1 protobuf==5.29.3 pydantic==2.14.0
+    pydantic-core==2.50.0 pygments==2.19.1 pytest==8.3.4 pyyaml==6.0.4 rich==13.9.4
+    shellingham==1.5.4 sniffio==1.3.1 starlette==0.45.3 typer==0.15.1 typing-extensions==4.16.0
+    typing-inspection==0.4.5 uvicorn==0.34.0
 """
+"""The versions of January 2025, or else the oldest that support this Python."""
 TEST = program_text(__file__, "older_project_case.py")
 
 
@@ -105,7 +106,7 @@ def test_the_manual_works_from_wheels_and_a_secure_cluster_has_schemas(project):
         project.run("ottla", "down")
 
 
-@pytest.mark.parametrize("pins", ["fastapi==0.95.2 pydantic==1.10.13", "fastapi typer"])
+@pytest.mark.parametrize("pins", ["fastapi==0.115.8 pydantic<2", "fastapi typer"])
 def test_the_manual_keeps_pydantic_1_and_also_the_newest_typer(tmp_path, pins):
     project = Project(tmp_path, pins)
     project.follow(MANUAL, "pip list")
@@ -142,4 +143,4 @@ def test_a_project_of_uv_gets_its_own_server_beside_the_tool_of_an_earlier_relea
     project.run("uv", "add", *PINS.split(), f"ottla @ git+{ROOT.as_uri()}#subdirectory=clients")
     project.run("sh", "-c", project.advice("ottla", "up"))
     project.check()
-    assert project.run(project.home / "bin/ottla", "--version") == "ottla 0.5.0\n"
+    assert project.run(project.home / "bin/ottla", "--version") == "ottla 0.8.0\n"

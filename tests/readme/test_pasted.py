@@ -98,7 +98,7 @@ def test_each_block_works_as_pasted(home, terminal):
     assert "1 passed" in paste_next("pytest")
 
     paste("deactivate; mkdir ../project; cd ../project; cp ../ottla/test_orders.py .")
-    paste("python3 -m venv .venv; source .venv/bin/activate; pip install pytest confluent-kafka")
+    paste("python3.15 -m venv .venv; source .venv/bin/activate; pip install pytest confluent-kafka")
     paste_next("pip install")
     assert "1 passed" in paste("pytest")
     assert waiting == []

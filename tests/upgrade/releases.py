@@ -30,7 +30,7 @@ RELEASES = tuple(LEVELS)
 PREVIOUS = RELEASES[-1]
 """The release from which a running cluster is upgraded."""
 PYTHON = "python3.14"
-"""The newest Python for which the libraries of all these releases have wheels."""
+"""The pinned libraries of these releases lack wheels for later Pythons."""
 ENVIRONMENTS = ROOT / ".venv" / "released"
 PRESENT = Path(sys.executable).with_name("ottla")
 """The command of this checkout."""
