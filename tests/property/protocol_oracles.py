@@ -30,6 +30,12 @@ _ENTITIES = {
     TopicName: "topicName",
     TransactionalId: "transactionalId",
 }
+_KIO_NAMES = {
+    "acceptable_recovery_lag": "acceptable_recovery_lag_legacy",
+    "acceptable_recovery_lag_long": "acceptable_recovery_lag",
+    "generation_id": "generation_id_or_member_epoch",
+}
+"""The fields that kio names differently."""
 
 
 class Oracle(Protocol):
@@ -81,7 +87,8 @@ class KioOracle:
                 continue
             name = line.attribute
             # Durations lose their unit in the name: they are timedeltas.
-            value = values.pop(name if name in values else name.removesuffix("_ms"))
+            other_name = _KIO_NAMES.get(name, name.removesuffix("_ms"))
+            value = values.pop(name if name in values else other_name)
             if not line.structure:
                 tree[name] = _plain(line.type, value)
                 continue

@@ -71,7 +71,7 @@ def test_oracle_and_codec_understand_each_other(
         assert shown(schema, schema.root, message, version) == tree
 
 
-def test_every_message_has_an_oracle_unless_it_is_a_record_or_too_new() -> None:
+def test_every_message_has_an_oracle_unless_it_is_a_record_or_our_own() -> None:
     checked = {name for _, name in _cases()}
     assert {SCHEMAS[name].source for name in SCHEMAS.keys() - checked} == {
         "consumer_offsets.schema",
@@ -80,13 +80,10 @@ def test_every_message_has_an_oracle_unless_it_is_a_record_or_too_new() -> None:
         "share_group_state.schema",
         "transaction_state.schema",
         "ottla_call.schema",
-        # New in Kafka 4.4.
-        "streams_group_topology_description_update.schema",
-        "unregister_controller.schema",
     }
 
 
-def test_kio_knows_every_version_that_kafka_4_3_has() -> None:
+def test_kio_knows_every_version_that_kafka_4_4_has() -> None:
     kio = ORACLES["kio"]
     unknown = {
         (schema.name, version)
@@ -102,12 +99,4 @@ def test_kio_knows_every_version_that_kafka_4_3_has() -> None:
         ("ListOffsetsRequest", 0),
         *(("OffsetCommitRequest", version) for version in range(2)),
         ("OffsetFetchRequest", 0),
-        # New in Kafka 4.4.
-        ("ApiVersionsRequest", 5),
-        ("DeleteGroupsRequest", 3),
-        ("StreamsGroupDescribeRequest", 1),
-        ("StreamsGroupHeartbeatRequest", 1),
-        ("StreamsGroupTopologyDescriptionUpdateRequest", 0),
-        ("TxnOffsetCommitRequest", 6),
-        ("UnregisterControllerRequest", 0),
     }

@@ -104,7 +104,7 @@ def test_a_wheel_gets_a_new_binary_and_a_tag_that_promises_no_other_distribution
     for name in ("batches_old.abi3.so", checkout.binary_name()):
         (checkout.loops / name).write_text("stale")
     tag, binaries = checkout.wheel()
-    assert tag.startswith(("cp311-abi3-linux_", "cp311-abi3-macosx_"))
+    assert tag.startswith(("cp315-abi3-linux_", "cp311-abi3-macosx_"))
     path = f"ottla_server/packages/storage/loops/{checkout.binary_name()}"
     assert binaries == {path: b"binary\n"}
 
@@ -233,7 +233,7 @@ def test_the_tag_of_a_mac_agrees_with_the_compilers_flags(
 ):
     monkeypatch.setenv("ARCHFLAGS", flags)
     monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", target)
-    assert mac.wheel()[0] == f"cp311-abi3-macosx_{tag}"
+    assert mac.wheel()[0] == f"cp315-abi3-macosx_{tag}"
     assert f"macosx_{tag}" in mac_platforms((15, 0), "x86_64" if "x86" in flags else "arm64")
     assert f"{passed} -undefined dynamic_lookup" in mac.calls("cc")[0]
 

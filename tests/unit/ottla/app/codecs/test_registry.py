@@ -209,7 +209,7 @@ def test_a_bad_avro_record_is_a_decode_error(server, schema, data, text):
 
 def test_a_recursive_avro_value_of_ordinary_depth_is_decoded(server):
     server.add("orders-value", {"schema": record("A", next=["null", "A"], id="long")})
-    data = FIRST + b"\2" * 100 + b"\0" + b"\x0e" * 101
+    data = FIRST + b"\2" * 60 + b"\0" + b"\x0e" * 61  # the limit that the manual states
     assert settled(codec_for(Annotated[Order, Avro()]).decode, data) == Order(7)
 
 
