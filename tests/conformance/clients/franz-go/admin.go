@@ -49,13 +49,13 @@ func admin(ctx context.Context, env *Env) (string, Numbers, error) {
 		}
 		return answers[0].Err
 	}
-	if err := alter(kadm.AlterConfig{Op: kadm.SetConfig, Name: "retention.ms", Value: kadm.StringPtr("7200000")}); err != nil {
+	if err := alter(kadm.AlterConfig{Op: kadm.SetConfig, Name: "retention.ms", Value: new("7200000")}); err != nil {
 		return "", nil, err
 	}
 	if err := retention("7200000", "DYNAMIC_TOPIC_CONFIG"); err != nil {
 		return "", nil, err
 	}
-	if err := alter(kadm.AlterConfig{Op: kadm.SetConfig, Name: "retention.ms", Value: kadm.StringPtr("never")}); !errors.Is(err, kerr.InvalidConfig) {
+	if err := alter(kadm.AlterConfig{Op: kadm.SetConfig, Name: "retention.ms", Value: new("never")}); !errors.Is(err, kerr.InvalidConfig) {
 		return "", nil, fmt.Errorf("a value that is no number gave %v", err)
 	}
 	if err := alter(kadm.AlterConfig{Op: kadm.DeleteConfig, Name: "retention.ms"}); err != nil {

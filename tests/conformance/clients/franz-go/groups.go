@@ -53,9 +53,7 @@ func join(ctx context.Context, env *Env, ledger *Ledger, topic, group string, op
 	m.client = client
 	running, cancel := context.WithCancel(ctx)
 	m.cancel = cancel
-	m.done.Add(1)
-	go func() {
-		defer m.done.Done()
+	m.done.Go(func() {
 		for running.Err() == nil {
 			err := poll(running, client, ledger, nil)
 			client.AllowRebalance()
@@ -67,7 +65,7 @@ func join(ctx context.Context, env *Env, ledger *Ledger, topic, group string, op
 				return
 			}
 		}
-	}()
+	})
 	return m, nil
 }
 

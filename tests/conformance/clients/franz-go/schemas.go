@@ -165,7 +165,7 @@ func orderOf(number int) order {
 func (f format) scenario(ctx context.Context, env *Env) (string, Numbers, error) {
 	const count = 100
 	var registries []*sr.Client
-	for _, url := range strings.Split(os.Getenv("SCHEMA_REGISTRY_URLS"), ",") {
+	for url := range strings.SplitSeq(os.Getenv("SCHEMA_REGISTRY_URLS"), ",") {
 		registry, err := sr.NewClient(sr.URLs(url))
 		if err != nil {
 			return "", nil, err

@@ -16,8 +16,7 @@ var access = Access{
 		defer writer.Close()
 		acknowledge(writer, ledger)
 		err := produce(ctx, writer, 0, count)
-		var refusals kafka.WriteErrors
-		if errors.As(err, &refusals) {
+		if refusals, ok := errors.AsType[kafka.WriteErrors](err); ok {
 			return errors.Join(refusals...)
 		}
 		return err

@@ -12,8 +12,7 @@ import (
 var access = Access{
 	Write: func(_ context.Context, env *Env, ledger *Ledger, topic string, count int) error {
 		err := write(env, withLogin(manual(newConfig()), env.Login), ledger, topic, count)
-		var refusals sarama.ProducerErrors
-		if errors.As(err, &refusals) {
+		if refusals, ok := errors.AsType[sarama.ProducerErrors](err); ok {
 			return refusals[0]
 		}
 		return err

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"sync"
@@ -72,9 +73,7 @@ func Run(scenarios map[string]Scenario, limit time.Duration) {
 
 func verdict(word, detail string, numbers Numbers) {
 	object := map[string]any{"verdict": word, "detail": detail}
-	for name, value := range numbers {
-		object[name] = value
-	}
+	maps.Copy(object, numbers)
 	line, err := json.Marshal(object)
 	if err != nil {
 		panic(err)
