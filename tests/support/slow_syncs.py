@@ -13,7 +13,7 @@ _SOURCE = Path(__file__).parent / "programs/slow_syncs.c"
 def build_library(folder: Path) -> Path:
     """Return the library that `LD_PRELOAD` must name when the cluster starts."""
     library = folder / "slow_syncs.so"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, _SOURCE], check=True)
+    subprocess.run(["cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, _SOURCE], check=True)
     return library
 
 

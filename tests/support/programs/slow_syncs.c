@@ -9,7 +9,7 @@
 static int delayed(long call, int descriptor) {
     char link[40], path[4096] = "";
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
-    char *log = readlink(link, path, sizeof path - 8) > 0 ? strstr(path, "/log/") : NULL;
+    char *log = readlink(link, path, sizeof path - 8) > 0 ? strstr(path, "/log/") : nullptr;
     if (log) {
         strcpy(log, "/slow");
         struct stat file;
