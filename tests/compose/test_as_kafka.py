@@ -19,8 +19,7 @@ from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.paths import ROOT
 
 JAVA = Path(__file__).with_name("java")
-NODE_PACKAGES = ("@testcontainers/kafka@11.7.1", "testcontainers@11.7.1")
-"""Version 12 needs Node 22."""
+NODE_PACKAGES = ("@testcontainers/kafka@12.2.0", "testcontainers@12.2.4")
 
 
 class Project(Stack):

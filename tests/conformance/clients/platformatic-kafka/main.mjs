@@ -14,6 +14,7 @@ await run({
   'compression-gzip': compression('gzip'),
   'compression-snappy': compression('snappy'),
   'compression-lz4': compression('lz4'),
+  'compression-zstd': compression('zstd'),
   keyed,
   'round-robin': roundRobin,
   headers,
