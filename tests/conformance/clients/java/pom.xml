@@ -21,14 +21,28 @@
     <dependency>
       <groupId>org.bitbucket.b_c</groupId>
       <artifactId>jose4j</artifactId>
-      <version>0.9.6</version>
+      <version>0.9.7</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
+    </dependency>
+    <!-- Kafka depends on slf4j-api 1.7, which cannot load a provider of version 2. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+    </plugins>
+  </build>
   <profiles>
     <!-- Spring Cloud Stream's converter for Avro, with only the libraries that it uses. -->
     <profile>
@@ -37,22 +51,22 @@
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot</artifactId>
-          <version>3.4.0</version>
+          <version>4.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.springframework</groupId>
           <artifactId>spring-messaging</artifactId>
-          <version>6.2.0</version>
+          <version>7.1.1</version>
         </dependency>
         <dependency>
           <groupId>org.springframework</groupId>
           <artifactId>spring-web</artifactId>
-          <version>6.2.0</version>
+          <version>7.1.1</version>
         </dependency>
         <dependency>
           <groupId>org.apache.avro</groupId>
           <artifactId>avro</artifactId>
-          <version>1.12.0</version>
+          <version>1.12.2</version>
           <!-- Kafka Streams brings a newer Jackson. -->
           <exclusions><exclusion><groupId>com.fasterxml.jackson.core</groupId><artifactId>*</artifactId></exclusion></exclusions>
         </dependency>
@@ -65,7 +79,7 @@
             <artifactId>maven-dependency-plugin</artifactId>
             <version>2.8</version>
             <configuration>
-              <artifact>org.springframework.cloud:spring-cloud-stream-schema-registry-client:4.2.0</artifact>
+              <artifact>org.springframework.cloud:spring-cloud-stream-schema-registry-client:4.3.0</artifact>
             </configuration>
           </plugin>
         </plugins>
