@@ -50,7 +50,6 @@ class Setup:
     """How a suite runs its tests."""
 
     main_class: str = "Runner"
-    java_options: tuple[str, ...] = ()
     shares_cluster: bool = False
     """Whether nodes live until the end of their job, and not only of one run."""
     job_seconds_max: float = math.inf
@@ -66,10 +65,9 @@ class Setup:
         return [
             "java",
             *("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx2g"),
-            "-Djdk.attach.allowAttachSelf",
+            *("-Djdk.attach.allowAttachSelf", "-XX:+EnableDynamicAgentLoading"),
             f"-Dottla.suite.kafka={self.is_kafka}",
             *("-cp", os.pathsep.join(map(str, (Path(__file__).with_name("resources"), *code)))),
-            *self.java_options,
             *options,
             f"ottla.suite.{self.main_class}",
         ]

@@ -27,7 +27,6 @@ def main():
     to_run = [method for method in methods if is_to_run(method.name, excuses)]
     setup = Setup(
         main_class="StreamsRunner",
-        java_options=("-Djava.security.manager=allow",),  # for OwnPorts.java
         shares_cluster=True,
         job_seconds_max=options.class_minutes * 60,
         is_kafka=options.kafka,
