@@ -43,7 +43,8 @@ FRAMEWORKS = {
     ),
     "quix-streams": Framework(
         "Quix Streams",
-        partial(from_pypi, "quix-streams", "quixstreams"),
+        # Quix Streams needs a confluent-kafka before 2.16, which has no build for Python 3.15.
+        partial(from_pypi, "quix-streams", "quixstreams", python="python3.14"),
         Sums,
         Promise.EXACTLY_ONCE,
     ),

@@ -19,6 +19,7 @@ from tests.support.kafka.apache_kafka import JARS_VARIABLE
 
 PROGRAMS = Path(__file__).with_name("programs")
 KARAPACE_VARIABLE = "OTTLA_KARAPACE"
+_OWN_PYTHON = "{python}"
 _TUNING = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
@@ -34,11 +35,16 @@ class Installation:
     command: tuple[str, ...] = ()
 
 
-def from_pypi(name: str, package: str) -> Installation:
-    """Create an environment with exactly the packages of programs/NAME/requirements.txt."""
+def from_pypi(name: str, package: str, *, python: str = _OWN_PYTHON) -> Installation:
+    """Create an environment with exactly the packages of programs/NAME/requirements.txt.
+
+    `python` is the command of the environment's interpreter. The default is the one of the tests.
+    """
+    if python != _OWN_PYTHON:
+        _require(python)
     folder = _build(
         name,
-        "{python} -m venv --without-pip env",
+        f"{python} -m venv --clear --without-pip env",
         "{python} -m pip --python env install --no-deps --no-compile -r requirements.txt",
     )
     pins = dict(re.findall(r"(\S+)==(\S+)", (folder / "requirements.txt").read_text("utf-8")))
