@@ -19,7 +19,7 @@
     </dependency>
   </dependencies>
   <profiles>
-    <!-- The client of ZooKeeper 3.4 cannot connect on Java 17. -->
+    <!-- The client of ZooKeeper 3.4 cannot connect on Java 14 or later. -->
     <profile>
       <id>zookeeper</id>
       <activation>
