@@ -12,7 +12,10 @@ import pytest
 from tests.support.paths import ROOT
 from tests.upgrade.surface import SURFACE_FILE, surface
 
-STRUCK: dict[str, str] = {}
+STRUCK: dict[str, str] = {
+    "ottla.protocol.message.T": "This type variable was no interface; declare your own.",
+    "ottla.protocol.wire.T": "This type variable was no interface; declare your own.",
+}
 """Entry, as the failing test prints it, and the sentence."""
 
 
