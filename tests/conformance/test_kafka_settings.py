@@ -47,6 +47,7 @@ def test_settings_have_kafkas_names_types_and_defaults(
     if configs is TOPIC_CONFIGS:
         documented["ottla.deletion.protection"] = ("boolean", "false")  # Ottla's own
         documented["ottla.backup.enable"] = ("boolean", "true")
+        documented["ottla.retention.basis"] = ("string", "arrival")
         for config in SCHEMA_CONFIGS:
             documented[config.name] = (config.config_type.name.lower(), config.default)
     assert {
