@@ -68,6 +68,8 @@ _KEY_AND_CERTIFICATE: Final = ("node.key", "node.pem")
 _LOCK_FILE: Final = Path("/run/ottla-deploy.lock")
 _START_SECONDS: Final = 60.0
 """How long the brokers may take to open their ports, unless the caller waits longer."""
+_RELOAD_SECONDS: Final = 5.0
+"""How long a running node needs to use new certificates or a new revocation list."""
 
 Report = Callable[[str], None]
 
@@ -103,6 +105,8 @@ def install(
         service.run("systemctl", "enable", UNIT)
         if keeps_running:
             report("Installed. The node needs no restart.")
+            if installed != folder.manifest:
+                time.sleep(_RELOAD_SECONDS)  # the doctor would still find the old files in use
         else:
             report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
             service.restart()

@@ -186,6 +186,7 @@ def host(deploy, tmp_path, monkeypatch):
     monkeypatch.setattr(installing, "_service_user", lambda: user)
     monkeypatch.setattr(installing, "_memory_bytes", lambda: 1 << 30)
     monkeypatch.setattr(installing, "_START_SECONDS", 0)
+    monkeypatch.setattr(installing, "_RELOAD_SECONDS", 0)
     monkeypatch.setattr(os, "chown", lambda *_: None)
     monkeypatch.setattr(os, "fchown", lambda *_: None)
     monkeypatch.setattr(preflight, "program_folders", list)
