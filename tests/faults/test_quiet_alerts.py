@@ -206,6 +206,7 @@ def a_node_dies_and_a_group_falls_behind(
     cluster: Cluster, prometheus: Prometheus, producer: confluent_kafka.Producer
 ) -> None:
     cluster.kill(4)
+    produce(producer, "orders", 0, 11_000)  # the group `stopped` has caught up before
 
     def both_fire() -> bool:
         produce(producer, "orders", 0, 10)
