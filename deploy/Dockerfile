@@ -29,6 +29,7 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
  && rm -r authlib/integrations authlib/oauth1 grpc/beta grpc/framework pydantic/v1 \
+      cffi pycparser google/api google/cloud google/logging google/longrunning google/rpc \
  && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete
 # Zig's C compiler comes from the package index too, so the build needs no other source.
 RUN python -m pip install -q -c constraints.txt --no-compile --target /compiler ziglang
@@ -37,13 +38,14 @@ COPY . .
 # of unused modules only take space. Applications and their tests do not run in a node's container.
 # batches.pxd stays, because the name of the compiled loops contains its hash.
 # No node imports rich and its libraries. Commands do so for tables and to show a wrong use.
+# Only single sign-on, ZooKeeper and JSON schemas import authlib, kazoo and regex.
 RUN OTTLA_COMPILE=required CC="/compiler/ziglang/zig cc -mcpu=baseline" \
     python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
  && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' ! -name batches.pxd -delete \
  && find ottla ottla_server -name '*.md' -delete \
  && rm -r ottla/protocol/generator.py ottla/protocol/generation ottla/protocol/schemas \
- && find ottla/app ottla/pytest_plugin ottla/testing authlib/jose cffi pycparser \
+ && find ottla/app ottla/pytest_plugin ottla/testing authlib kazoo regex \
       rich pygments markdown_it -name '*.pyc' -delete \
  && /opt/ottla/bin/ottla-server --version | grep -x 'record loops: compiled'
 
