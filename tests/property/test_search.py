@@ -36,15 +36,18 @@ SMALL = {"WINDOW_BYTES_MIN": 70, "WINDOW_BYTES_MAX": 300, "GROUP_BYTES": 400, "R
 def test_resumed_steps_return_every_match_once_and_in_order(
     drawn, newest_first, limit, text, seconds
 ):
+    # A step without time searches one window. A new scan guesses that one offset fills a SMALL
+    # window, so it needs a step for each offset of a gap.
+    gap_max = 10**6 if seconds else 50
     stored, partitions = [], []
     for index, batches in enumerate(drawn):
         offset = 0
         partitions.append([])
         for records, codec in batches:
-            made = [
-                record(b"x" * size, partition=index, offset=(offset := offset + gap), timestamp=at)
-                for gap, at, size in records
-            ]
+            made = []
+            for gap, at, size in records:
+                offset += min(gap, gap_max)
+                made.append(record(b"x" * size, partition=index, offset=offset, timestamp=at))
             stored += made
             partitions[-1].append(batch(made, codec))
     log = FakeLog(partitions)
