@@ -11,6 +11,7 @@ import contextlib
 import errno
 import itertools
 import time
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,6 +19,7 @@ import confluent_kafka
 import kafka
 import kafka.errors
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from ottla.core.clock import SystemClock
 from ottla.testing import Cluster
@@ -32,7 +34,7 @@ from tests.support.cluster.readiness import wait_reported
 from tests.support.cluster.topics import create_topic
 from tests.support.machine.mounts import Tmpfs
 from tests.support.storage.disk import SMALL, TOPIC_ID, fill, read_all
-from tests.support.waiting import attempts, wait_until
+from tests.support.waiting import SECONDS_MAX, attempts, wait_until
 
 DISK_MB = 96
 RESERVE_BYTES = 16 << 20
@@ -195,6 +197,14 @@ def produce_all(cluster: Cluster, topic: str, count: int, seconds_max: int = 90)
     return len(errors) == count and all(error is None for error in errors)
 
 
+def measured_free_bytes(cluster: Cluster, node_id: int) -> float:
+    """Return the free space of the broker's disk at its last measurement."""
+    address = f"http://{cluster.http_address(node_id)}/metrics"
+    with urllib.request.urlopen(address, timeout=SECONDS_MAX) as page:
+        families = {one.name: one for one in text_string_to_metric_families(page.read().decode())}
+    return families["ottla_log_directory_free_bytes"].samples[0].value
+
+
 def fill_all(three: Disks) -> tuple[str, str]:
     """Return a topic that fills all disks and cannot commit its last records, and an empty one."""
     cluster = three.cluster
@@ -202,6 +212,13 @@ def fill_all(three: Disks) -> tuple[str, str]:
     leader = cluster.leader(large, 0)
     for node, disk in three.disks.items():
         disk.take(55 if node == leader else 58)  # the followers fill first
+    # Until its next measurement, a broker would append beyond its reserve.
+    wait_until(
+        lambda: all(
+            measured_free_bytes(cluster, node) < (DISK_MB << 20) / 2 for node in three.disks
+        ),
+        "each broker measures its disk",
+    )
     assert produce_all(cluster, large, 150)
     settings = {"acks": 1, "log_level": 0, "batch.num.messages": 1}
     filler = confluent_kafka.Producer({**cluster.client_config, **settings})
