@@ -142,6 +142,8 @@ def test_routine_work_fires_no_alert_but_real_faults_do(tmp_path: Path) -> None:
         create_topics(cluster, producer)
         targets = [cluster.http_address(node) for node in cluster.node_ids]
         with Prometheus(tmp_path / "prometheus", targets, rules=faster_rules()) as prometheus:
+            # Until the active controller is scraped, the others suggest that there is none.
+            let_pass(prometheus, minutes=0)
             groups_are_idle(cluster, prometheus, producer)
             a_broker_is_filled(cluster, prometheus)
             each_node_restarts(cluster, prometheus)
