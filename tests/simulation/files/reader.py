@@ -164,7 +164,9 @@ class Reader:
             if is_committed and record.offset not in expected.committed:
                 raise Wrong(f"aborted: offset {record.offset} is served as committed")
         due = expected.required if is_committed or expected.is_compacted else expected.written
-        if skipped := {*range(start, end)}.intersection(due) - {one.offset for one in found}:
+        # A response may span a gap of millions of offsets.
+        due_here = {offset for offset in due if start <= offset < end}
+        if skipped := due_here - {one.offset for one in found}:
             raise Wrong(f"skipped: a fetch at {start} lacks the offsets {sorted(skipped)}")
         return found, end
 
