@@ -41,6 +41,8 @@ def _tail_of_only_replica(case: Case, failure: str) -> bool:
     verbs = "empty|truncate|shorten|age|exchange" if is_shorter else "swap"
     if has_gap:
         verbs += "|remove|swap"
+    elif is_shorter and _has(case, r".*:manifest"):  # only the manifest lists the newest segment
+        verbs += "|remove"
     is_touched = _has(case, rf"({verbs}):(\d+\.log|sealed)") or (
         is_shorter and _has(case, "age:all")
     )

@@ -17,6 +17,13 @@ FOREIGN_FOLDERS = (
     "transactional/single/clean/swap:all+age:/checkpoints",
     "compacted/single/crash/swap:all",
 )
+REUSES_OFFSETS = pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="If somebody shortens the only replica's newest file after a crash, or removes it and "
+    "the manifest, the replica silently reuses the offsets of the last seconds' batches outside "
+    "the journal.",
+)
 
 
 def failure_of(name: str) -> str:
@@ -48,18 +55,17 @@ def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) ->
         "plain/single/crash/remove:18.log",
         "plain/single/power/remove:18.log",
         "transactional/single/crash/truncate:14.log",
-        pytest.param(
-            "plain/single/crash/empty:18.log",
-            marks=pytest.mark.xfail(
-                strict=True,
-                raises=AssertionError,
-                reason="If somebody shortens the only replica's newest file after a crash, it "
-                "silently reuses the offsets of the last seconds' batches outside the journal.",
-            ),
-        ),
+        pytest.param("plain/single/crash/empty:18.log", marks=REUSES_OFFSETS),
+        pytest.param("plain/single/crash/remove:18.log+remove:manifest", marks=REUSES_OFFSETS),
     ],
 )
 def test_the_only_replica_skips_the_lost_offsets_of_its_newest_segment(name: str) -> None:
     failure = failure_of(name)
     assert failure.startswith("skipped")
     assert limit_of(Case.parse(name), failure) is not None
+
+
+def test_only_a_lost_manifest_excuses_reusing_the_offsets_of_a_removed_segment() -> None:
+    name, failure = "plain/single/crash/remove:18.log", "shortened: the latest offset is 18"
+    assert limit_of(Case.parse(name), failure) is None
+    assert limit_of(Case.parse(f"{name}+age:manifest"), failure) is not None
