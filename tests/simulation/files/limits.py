@@ -33,10 +33,14 @@ def _is_in_tail(case: Case, failure: str) -> bool:
     return case.situation.stop is not Stop.CLEAN and offset is not None and offset >= tail
 
 
+def _has_gap(failure: str) -> bool:
+    """A replica that notices a loss leaves a gap, in which a search by time finds nothing."""
+    return failure.startswith("skipped") or failure.endswith("returns -1")
+
+
 def _tail_of_only_replica(case: Case, failure: str) -> bool:
     """Only a foreign segment explains a wrong record, and only lost bytes explain a shorter log."""
-    # A replica that notices the loss leaves a gap, in which a search by time finds nothing.
-    has_gap = failure.startswith("skipped") or failure.endswith("returns -1")
+    has_gap = _has_gap(failure)
     is_shorter = has_gap or failure.startswith("shortened")
     verbs = "empty|truncate|shorten|age|exchange" if is_shorter else "swap"
     if has_gap:
@@ -80,9 +84,19 @@ def _deletion_forgotten(case: Case, failure: str) -> bool:
     return lacks_manifest and _has(case, r".*:/checkpoints")
 
 
-def _older_log_of_only_replica(case: Case, _: str) -> bool:
+def _older_log_of_only_replica(case: Case, failure: str) -> bool:
     is_only = case.situation.setup is Setup.SINGLE
-    return is_only and _has(case, r"age:all") and _has(case, r".*:/checkpoints")
+    is_shorter = _has_gap(failure) or failure.startswith("shortened")
+    return is_only and is_shorter and _has(case, r"age:all") and _has(case, r".*:/checkpoints")
+
+
+def _journal_of_only_replica(case: Case, failure: str) -> bool:
+    """The replica must notice this loss, so the limit excuses only a gap."""
+    is_only = case.situation.setup is Setup.SINGLE
+    is_lost = case.situation.stop is Stop.POWER and _has(
+        case, r"(remove|empty):.*/appends\.journal"
+    )
+    return is_only and is_lost and _has_gap(failure) and _is_in_tail(case, failure)
 
 
 LIMITS = (
@@ -109,8 +123,13 @@ LIMITS = (
     ),
     Limit(
         "the only replica has an older copy of its whole folder, and has lost the checkpoints",
-        ("shortened",),
+        ("shortened", "skipped", "searched"),
         _older_log_of_only_replica,
+    ),
+    Limit(
+        "after a power cut, the only replica has lost the journal with its newest records",
+        ("skipped", "searched"),
+        _journal_of_only_replica,
     ),
 )
 
