@@ -18,6 +18,7 @@ COPY constraints.txt pyproject.toml ./
 COPY clients/pyproject.toml clients/
 COPY deploy/strip_libraries.py /
 # No code imports the removed parts. Only a traceback needs a lexer of Pygments, the one for Python.
+# The last two lines remove adapters for libraries that the image does not have.
 RUN python -c "import tomllib; \
 files = [open(name, 'rb') for name in ('pyproject.toml', 'clients/pyproject.toml')]; \
 root, clients = map(tomllib.load, files); server, client = root['project'], clients['project']; \
@@ -28,9 +29,11 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
- && rm -r authlib/integrations authlib/oauth1 grpc/beta grpc/framework pydantic/v1 \
+ && rm -r authlib/integrations authlib/jose authlib/oauth1 grpc/beta grpc/framework pydantic/v1 \
       cffi pycparser google/api google/cloud google/logging google/longrunning google/rpc \
- && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete
+ && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete \
+ && rm -r obstore/auth uvicorn/protocols/websockets \
+ && find anyio lmdb pydantic starlette -regex '.*/\(_trio\|cffi\|mypy\|testclient\)\..*' -delete
 # Zig's C compiler comes from the package index too, so the build needs no other source.
 RUN python -m pip install -q -c constraints.txt --no-compile --target /compiler ziglang
 COPY . .
@@ -38,15 +41,15 @@ COPY . .
 # of unused modules only take space. Applications and their tests do not run in a node's container.
 # batches.pxd stays, because the name of the compiled loops contains its hash.
 # No node imports rich and its libraries. Commands do so for tables and to show a wrong use.
-# Only single sign-on, ZooKeeper and JSON schemas import authlib, kazoo and regex.
+# Only a broker that finds its peers through ZooKeeper imports kazoo.
 RUN OTTLA_COMPILE=required CC="/compiler/ziglang/zig cc -mcpu=baseline" \
     python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
  && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' ! -name batches.pxd -delete \
  && find ottla ottla_server -name '*.md' -delete \
  && rm -r ottla/protocol/generator.py ottla/protocol/generation ottla/protocol/schemas \
- && find ottla/app ottla/pytest_plugin ottla/testing authlib kazoo regex \
-      rich pygments markdown_it -name '*.pyc' -delete \
+ && find ottla/app ottla/pytest_plugin ottla/testing kazoo rich pygments markdown_it \
+      -name '*.pyc' -delete \
  && /opt/ottla/bin/ottla-server --version | grep -x 'record loops: compiled'
 
 FROM ${PYTHON_IMAGE}
