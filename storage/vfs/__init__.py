@@ -6,6 +6,7 @@ LMDB does its own input and output (see storage/README.md).
 """
 
 from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in
+from storage.vfs.inherited import confirm_or_rewrite
 from storage.vfs.interface import (
     UNLIMITED_FREE_BYTES,
     Buffer,
@@ -46,6 +47,7 @@ __all__ = [
     "VfsLock",
     "allow_disk_reads",
     "commit_freed_space",
+    "confirm_or_rewrite",
     "disable_copy_on_write",
     "disable_copy_on_write_in",
     "is_cached",

@@ -177,8 +177,11 @@ class Vfs(Protocol):
         """Return the wall time of the last write to a file, or None if it is unknown."""
         ...
 
-    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
-        """Set the time that `modified_ms` returns until the next write. A power cut may undo it."""
+    def set_modified_ms(self, path: str, timestamp_ms: int, *, counts_as_set: bool = True) -> None:
+        """Set the time that `modified_ms` returns until the next write. A power cut may undo it.
+
+        `counts_as_set` is what `is_modified_ms_set` returns afterwards.
+        """
         ...
 
     def is_modified_ms_set(self, path: str) -> bool:

@@ -259,8 +259,8 @@ class OsVfs:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000
         return modified_ms if modified_ms > _PLAUSIBLE_MTIME_MS_MIN else None
 
-    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
-        timestamp_ns = timestamp_ms * 1_000_000 + _SET_MTIME_MARK_NS
+    def set_modified_ms(self, path: str, timestamp_ms: int, *, counts_as_set: bool = True) -> None:
+        timestamp_ns = timestamp_ms * 1_000_000 + (_SET_MTIME_MARK_NS if counts_as_set else 0)
         os.utime(path, ns=(timestamp_ns, timestamp_ns))
 
     def is_modified_ms_set(self, path: str) -> bool:

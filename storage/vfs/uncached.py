@@ -1,7 +1,7 @@
 """Direct reads from the disk, which neither use the page cache nor add to it.
 
-A cached page hides damage on the disk until the kernel drops the page. Where the file system has no
-direct reads, and for files in memory, these are ordinary reads.
+A cached page hides damage on the disk until the kernel drops the page. Not every file system has
+direct reads.
 """
 
 from __future__ import annotations
@@ -25,17 +25,26 @@ UNREADABLE_PAGES_MAX: Final = 16
 
 
 def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
-    """Read from the disk, bypassing the page cache. Blocks.
+    """Read like `read_directly`, or through the page cache if direct reads are unavailable."""
+    stored = read_directly(file, size, position)
+    return file.pread(size, position) if stored is None else stored
+
+
+def read_directly(file: VfsFile, size: int, position: int) -> bytes | None:
+    """Read from the disk, bypassing the page cache. Returns None if that is not possible. Blocks.
 
     The kernel first writes the range's dirty pages to the disk. A page that the disk cannot read is
     returned as zeros, so that it fails its checksum like any other damage.
     """
+    if not size:
+        return b""
     try:
-        descriptor = open_for_direct_reads(file.fileno(), file.path) if size else None
-    except io.UnsupportedOperation:  # a file in memory
-        descriptor = None
+        descriptor = open_for_direct_reads(file.fileno(), file.path)
+    except io.UnsupportedOperation:  # a file in memory, which may simulate a disk
+        read = getattr(file, "pread_directly", None)
+        return read(size, position) if read else None
     if descriptor is None:
-        return file.pread(size, position)
+        return None
     try:
         skipped = position % DIRECT_BYTES
         size = max(0, min(size, file.size() - position))
@@ -43,7 +52,7 @@ def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
     except OSError as error:
         if error.errno != errno.EINVAL:  # the file system needs another alignment
             raise
-        return file.pread(size, position)
+        return None
     finally:
         os.close(descriptor)
 

@@ -3,8 +3,9 @@
 It models the following:
 
 - A file has current content (the page cache) and durable content. `fsync` makes them equal. A
-  failed `fsync` drops the pending writes, as Linux does, so a later success does not bring them
-  back.
+  failed `fsync` acts as on Linux: the pending writes stay in the cache and count as clean, so a
+  later success does not store them. A direct read shows that the disk lacks them, and
+  `drop_cache()` removes them.
 - A folder has current and durable names. Changes of names wait in order for `fsync_dir`.
 - `power_cut()` leaves the durable names of each folder, plus a prefix of the pending changes. Each
   file keeps its durable content, plus one of these by chance: nothing; a prefix of the pending
@@ -29,6 +30,7 @@ from typing import TypeAlias
 from storage.vfs.interface import Buffer, FileSystemCapacity, OpenMode
 
 _SECTOR_SIZE = 64  # smaller than a real sector, so that even small files get incomplete writes
+_READS = ("pread", "pread_directly", "listdir")
 
 
 class SimulatedCrash(BaseException):
@@ -58,6 +60,7 @@ class _Inode:
     waiting: list[_Change] = field(default_factory=list)
     modified_ms: int | None = None
     is_modified_ms_set: bool = False
+    has_lost_writes: bool = False
 
     def change(self, change: _Change) -> None:
         change.apply(self.content)
@@ -70,6 +73,20 @@ class _Inode:
 
     def lose_writes(self) -> None:
         self.waiting = [change for change in self.waiting if change.data is None]
+        self.has_lost_writes = True
+
+    def stored(self) -> bytearray:
+        """Return what the disk has once the pending changes are written back."""
+        if not self.has_lost_writes:
+            return self.content
+        content = bytearray(self.durable)
+        for change in self.waiting:
+            change.apply(content)
+        return content
+
+    def drop_cache(self) -> None:
+        size, self.content = len(self.content), self.stored()
+        _resize(self.content, size)
 
     def power_cut(self, chance: random.Random) -> None:
         content = self.durable
@@ -84,6 +101,7 @@ class _Inode:
             _some_sectors(self.waiting, content, chance)
         self.content, self.durable = content, bytearray(content)
         self.waiting.clear()
+        self.has_lost_writes = False
 
 
 @dataclass(slots=True)
@@ -100,6 +118,10 @@ class _Folder:
         for changes in self.waiting:
             _apply_names(self.durable, changes)
         self.waiting.clear()
+
+    def drop_cache(self) -> None:
+        for node in self.names.values():
+            node.drop_cache()
 
     def power_cut(self, chance: random.Random) -> None:
         for changes in self.waiting[: chance.randrange(len(self.waiting) + 1)]:
@@ -141,6 +163,14 @@ class MemoryFile:
         with self._vfs.guard("pread", self.path):
             self._check_open()
             return bytes(self._inode.content[position : position + size])
+
+    def pread_directly(self, size: int, position: int) -> bytes | None:
+        """Read past the page cache, for `storage.vfs.uncached.read_directly`."""
+        if not self._vfs.has_direct_reads:
+            return None
+        with self._vfs.guard("pread_directly", self.path):
+            self._check_open()
+            return bytes(self._inode.stored()[position : position + size])
 
     def write(self, data: Buffer) -> int:
         return self.pwrite(data, len(self._inode.content))
@@ -238,6 +268,7 @@ class MemoryVfs:
         self.random = random.Random(seed)
         self.capacity = capacity
         self.files_limit = 1 << 20
+        self.has_direct_reads = True
         self.timestamp_ms = lambda: None  # the clock for the times of files
         self.incarnation = 0
         self.locks: set[str] = set()
@@ -279,6 +310,10 @@ class MemoryVfs:
         self.heal()
         self.incarnation += 1
         self.locks.clear()
+
+    def drop_cache(self) -> None:
+        """Evict the clean pages. Writes whose sync has failed become zeros or the older bytes."""
+        self._root.drop_cache()
 
     def power_cut(self) -> None:
         """Cut the power of the machine, and boot it again."""
@@ -391,11 +426,11 @@ class MemoryVfs:
     def modified_ms(self, path: str) -> int | None:
         return self._find(path).modified_ms
 
-    def set_modified_ms(self, path: str, timestamp_ms: int) -> None:
+    def set_modified_ms(self, path: str, timestamp_ms: int, *, counts_as_set: bool = True) -> None:
         if not self.exists(path):
             raise FileNotFoundError(errno.ENOENT, "no such file", path)
         inode = self._find(path)
-        inode.modified_ms, inode.is_modified_ms_set = timestamp_ms, True
+        inode.modified_ms, inode.is_modified_ms_set = timestamp_ms, counts_as_set
 
     def is_modified_ms_set(self, path: str) -> bool:
         return self._find(path).is_modified_ms_set
@@ -426,7 +461,7 @@ class MemoryVfs:
                         self._faults.remove(fault)
                     raise OSError(fault.error, os.strerror(fault.error), path)
             due = False
-            if self._crash_countdown is not None and operation not in ("pread", "listdir"):
+            if self._crash_countdown is not None and operation not in _READS:
                 due = self._crash_countdown <= 0
                 self._crash_countdown -= 1
         except BaseException:

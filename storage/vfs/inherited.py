@@ -1,0 +1,77 @@
+"""Prepares bytes that an earlier process wrote for a sync (SAFETY.md, rule 75).
+
+If a write-back fails, Linux keeps the pages in the cache, counts them as clean, and reports the
+error once. The next process reads those pages like any others, and its sync succeeds without
+writing them. The process that saw the error may have been unable to record it.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from typing import Final
+
+from storage.vfs.interface import OpenMode, Vfs, VfsFile, pwrite_all
+from storage.vfs.uncached import read_directly
+
+_CHUNK_BYTES: Final = 4 << 20
+_PAGE_BYTES: Final = 4096
+
+
+def confirm_or_rewrite(vfs: Vfs, path: str, start: int = 0, end: int | None = None) -> None:
+    """Make sure that the next successful sync of a file covers its bytes from `start` to `end`.
+
+    This compares the page cache with the disk, and writes the pages again that differ. Without
+    direct reads, it writes the whole range again. It does not sync, and it keeps the file's time.
+    `end` is exclusive, and defaults to the file's size. Nobody else may write to the range
+    meanwhile.
+
+    Blocks. Raises OSError. The call may be repeated, such as after freeing space.
+    """
+    with closing(vfs.open(path, OpenMode.READ)) as file:
+        end = file.size() if end is None else min(end, file.size())
+        for position in range(start, end, _CHUNK_BYTES):
+            if parts := [*_unconfirmed_parts(file, position, min(_CHUNK_BYTES, end - position))]:
+                _rewrite(vfs, path, parts)
+
+
+def _unconfirmed_parts(file: VfsFile, position: int, size: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the position and the cached bytes of each part of a range that the disk may lack."""
+    cached = _read_unless_unreadable(file, size, position)
+    stored = read_directly(file, size, position)
+    if cached is not None and stored is None:
+        yield position, cached
+    elif cached is None or cached != stored:
+        end = position + size
+        for page in range(position - position % _PAGE_BYTES, end, _PAGE_BYTES):
+            low, high = max(page, position), min(page + _PAGE_BYTES, end)
+            part = _read_unless_unreadable(file, high - low, low)
+            if part and (stored is None or part != stored[low - position : high - position]):
+                yield low, part
+
+
+def _read_unless_unreadable(file: VfsFile, size: int, position: int) -> bytes | None:
+    """Read through the page cache. Returns None if the disk cannot read a page.
+
+    Such a page is not cached, so its later readers find the damage themselves.
+    """
+    try:
+        return file.pread(size, position)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return None
+
+
+def _rewrite(vfs: Vfs, path: str, parts: list[tuple[int, bytes]]) -> None:
+    """Write the parts, and restore the file's time, which is a segment's arrival (rule 73)."""
+    modified_ms, was_set = vfs.modified_ms(path), vfs.is_modified_ms_set(path)
+    try:
+        with closing(vfs.open(path, OpenMode.WRITE)) as file:
+            for position, data in parts:
+                pwrite_all(file, data, position)
+    finally:
+        if modified_ms is not None:
+            with suppress(OSError):  # a later time only keeps the records longer
+                vfs.set_modified_ms(path, modified_ms, counts_as_set=was_set)
