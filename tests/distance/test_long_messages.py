@@ -14,7 +14,7 @@ from broker.rpc.links import BrokerLinks, call_with_idle_timeout
 from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration
 from controller.quorum.bootstrap import format_initial_voter
-from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.raft_metadata_log import RaftMetadataLog
 from controller.quorum.timings import Timings
 from ottla.core.addresses import Address
 from ottla.testing import Cluster

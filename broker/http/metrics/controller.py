@@ -22,7 +22,7 @@ from broker.http.metrics.families import (
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.mover import Mover
 from controller.partitions.demotion import demoted_brokers, preferred_leader
-from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.raft_metadata_log import RaftMetadataLog
 from controller.service import ControllerService
 from ottla.core.health.definitions import lagging_replicas
 from ottla.protocol.calls.healing import STATES

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from broker.http.readiness import Readiness
     from broker.server.broker import Broker
     from broker.tls.certificates import ReloadingPemValue
-    from controller.quorum.raft_log import RaftMetadataLog
+    from controller.quorum.raft_metadata_log import RaftMetadataLog
     from controller.service import ControllerService
     from ottla.core.clock import Clock
     from ottla.core.health.load import BrokerLoad

@@ -21,7 +21,7 @@ from controller.quorum.inbox import VoterJoinRequest
 from controller.quorum.listening import INCOMING_CALLS_MAX, RaftListener
 from controller.quorum.messages import AppendEntries
 from controller.quorum.metadata_log import Leadership, NotLeader
-from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.raft_metadata_log import RaftMetadataLog
 from controller.quorum.tls import PemContents, QuorumTls
 from controller.quorum.voter_set import VoterNode, VoterSet
 from controller.quorum.voter_thread import VoterThread

@@ -17,10 +17,10 @@ from controller import timeouts
 from controller.active import voter_watch
 from controller.active.sessions import BrokerSession
 from controller.generated import metadata_pb2
-from controller.quorum import disk_probe, peers, raft_log
+from controller.quorum import disk_probe, peers, raft_metadata_log
 from controller.quorum.bootstrap import format_initial_voter
 from controller.quorum.metadata_log import NotLeader, ProposalOutcomeUnknown
-from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.raft_metadata_log import RaftMetadataLog
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
 from controller.state_machine import EventBridge, MetadataStateMachine
@@ -204,7 +204,7 @@ async def test_a_voter_whose_event_loop_is_stuck_hands_leadership_over() -> None
 
 @in_loop
 async def test_a_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(raft_log, "STOP_SECONDS_MAX", 0.2)
+    monkeypatch.setattr(raft_metadata_log, "STOP_SECONDS_MAX", 0.2)
     async with quorum_of(3) as (stuck, *others):
         stuck.disk.responds.clear()
         with contextlib.suppress(ProposalOutcomeUnknown):

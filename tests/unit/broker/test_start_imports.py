@@ -77,7 +77,7 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
             "controller",
             ["broker.server.broker", "broker.api.handlers.produce", "ottla.record.batch"],
         ),
-        ("broker", ["controller.quorum.raft_log", "controller.service", "pysyncobj"]),
+        ("broker", ["controller.quorum.raft_metadata_log", "controller.service", "pysyncobj"]),
     ],
 )
 def test_a_node_loads_only_its_roles(role: str, others: list[str]) -> None:

@@ -8,7 +8,7 @@ from controller.quorum.bootstrap import format_initial_voter
 from controller.quorum.metadata_log import (
     Leadership,
 )
-from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.raft_metadata_log import RaftMetadataLog
 from ottla.core.addresses import Address
 from tests.support.controller.raft_simulation import History
 from tests.support.storage.memory_vfs import MemoryVfs

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from controller.quorum import raft_log as module
+from controller.quorum import raft_metadata_log as module
 from controller.quorum.metadata_log import (
     CommandTooLarge,
     Leadership,
