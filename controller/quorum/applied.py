@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 
 from controller.quorum.commands import Command, CommandAssembler
-from controller.quorum.journal import Entry
 from controller.quorum.metadata_log import StateMachine
+from controller.quorum.raft_log import Entry
 from controller.quorum.snapshot import Snapshot
 from controller.quorum.voter_set import VoterSet
 from ottla.core.errors import ConfigError, DecodeError

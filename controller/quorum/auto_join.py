@@ -14,7 +14,7 @@ A new cluster is created only if all controllers respond and are empty. A majori
 because a controller that does not respond may have the metadata of an existing cluster.
 voter_changes.py implements the leader's side. A voter that was removed does not ask to join again.
 It never receives the entry that removes it, so its own log still lists it as a voter. The exception
-is a voter that crashed right after it joined, before its journal recorded that its addition was
+is a voter that crashed right after it joined, before its Raft log recorded that its addition was
 committed.
 """
 

@@ -1,13 +1,13 @@
 """Formats a controller's metadata folder, and decides whether the controller may start from it.
 
-A *voter* is a controller in the Raft quorum. Its *journal* is the file with its Raft log, term and
+A *voter* is a controller in the Raft quorum. Its *Raft log* is the file with its entries, term and
 vote. This module enforces rule 3 of SAFETY.md.
 
-A missing journal is not an empty journal: a voter that lost its disk has forgotten its votes and
+A missing Raft log is not an empty Raft log: a voter that lost its disk has forgotten its votes and
 the entries that it acknowledged. Therefore a voter starts only from a folder with a *mark*, a small
-identity file that formatting writes. While the mark says FORMATTED, the journal may be missing, and
-the voter creates it. The first start changes the mark to STARTED. From then on the voter refuses to
-start if its journal is missing.
+identity file that formatting writes. While the mark says FORMATTED, the Raft log may be missing,
+and the voter creates it. The first start changes the mark to STARTED. From then on the voter
+refuses to start if its Raft log is missing.
 
 The mark, `voter.mark`, is text, one `key=value` a line, the last line the CRC-32C of those before:
 
@@ -36,15 +36,15 @@ from enum import Enum
 import crc32c
 
 from controller.generated import metadata_pb2 as pb
-from controller.quorum import journal_format, snapshot
+from controller.quorum import raft_log_format, snapshot
 from controller.quorum.first_users import write_first_users
-from controller.quorum.journal import (
+from controller.quorum.raft_log import (
     FILE_NAME,
     NEW_FILE_NAME,
     PREALLOCATED_BYTES,
-    Journal,
+    RaftLog,
 )
-from controller.quorum.journal_format import refuse_newer_file, refuse_newer_mark
+from controller.quorum.raft_log_format import refuse_newer_file, refuse_newer_mark
 from controller.quorum.remedies import DamagedVoterError
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid, random_uuid, uuid_from_text, uuid_text
@@ -58,8 +58,8 @@ _MARK_VERSION_BY_LEVEL = (_FIRST_MARK_VERSION, "2", "3", "4", "5", "6", "7", "8"
 
 
 class MarkState(Enum):
-    FORMATTED = "formatted"  # never started: the journal may be missing
-    STARTED = "started"  # has voted: the journal must be there
+    FORMATTED = "formatted"  # never started: the Raft log may be missing
+    STARTED = "started"  # has voted: the Raft log must be there
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,7 @@ def format_initial_voter(
     vfs: Vfs | None = None,
     source: random.Random | None = None,
 ) -> VoterMark:
-    """Allow voter `node_id` of a new cluster to start without a journal in `directory`.
+    """Allow voter `node_id` of a new cluster to start without a Raft log in `directory`.
 
     If this voter creates the cluster, the cluster begins with `first_users` (first_users.py).
 
@@ -184,7 +184,7 @@ def decode_mark(content: bytes) -> VoterMark:
 def refuse_newer_folder(directory: str, vfs: Vfs) -> None:
     """Raise ConfigError if a newer release wrote a file of a voter's folder. Changes nothing."""
     read_mark(directory, vfs)
-    for name, format_ in ((FILE_NAME, journal_format), (snapshot.FILE_NAME, snapshot)):
+    for name, format_ in ((FILE_NAME, raft_log_format), (snapshot.FILE_NAME, snapshot)):
         refuse_newer_file(vfs, f"{directory}/{name}", format_.MAGIC, format_.VERSION)
 
 
@@ -194,8 +194,8 @@ def open_voter_files(
     vfs: Vfs,
     *,
     preallocated_bytes: int = PREALLOCATED_BYTES,
-) -> tuple[VoterMark, Journal]:
-    """Open the files of a voter: its mark, which says who it is, and its journal.
+) -> tuple[VoterMark, RaftLog]:
+    """Open the files of a voter: its mark, which says who it is, and its Raft log.
 
     Raises ConfigError if the voter must not start, for example because its disk was lost."""
     refuse_newer_folder(directory, vfs)
@@ -211,15 +211,17 @@ def open_voter_files(
             "metadata.log.dir"
         )
     if vfs.exists(f"{directory}/{FILE_NAME}"):
-        journal = Journal.open(
+        raft_log = RaftLog.open(
             vfs, directory, node_id, mark.directory_id, preallocated_bytes=preallocated_bytes
         )
     elif mark.state is MarkState.FORMATTED:
-        journal = Journal.create(
+        raft_log = RaftLog.create(
             vfs, directory, node_id, mark.directory_id, preallocated_bytes=preallocated_bytes
         )
     else:
-        raise DamagedVoterError(f"the journal of voter {node_id} is missing from {directory}")
+        raise DamagedVoterError(
+            f"the Raft log {FILE_NAME!r} of voter {node_id} is missing from {directory}"
+        )
     try:
         if vfs.exists(f"{directory}/{NEW_FILE_NAME}"):
             vfs.unlink(f"{directory}/{NEW_FILE_NAME}")  # left by a crash, never used
@@ -227,9 +229,9 @@ def open_voter_files(
             mark = replace(mark, state=MarkState.STARTED)
             write_mark(vfs, directory, mark)
     except OSError:
-        journal.close()
+        raft_log.close()
         raise
-    return mark, journal
+    return mark, raft_log
 
 
 def block_earlier_releases(directory: str, level: int, vfs: Vfs) -> None:

@@ -37,7 +37,7 @@ class DiskProbe:
         numbers = itertools.count()
         while not self._stopped.wait(PROBE_SECONDS):
             self.write_number = next(numbers)
-            # Errors are ignored, because the probe only looks for hangs. The Raft journal handles
+            # Errors are ignored, because the probe only looks for hangs. The Raft log handles
             # the errors of its own writes.
             with (
                 contextlib.suppress(OSError),

@@ -3,20 +3,20 @@
 `RaftEngine` handles AppendEntries, snapshots and pre-votes, counts votes, and applies entries. The
 Raft library pysyncobj keeps the Raft state, grants votes, and runs a leader's sending and
 committing. The engine reaches the library only through `RaftCore` (syncobj_adapter.py). README.md
-lists the library's bugs and the workaround for each. The *journal* is the file with the log, the
-term and the vote. A *learner* is a node that receives the log before it becomes a voter.
+lists the library's bugs and the workaround for each. The *Raft log* is the file with the entries,
+the term and the vote. A *learner* is a node that receives the log before it becomes a voter.
 
 The caller passes in what arrived (`receive`, `peer_connected`, `peer_disconnected`, `submit`), then
 calls `turn()` once. A *turn* does all work that is due: it checks timers, appends, applies, syncs
-the journal and sends messages. It may omit the turn after a message that changes nothing, which is
+the Raft log and sends messages. It may omit the turn after a message that changes nothing, which is
 every message of an idle quorum. `_flush` fixes the order of effects in a turn:
 
-- Votes and acknowledgements must survive a crash. They are sent after the journal is synced.
+- Votes and acknowledgements must survive a crash. They are sent after the Raft log is synced.
 - New entries are sent before the sync, so that the leader's disk and the followers' disks work at
   the same time. The leader's own copy must be durable before it counts toward a commit. That holds
-  because each turn ends with a sync, and the journal also syncs before the commit index rises.
+  because each turn ends with a sync, and the Raft log also syncs before the commit index rises.
 
-If any method raises an OSError of the journal or an InvariantError, this voter must stop. The
+If any method raises an OSError of the Raft log or an InvariantError, this voter must stop. The
 exception is `ConflictingLeader`, after which the log is unchanged and the voter can continue.
 """
 
@@ -34,7 +34,6 @@ from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.commands import encode_voters
 from controller.quorum.elections import Elections
-from controller.quorum.journal import Journal
 from controller.quorum.library import Node
 from controller.quorum.members import Members, voter_set_in_entry
 from controller.quorum.messages import (
@@ -50,6 +49,7 @@ from controller.quorum.messages import (
     TimeoutNow,
 )
 from controller.quorum.outcomes import Applied, NotAppended, Outcome, OutcomeUnknown
+from controller.quorum.raft_log import RaftLog
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.syncobj_adapter import Callbacks, RaftCore, Role
 from controller.quorum.timings import Timings
@@ -86,7 +86,7 @@ class RaftEngine:
         self,
         node_id: int,
         configured: VoterSet,
-        journal: Journal,
+        raft_log: RaftLog,
         state: AppliedState,
         snapshots: SnapshotStore,
         send: Callable[[int, Message], None],
@@ -96,7 +96,7 @@ class RaftEngine:
         source: random.Random,
     ) -> None:
         self._node_id = node_id
-        self._journal = journal
+        self._raft_log = raft_log
         self._state = state
         self._snapshots = snapshots
         self._timings = timings
@@ -113,18 +113,18 @@ class RaftEngine:
         self._acknowledge_again_at = float("-inf")
         self._leader_commit: int | None = None
         self._peer_directory_ids: dict[int, Uuid] = {}  # the directory id of each connected node
-        last_applied = snapshots.recover(journal, state)
+        last_applied = snapshots.recover(raft_log, state)
         self.members = Members(
-            node_id, journal.header.directory_id, configured, is_founder=is_founder
+            node_id, raft_log.header.directory_id, configured, is_founder=is_founder
         )
-        self.members.read_log(state.voters, journal[:])
+        self.members.read_log(state.voters, raft_log[:])
         election_min, election_max = timings.election_min_ms / 1000, timings.election_max_ms / 1000
         self._elections = Elections(node_id, election_min, election_max, source)
         self.changes = VoterChanges(self, node_id, election_min)
         self.raft = RaftCore(
             Node(node_id),
             [Node(voter_id) for voter_id in self.members.voters.ids if voter_id != node_id],
-            journal,
+            raft_log,
             snapshots,
             timings,
             Callbacks(
@@ -139,7 +139,7 @@ class RaftEngine:
         self._advance_commit_index(last_applied)
         if not self.raft.other_voters:
             self.raft.election_deadline = float("-inf")  # nobody to wait for
-        journal.sync()
+        raft_log.sync()
 
     # Inputs
 
@@ -238,7 +238,7 @@ class RaftEngine:
             _log.info("all controllers are empty, so this one creates a new cluster")
             # An entry's first byte marks it as a command (REGULAR) or as a no-op.
             self._add_entry(library.REGULAR + encode_voters(voters), self.last_log_index() + 1, 0)
-            self._journal.sync()
+            self._raft_log.sync()
             self._maybe_hasten_first_election()
 
     def try_transfer_leadership(self, successor_id: int | None = None) -> None:
@@ -249,9 +249,9 @@ class RaftEngine:
         self.raft.transfer_leadership(None if successor_id is None else Node(successor_id))
 
     def shutdown(self) -> None:
-        """Sync and close the journal."""
+        """Sync and close the Raft log."""
         self._snapshots.wait_for_worker()
-        self._journal.close()
+        self._raft_log.close()
 
     def abandon_pending_commands(self) -> None:
         """Report an outcome for every waiting command, because this voter ends."""
@@ -336,18 +336,18 @@ class RaftEngine:
         self._outbox.append((receiver.id, message))
 
     def _flush(self) -> None:
-        """Send the outbox and sync the journal.
+        """Send the outbox and sync the Raft log.
 
         If a message relies on this voter's disk, sync first.
         """
         messages, self._outbox = self._outbox, []
-        if not self._journal.is_durable and any(
+        if not self._raft_log.is_durable and any(
             isinstance(message, MESSAGE_TYPES_SENT_AFTER_SYNC) for _, message in messages
         ):
-            self._journal.sync()
+            self._raft_log.sync()
         for peer_id, message in messages:
             self._send(peer_id, message)
-        self._journal.sync()
+        self._raft_log.sync()
 
     def _seconds_to_next_turn(self) -> float:
         if self._has_apply_backlog or self._submitted:
@@ -431,7 +431,7 @@ class RaftEngine:
         entries may conflict with the leader's log, and must not be marked as committed.
         """
         snapshot_index = self._snapshots.install(
-            request.piece, self._journal, self._state, self.raft.last_applied
+            request.piece, self._raft_log, self._state, self.raft.last_applied
         )
         if snapshot_index is None:
             # This response only shows that this voter is alive.
@@ -439,7 +439,7 @@ class RaftEngine:
             return
         if self._snapshots.was_restored:
             self.raft.last_applied = snapshot_index
-            self.members.read_log(self._state.voters, self._journal[:])
+            self.members.read_log(self._state.voters, self._raft_log[:])
             self._update_other_voters()
             for index in [index for index in self._awaiting_commit if index <= snapshot_index]:
                 _, done = self._awaiting_commit.pop(index)
@@ -758,20 +758,20 @@ class RaftEngine:
 
     def last_log_index(self) -> int:
         # An entry is a tuple (command, index, term).
-        return self._journal[-1][1]
+        return self._raft_log[-1][1]
 
     def _last_log_term(self) -> int:
-        return self._journal[-1][2]
+        return self._raft_log[-1][2]
 
     def _term_at(self, index: int) -> int | None:
         """Return the term of the entry at `index`, or None if the log has no such entry."""
-        first_index = self._journal[0][1]
+        first_index = self._raft_log[0][1]
         if first_index <= index <= self.last_log_index():
-            return self._journal[index - first_index][2]
+            return self._raft_log[index - first_index][2]
         return None
 
     def _add_entry(self, command: bytes, index: int, term: int) -> None:
-        self._journal.add(command, index, term)
+        self._raft_log.add(command, index, term)
         if (voters := voter_set_in_entry(command)) is not None:
             self.members.append(index, voters, self.raft.commit_index)
             self._update_other_voters()
@@ -791,7 +791,7 @@ class RaftEngine:
         return index
 
     def _compact_log(self) -> None:
-        self._snapshots.step(self._journal, self._state, self.raft.last_applied, library.now())
+        self._snapshots.step(self._raft_log, self._state, self.raft.last_applied, library.now())
 
 
 def _is_heartbeat_or_success(message: Message) -> bool:

@@ -32,7 +32,7 @@ from controller.decisions.user_commands import ITERATIONS_MIN, NAME_CHARACTERS_M
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.codec import scram_credential_message
-from controller.quorum.journal_format import refuse_newer_mark
+from controller.quorum.raft_log_format import refuse_newer_mark
 from ottla.core.errors import ConfigError
 from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 from storage.vfs import Vfs, read_file, replace_file

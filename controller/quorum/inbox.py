@@ -1,7 +1,7 @@
 """The events that other threads send to a controller's Raft thread, which processes them in order.
 
 A *voter* is a controller in the Raft quorum. A *call* is the gRPC stream on which one voter sends
-its messages to another. The *journal* is the file with the Raft log.
+its messages to another.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class Resign:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """A request that the voter closes its journal and ends its thread."""
+    """A request that the voter closes its Raft log and ends its thread."""
 
 
 Event: TypeAlias = (

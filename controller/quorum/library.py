@@ -3,7 +3,7 @@
 No other module imports the library.
 
 This folder relies on the inner workings of one release, so the import fails with any other release.
-(0.3.15 and earlier persist neither term nor vote.) Three parts are disabled here: the journal that
+(0.3.15 and earlier persist neither term nor vote.) Three parts are disabled here: the log file that
 the library would open, every pickle that it would read or write, and its wake-up pipe, which
 nothing closes. syncobj_adapter.py presents the remaining parts to the engine.
 """
@@ -67,7 +67,7 @@ def now() -> float:
 
 
 require_supported_version(VERSION)
-syncobj.createJournal = lambda journal: journal  # `journalFile` holds our Journal itself
+syncobj.createJournal = lambda raft_log: raft_log  # `journalFile` holds our RaftLog itself
 syncobj.Node = Node
 syncobj.monotonicTime = time.monotonic
 syncobj.pickle = _NoPickle()

@@ -26,7 +26,7 @@ from typing import Final
 
 from controller.quorum import library
 from controller.quorum.commands import decode_voters
-from controller.quorum.journal import Entry
+from controller.quorum.raft_log import Entry
 from controller.quorum.voter_set import VoterNode, VoterSet, VoterSetHistory
 from ottla.core import checked
 from ottla.core.addresses import Address

@@ -20,7 +20,7 @@ from ottla.core.errors import DecodeError
 from ottla.core.identifiers import NIL_UUID, Uuid
 
 if TYPE_CHECKING:
-    from controller.quorum.journal import Entry
+    from controller.quorum.raft_log import Entry
 
 PROTOCOL_VERSION = 1
 HELLO_METADATA_KEY = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
@@ -139,7 +139,7 @@ Message: TypeAlias = (
 )
 
 MESSAGE_TYPES_SENT_AFTER_SYNC = (RequestVote, RequestVoteResponse, AppendEntriesResponse)
-"""The kinds of messages that may be sent only after the journal is synced, because the receiver
+"""The kinds of messages that may be sent only after the Raft log is synced, because the receiver
 relies on the sender's disk.
 """
 

@@ -1,11 +1,11 @@
 """`RaftMetadataLog`: the asyncio interface to the controllers' replicated metadata log.
 
-The log uses the Raft library pysyncobj. A *voter* is a controller's part in Raft, its *journal* is
-the file with its log, and a *command* is a change of the metadata.
+The log uses the Raft library pysyncobj. A *voter* is a controller's part in Raft, its *Raft log* is
+the file with its entries, and a *command* is a change of the metadata.
 
 The voter runs on its own thread (voter_thread.py), so that it keeps sending heartbeats while the
 event loop stalls. That thread reports results and changes of leadership with
-`loop.call_soon_threadsafe`. If the journal fails or an invariant breaks, the voter stops for good
+`loop.call_soon_threadsafe`. If the Raft log fails or an invariant breaks, the voter stops for good
 and `run()` raises the reason.
 """
 
@@ -212,7 +212,7 @@ class RaftMetadataLog:
         return self._voter.unapplied
 
     def start(self) -> None:
-        """Open the journal, listen, and start the thread. Blocks while it reads the journal. Raises
+        """Open the Raft log, listen, and start the thread. Blocks while it reads the files. Raises
         ConfigError if this voter may not join; the message names the remedy."""
         check(not self._started, "the metadata log is started twice")
         self.port = self._voter.start(
@@ -225,7 +225,7 @@ class RaftMetadataLog:
         await asyncio.shield(self._ended)
 
     async def stop(self) -> None:
-        """Hand leadership over if this voter leads, then end all threads and close the journal.
+        """Hand leadership over if this voter leads, then end all threads and close the Raft log.
 
         A voter whose disk hangs is abandoned after STOP_SECONDS_MAX. Its files are then as after a
         crash.
@@ -236,7 +236,7 @@ class RaftMetadataLog:
         self._voter.post(Stop())
         if not await asyncio.to_thread(self._voter.join, STOP_SECONDS_MAX):
             _log.error(
-                "this voter stops without closing its journal, because it is stuck: check the "
+                "this voter stops without closing its Raft log, because it is stuck: check the "
                 "disk of %s",
                 self._directory,
             )

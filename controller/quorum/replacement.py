@@ -1,14 +1,14 @@
 """Reads and rewrites the metadata folder of a stopped controller, for `ottla recover`.
 
 That command builds a new Raft quorum after a majority of the controllers is lost. A folder has a
-snapshot, a *journal* with the Raft log, and a *mark* with the node id and directory id.
+snapshot, a Raft log, and a *mark* with the node id and directory id.
 
-The new content is a snapshot whose last two entries are no-ops of one term, and a journal with
+The new content is a snapshot whose last two entries are no-ops of one term, and a Raft log with
 these entries. A leader writes only one no-op per term. Such a pair therefore identifies a recovered
 folder that has not been used since.
 
 The files are first copied to `before-recovery.N` inside the folder, and not beside it, because the
-folder may be a mount point. They are then replaced in this order: snapshot, journal, mark. After a
+folder may be a mount point. They are then replaced in this order: snapshot, Raft log, mark. After a
 crash between two steps, the set of voters in the new snapshot does not contain the old mark's
 directory id. The voter then does not lead, and `read_voter_metadata` still reads the folder, so
 that the recovery can be repeated.
@@ -23,7 +23,7 @@ from typing import Final
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
-from controller.quorum import journal, library, snapshot
+from controller.quorum import library, raft_log, snapshot
 from controller.quorum.applied import AppliedState
 from controller.quorum.bootstrap import (
     MARK_FILE_NAME,
@@ -33,8 +33,8 @@ from controller.quorum.bootstrap import (
     write_mark,
 )
 from controller.quorum.commands import CommandAssembler
-from controller.quorum.journal import Entry, Journal
-from controller.quorum.journal_format import Header
+from controller.quorum.raft_log import Entry, RaftLog
+from controller.quorum.raft_log_format import Header
 from controller.quorum.snapshot import Snapshot, load_snapshot, write_snapshot
 from controller.quorum.voter_set import VoterSet
 from controller.state_machine import MetadataStateMachine
@@ -87,8 +87,8 @@ def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoterMetadata | None, boo
     machine = MetadataStateMachine()
     applied = AppliedState(machine)
     term, entries = 0, list[Entry]()
-    if vfs.exists(f"{folder}/{journal.FILE_NAME}"):
-        term, entries = Journal.read(vfs, folder)
+    if vfs.exists(f"{folder}/{raft_log.FILE_NAME}"):
+        term, entries = RaftLog.read(vfs, folder)
     index, is_unused = 1, False
     if (loaded := load_snapshot(vfs, folder)) is not None:
         latest_snapshot = loaded[0]
@@ -118,7 +118,7 @@ def back_up_files(vfs: Vfs, folder: str) -> str | None:
 
     Returns None if there are no files.
     """
-    names = (MARK_FILE_NAME, journal.FILE_NAME, snapshot.FILE_NAME)
+    names = (MARK_FILE_NAME, raft_log.FILE_NAME, snapshot.FILE_NAME)
     existing = [name for name in names if vfs.exists(f"{folder}/{name}")]
     if not existing:
         return None
@@ -153,7 +153,7 @@ def write_voter_files(
         previous, last, CommandAssembler(), (index, voters), encode_snapshot(state, index)
     )
     write_snapshot(vfs, folder, content.encode())
-    Journal.write(vfs, folder, Header(node_id, directory_id, 0), content.entries)
+    RaftLog.write(vfs, folder, Header(node_id, directory_id, 0), content.entries)
     version = mark_version(finalized_level(state))
     mark = VoterMark(state.cluster_id, node_id, (), directory_id, MarkState.STARTED, version)
     write_mark(vfs, folder, mark)

@@ -28,8 +28,8 @@ from typing import Any
 import crc32c
 
 from controller.quorum.commands import CommandAssembler
-from controller.quorum.journal import Entry
-from controller.quorum.journal_format import refuse_newer_file
+from controller.quorum.raft_log import Entry
+from controller.quorum.raft_log_format import refuse_newer_file
 from controller.quorum.remedies import damaged_file_error
 from controller.quorum.voter_set import VoterSet
 from ottla.core.errors import DecodeError

@@ -1,10 +1,10 @@
 """Takes, stores, sends and installs the Raft snapshots of one controller (*voter*).
 
-The *journal* is the file with the Raft log. A *compaction* writes a snapshot of the applied state,
-and a new journal without the entries that the snapshot covers. A *purge* is a compaction that is
-forced in order to remove a deleted secret from both files.
+A *compaction* writes a snapshot of the applied state, and a new Raft log without the entries that
+the snapshot covers. A *purge* is a compaction that is forced in order to remove a deleted secret
+from both files.
 
-An entry of the journal is a tuple (command, index, term).
+An entry of the Raft log is a tuple (command, index, term).
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from typing import Final
 
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
-from controller.quorum.journal import Journal, PendingJournalFile
 from controller.quorum.library import Node
+from controller.quorum.raft_log import PendingLogFile, RaftLog
 from controller.quorum.remedies import damaged_file_error
 from controller.quorum.snapshot import (
     FILE_NAME,
@@ -36,8 +36,8 @@ _log = logging.getLogger(__name__)
 
 _PURGED_COMMAND_PLACEHOLDER: Final = library.NO_OP + b"purged"
 """In a purge, this replaces the command of the second-to-last entry of the snapshot, which may
-contain the secret. That is safe, because the entry becomes the journal's first, which is never sent
-or applied.
+contain the secret. That is safe, because the entry becomes the Raft log's first, which is never
+sent or applied.
 """
 
 
@@ -82,43 +82,43 @@ class SnapshotStore:
         self._bytes_after_compaction = 0
         self._is_purge_unfinished = False
         self._retry_at = float("-inf")
-        # The worker's future, the new journal file, and the index of the new snapshot.
-        self._running_compaction: tuple[Future[None], PendingJournalFile, int] | None = None
+        # The worker's future, the new Raft log file, and the index of the new snapshot.
+        self._running_compaction: tuple[Future[None], PendingLogFile, int] | None = None
         self._outgoing: dict[Node, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
         self.was_restored = False
         self.is_rewrite_due = False
-        """Whether the snapshot or the journal is damaged. Any thread may set it. A compaction then
+        """Whether the snapshot or the Raft log is damaged. Any thread may set it. A compaction then
         rewrites both from memory.
         """
 
     # Start
 
-    def recover(self, journal: Journal, state: AppliedState) -> int:
-        """Restore the state from the snapshot and make the journal match it. Returns the last
+    def recover(self, raft_log: RaftLog, state: AppliedState) -> int:
+        """Restore the state from the snapshot and make the Raft log match it. Returns the last
         applied index.
 
-        A snapshot from a leader is installed in two steps: the file, then the journal. A crash
-        between them leaves a journal without the snapshot's last entry. The snapshot then replaces
-        all entries of the journal. If the journal begins after the snapshot, entries are missing.
+        A snapshot from a leader is installed in two steps: the file, then the Raft log. A crash
+        between them leaves a Raft log without the snapshot's last entry. The snapshot then replaces
+        all entries of the Raft log. If the Raft log begins after the snapshot, entries are missing.
         Raises ConfigError if a file is damaged or something is missing.
         """
         loaded = load_snapshot(self._vfs, self._folder)
         path = f"{self._folder}/{FILE_NAME}"
-        first_index = journal[0][1] if len(journal) else 0
+        first_index = raft_log[0][1] if len(raft_log) else 0
         if loaded is None:
             if first_index > 1:
                 raise damaged_file_error(
-                    path, f"it is missing, but the journal begins at {first_index}"
+                    path, f"it is missing, but the Raft log begins at {first_index}"
                 )
             return 1
         snapshot, _ = loaded
         if first_index > snapshot.index:
             raise damaged_file_error(
-                path, f"it ends at {snapshot.index}, but the journal begins at {first_index}"
+                path, f"it ends at {snapshot.index}, but the Raft log begins at {first_index}"
             )
-        if not _contains_last_entry(journal, snapshot):
-            journal.replace_entries(snapshot.entries)
+        if not _contains_last_entry(raft_log, snapshot):
+            raft_log.replace_entries(snapshot.entries)
         try:
             state.restore(snapshot)
         except ConfigError:
@@ -127,9 +127,9 @@ class SnapshotStore:
             raise damaged_file_error(
                 path, f"the controller cannot read its state: {error}"
             ) from error
-        self._on_new_snapshot(snapshot.index, journal)
-        # A crash interrupted a purge: the snapshot is purged, but the journal is not.
-        if snapshot.previous[0] == _PURGED_COMMAND_PLACEHOLDER and journal[0] != snapshot.previous:
+        self._on_new_snapshot(snapshot.index, raft_log)
+        # A crash interrupted a purge: the snapshot is purged, but the Raft log is not.
+        if snapshot.previous[0] == _PURGED_COMMAND_PLACEHOLDER and raft_log[0] != snapshot.previous:
             self._is_purge_unfinished = True
         return snapshot.index
 
@@ -143,36 +143,36 @@ class SnapshotStore:
     def is_compacting(self) -> bool:
         return self._running_compaction is not None
 
-    def step(self, journal: Journal, state: AppliedState, applied: int, now: float) -> None:
+    def step(self, raft_log: RaftLog, state: AppliedState, applied: int, now: float) -> None:
         """Begin a compaction that is due, or finish one whose files are written.
 
         `applied` is the index of the last applied entry.
         """
         if self._running_compaction is not None:
             if self._running_compaction[0].done():
-                self._finish_compaction(journal, now)
+                self._finish_compaction(raft_log, now)
             return
-        grown_bytes = journal.bytes_used - self._bytes_after_compaction
+        grown_bytes = raft_log.bytes_used - self._bytes_after_compaction
         is_due = applied > self._snapshot_index and (
             applied - self._snapshot_index >= self._timings.entries_between_snapshots
             or grown_bytes >= self._timings.snapshot_bytes
         )
-        position = applied - journal[0][1]
+        position = applied - raft_log[0][1]
         is_purge = self._snapshot_index <= state.purge_index < applied or self._is_purge_unfinished
         if not (is_due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
-        command, index, term = journal[position - 1]
+        command, index, term = raft_log[position - 1]
         previous = (_PURGED_COMMAND_PLACEHOLDER if is_purge else command, index, term)
         try:
-            snapshot = state.snapshot(previous, journal[position])
+            snapshot = state.snapshot(previous, raft_log[position])
             content = snapshot.encode()
         except Exception:
             _log.critical(
-                "the controller's state could not be copied; the journal grows", exc_info=True
+                "the controller's state could not be copied; the Raft log grows", exc_info=True
             )
             self._retry_at = now + self._timings.snapshot_retry_ms / 1000
             return
-        compaction = journal.begin_compaction(previous)
+        compaction = raft_log.begin_compaction(previous)
 
         def write() -> None:
             write_snapshot(self._vfs, self._folder, content)
@@ -180,22 +180,22 @@ class SnapshotStore:
 
         self._running_compaction = (self._worker(write), compaction, snapshot.index)
 
-    def _finish_compaction(self, journal: Journal, now: float) -> None:
+    def _finish_compaction(self, raft_log: RaftLog, now: float) -> None:
         assert self._running_compaction is not None
         future, compaction, index = self._running_compaction
         self._running_compaction = None
         try:
             future.result()
-            journal.finish_compaction(compaction)
+            raft_log.finish_compaction(compaction)
         except OSError as error:
-            if journal.is_broken:
+            if raft_log.is_broken:
                 raise
-            # The old journal is intact and stays in use. The usual reason is a full disk.
+            # The old Raft log is intact and stays in use. The usual reason is a full disk.
             _log.error("the metadata log could not be compacted and is retried later: %s", error)
-            journal.abandon_compaction()
+            raft_log.abandon_compaction()
             self._retry_at = now + self._timings.snapshot_retry_ms / 1000
             return
-        self._on_new_snapshot(index, journal)
+        self._on_new_snapshot(index, raft_log)
         self._outgoing.clear()
 
     def wait_for_worker(self) -> None:
@@ -203,10 +203,10 @@ class SnapshotStore:
         if self._running_compaction is not None:
             self._running_compaction[0].exception()
 
-    def _on_new_snapshot(self, index: int, journal: Journal) -> None:
+    def _on_new_snapshot(self, index: int, raft_log: RaftLog) -> None:
         self._snapshot_index = index
         self.is_rewrite_due = self._is_purge_unfinished = False
-        self._bytes_after_compaction = journal.bytes_used
+        self._bytes_after_compaction = raft_log.bytes_used
 
     # Sending
 
@@ -248,7 +248,7 @@ class SnapshotStore:
     # Installing
 
     def install(
-        self, piece: bytes, journal: Journal, state: AppliedState, applied: int
+        self, piece: bytes, raft_log: RaftLog, state: AppliedState, applied: int
     ) -> int | None:
         """Process a piece of a snapshot. With the last piece, returns the index up to which this
         voter's log equals the leader's; before that, None.
@@ -269,24 +269,24 @@ class SnapshotStore:
             _log.error("rejected a snapshot from the leader: %s", error)
             self._incoming.reset()
             return None
-        if snapshot.index <= applied or _contains_last_entry(journal, snapshot):
+        if snapshot.index <= applied or _contains_last_entry(raft_log, snapshot):
             return snapshot.index
         self.wait_for_worker()
         self._running_compaction = None
-        journal.retry_while_disk_full(
+        raft_log.retry_while_disk_full(
             lambda: retry_on_descriptor_shortage(write_snapshot, self._vfs, self._folder, content)
         )
-        journal.replace_entries(snapshot.entries)
+        raft_log.replace_entries(snapshot.entries)
         state.restore(snapshot)
-        self._on_new_snapshot(snapshot.index, journal)
+        self._on_new_snapshot(snapshot.index, raft_log)
         self._outgoing.clear()
         self.was_restored = True
         return snapshot.index
 
 
-def _contains_last_entry(journal: Journal, snapshot: Snapshot) -> bool:
+def _contains_last_entry(raft_log: RaftLog, snapshot: Snapshot) -> bool:
     """Return whether the log contains the last entry of the snapshot."""
-    if not len(journal):
+    if not len(raft_log):
         return False
-    position = snapshot.index - journal[0][1]
-    return 0 <= position < len(journal) and journal[position][2] == snapshot.term
+    position = snapshot.index - raft_log[0][1]
+    return 0 <= position < len(raft_log) and raft_log[position][2] == snapshot.term

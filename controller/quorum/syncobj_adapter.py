@@ -3,7 +3,7 @@
 
 This is the only module that knows the library's private names and its message dictionaries. It
 contains no Raft logic: every decision is made in engine.py, or in the library's own code. A *voter*
-is a controller in the quorum, and its *journal* is the file with its log, term and vote.
+is a controller in the quorum, and its *Raft log* is the file with its entries, term and vote.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from enum import Enum
 from typing import Any
 
 from controller.quorum import library
-from controller.quorum.journal import Entry, Journal
 from controller.quorum.library import Node
 from controller.quorum.messages import (
     AppendEntries,
@@ -24,6 +23,7 @@ from controller.quorum.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
+from controller.quorum.raft_log import Entry, RaftLog
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from ottla.core.errors import InvariantError
@@ -64,14 +64,14 @@ class RaftCore:
         self,
         node: Node,
         other_voters: Iterable[Node],
-        journal: Journal,
+        raft_log: RaftLog,
         snapshots: SnapshotStore,
         timings: Timings,
         callbacks: Callbacks,
     ) -> None:
-        self._journal = journal
+        self._raft_log = raft_log
         self._syncobj: Any = _HookedSyncObj(
-            node, other_voters, _make_syncobj_conf(timings, journal), callbacks
+            node, other_voters, _make_syncobj_conf(timings, raft_log), callbacks
         )
         self._syncobj._SyncObj__serializer = _SnapshotPieceSource(snapshots)
         self._syncobj._SyncObj__needLoadDumpFile = False
@@ -137,9 +137,9 @@ class RaftCore:
         return index
 
     def set_commit_index(self, index: int) -> None:
-        """Set the commit index here and in the journal, which first syncs its entries."""
+        """Set the commit index here and in the Raft log, which first syncs its entries."""
         self._syncobj._SyncObj__raftCommitIndex = index
-        self._journal.setRaftCommitIndex(index)
+        self._raft_log.setRaftCommitIndex(index)
 
     @property
     def last_applied(self) -> int:
@@ -312,7 +312,7 @@ class _SnapshotPieceSource:
         self._snapshots.cancel_sending(node)
 
 
-def _make_syncobj_conf(timings: Timings, journal: Journal) -> Any:
+def _make_syncobj_conf(timings: Timings, raft_log: RaftLog) -> Any:
     return library.SyncObjConf(
         autoTick=False,
         appendEntriesUseBatch=False,
@@ -323,7 +323,7 @@ def _make_syncobj_conf(timings: Timings, journal: Journal) -> Any:
         leaderFallbackTimeout=timings.check_quorum_timeout_ms / 1000,
         connectionTimeout=max(1.0, timings.election_max_ms / 1000),
         dynamicMembershipChange=False,
-        journalFile=journal,
+        journalFile=raft_log,
         fullDumpFile=None,
         useFork=False,
     )

@@ -12,7 +12,7 @@ class Timings:
     The defaults suit voters within one region. With a round trip of 300 ms it takes 2 to 6 s to
     elect a leader, because each election without a result makes the next one longer (elections.py).
 
-    Election timeouts are well above the p99 of a journal sync while brokers write 150 MB/s to the
+    Election timeouts are well above the p99 of a Raft log sync while brokers write 150 MB/s to the
     same disk. A leader that hears from no majority for `check_quorum_timeout_ms` steps down. Until
     then it may act as the leader although a new one was elected. Every request of a controller
     therefore carries the term, so that a stale leader can be recognized. Both timeouts grow where

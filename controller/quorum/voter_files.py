@@ -1,9 +1,9 @@
 """Finds damage in the metadata folder of a running controller, and rewrites the files from memory.
 
-The files are the *journal* with the Raft log, the snapshot, and the *mark*, which identifies the
-controller. The controller (*voter*) loads them only when it starts, and refuses to start if one is
-damaged. A *scrub* verifies their checksums while the voter runs, when its memory still has
-everything that is needed to rewrite them.
+The files are the Raft log, the snapshot, and the *mark*, which identifies the controller. The
+controller (*voter*) loads them only when it starts, and refuses to start if one is damaged. A
+*scrub* verifies their checksums while the voter runs, when its memory still has everything that is
+needed to rewrite them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 
 from crc32c import crc32c
 
-from controller.quorum import journal, snapshot
+from controller.quorum import raft_log, snapshot
 from controller.quorum.bootstrap import (
     MARK_FILE_NAME,
     VoterMark,
@@ -43,14 +43,19 @@ class VoterFiles:
     """
 
     def __init__(
-        self, vfs: Vfs, folder: str, mark: VoterMark, log: journal.Journal, snapshots: SnapshotStore
+        self,
+        vfs: Vfs,
+        folder: str,
+        mark: VoterMark,
+        log: raft_log.RaftLog,
+        snapshots: SnapshotStore,
     ) -> None:
         self.read_bytes = 0
         """The number of bytes that the last scrub read."""
         self._vfs = vfs
         self._folder = folder
         self._mark = mark
-        self._journal = log
+        self._raft_log = log
         self._snapshots = snapshots
         self._mark_lock = threading.Lock()
 
@@ -95,7 +100,7 @@ class VoterFiles:
                 write_mark(self._vfs, self._folder, self._mark)
         if not self.is_rewrite_due:
             intact = {
-                journal.FILE_NAME: self._is_journal_intact(),
+                raft_log.FILE_NAME: self._is_raft_log_intact(),
                 snapshot.FILE_NAME: self._is_snapshot_intact(),
             }
             damaged += [name for name in intact if not intact[name]]
@@ -105,17 +110,17 @@ class VoterFiles:
             logger.error("%s/%s is damaged, and is written anew from memory", self._folder, name)
         return damaged
 
-    def _is_journal_intact(self) -> bool:
-        """Return whether the journal file has the size and the checksum of its last sync.
+    def _is_raft_log_intact(self) -> bool:
+        """Return whether the Raft log file has the size and the checksum of its last sync.
 
         A file that is being replaced counts as intact.
         """
-        if (synced := self._journal.synced) is None:
+        if (synced := self._raft_log.synced) is None:
             return True
-        with contextlib.suppress(FileNotFoundError), self._open(journal.FILE_NAME) as file:
+        with contextlib.suppress(FileNotFoundError), self._open(raft_log.FILE_NAME) as file:
             if file.size() >= synced.size and self._checksum(file, synced.end) == synced.checksum:
                 return True
-        later = self._journal.synced  # a compaction may have replaced the file meanwhile
+        later = self._raft_log.synced  # a compaction may have replaced the file meanwhile
         return later is None or later.generation != synced.generation
 
     def _is_snapshot_intact(self) -> bool:

@@ -334,14 +334,14 @@ class VoterThread:
                 "another metadata.log.dir"
             ) from error
         undo.callback(lock.release)
-        mark, journal = open_voter_files(directory, self._node_id, vfs)
-        undo.callback(journal.close)
+        mark, raft_log = open_voter_files(directory, self._node_id, vfs)
+        undo.callback(raft_log.close)
         self._level_in_mark = mark.level
         identity = VoterIdentity(
             mark.cluster_id,
             self._node_id,
             mark.directory_id,
-            journal.incarnation,
+            raft_log.incarnation,
             process=random.SystemRandom().getrandbits(64),
             internal=self._internal,
             folder=os.path.abspath(directory),
@@ -361,11 +361,11 @@ class VoterThread:
         snapshots = SnapshotStore(
             vfs, directory, timings, worker=worker, has_credit=transport.has_credit
         )
-        self.files = VoterFiles(vfs, directory, mark, journal, snapshots)
+        self.files = VoterFiles(vfs, directory, mark, raft_log, snapshots)
         engine = RaftEngine(
             self._node_id,
             initial_voter_set(self._voters),
-            journal,
+            raft_log,
             self.state,
             snapshots,
             lambda peer_id, message: transport.send(peer_id, self._add_stamp_and_report(message)),
@@ -391,7 +391,7 @@ class VoterThread:
             self.post,
             self.mounts,
         )
-        journal.space_wait = self._space_wait
+        raft_log.space_wait = self._space_wait
         return engine, transport
 
     def _add_stamp_and_report(self, message: Message) -> Message:
@@ -409,7 +409,7 @@ class VoterThread:
             self._serve(engine)
             engine.shutdown()
         except StoppedOnFullDisk:
-            _log.warning("this voter stops without closing its journal, because its disk is full")
+            _log.warning("this voter stops without closing its Raft log, because its disk is full")
         except BaseException as error:
             is_unexpected = not isinstance(error, ConfigError)
             _log.critical("this voter stops: %s", error, exc_info=is_unexpected)

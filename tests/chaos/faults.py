@@ -281,7 +281,7 @@ def disk_full(scene: Scene, rng: random.Random, seconds: float) -> Steps:
 
 
 def slow_disk(scene: Scene, rng: random.Random, seconds: float) -> Steps:
-    """Writes that one node waits for (syncs of the quorum's journal, of logs) crawl."""
+    """Writes that one node waits for (syncs of the Raft log, of logs) crawl."""
     node = rng.choice(sorted(set(scene.nodes) - scene.slow) or scene.nodes)
     if node in scene.slow:
         raise NotNow("every disk is slow")

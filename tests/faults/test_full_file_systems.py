@@ -78,8 +78,8 @@ def test_a_node_keeps_running_when_its_ballast_is_used_up(tmp_path: Path) -> Non
         Cluster(brokers=1, settings=settings, directory=tmp_path / "cluster") as cluster,
     ):
         cluster.pause(1)
-        for journal in disk.path.rglob("journal"):  # as where blocks are copied on write
-            subprocess.run(["fallocate", "--dig-holes", journal], check=True)
+        for raft_log in disk.path.rglob("journal"):  # as where blocks are copied on write
+            subprocess.run(["fallocate", "--dig-holes", raft_log], check=True)
         disk.fill()
         cluster.resume(1)
         with contextlib.suppress(OttlaError), Admin(cluster.bootstrap, timeout_seconds=10) as admin:

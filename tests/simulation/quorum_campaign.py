@@ -1,5 +1,5 @@
 # ruff: noqa: T201 - a command that prints its report
-"""The quorum under random faults, one seed a run: real engines and journals, virtual time.
+"""The quorum under random faults, one seed a run: real engines and Raft logs, virtual time.
 
     python -m tests.simulation.quorum_campaign --seeds 200        counts of everything
     python -m tests.simulation.quorum_campaign --seed 17          one run and its log of events

@@ -17,10 +17,10 @@ from typing import Any
 from unittest import mock
 
 from controller.quorum.engine import RaftEngine
-from controller.quorum.journal import Journal
 from controller.quorum.library import Node
 from controller.quorum.members import Members
 from controller.quorum.messages import AppendEntries, InstallSnapshot, RequestVoteResponse
+from controller.quorum.raft_log import RaftLog
 from controller.quorum.syncobj_adapter import Role
 from tests.simulation.quorum_campaign import run_seed
 from tests.support.controller.raft_simulation import Simulation
@@ -29,8 +29,8 @@ _on_append_entries = RaftEngine._on_append_entries
 _on_install_snapshot = RaftEngine._on_install_snapshot
 
 
-def _forget_vote(journal: Journal, term: int, voted_for: int | None) -> None:
-    journal._term, journal._voted_for = term, voted_for
+def _forget_vote(raft_log: RaftLog, term: int, voted_for: int | None) -> None:
+    raft_log._term, raft_log._voted_for = term, voted_for
 
 
 def _send_before_sync(engine: RaftEngine) -> None:
@@ -93,7 +93,7 @@ def _truncate_entries_alone(engine: RaftEngine, index: int) -> None:
 
 
 PLANTED = (
-    PlantedFault("forget the vote", ((Journal, "setCurrentTerm", _forget_vote),), 6),
+    PlantedFault("forget the vote", ((RaftLog, "setCurrentTerm", _forget_vote),), 6),
     PlantedFault(
         "send before the sync",
         ((RaftEngine, "_flush", _send_before_sync), (Simulation, "checks_sync_before_send", False)),

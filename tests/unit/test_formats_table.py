@@ -6,12 +6,11 @@ import re
 from pathlib import Path
 
 from broker.node.recovery import metadata_copy
-from controller.quorum import bootstrap, first_users, journal_format, snapshot
+from controller.quorum import bootstrap, first_users, raft_log_format, snapshot
 from ottla.record.batch import MAGIC
 from ottla.tools.local.plan import PLAN_VERSION
 from storage.checkpoints import cache as checkpoints
-from storage.directories import journal_format as appends_journal
-from storage.directories import marks
+from storage.directories import journal_format, marks
 from storage.manifest import manifest
 from storage.segments import transaction_index
 
@@ -20,7 +19,7 @@ TABLE = TEXT.partition("### Formats and versions")[2]
 WRITTEN = {
     "`meta.properties`": marks.FORMAT_VERSION,
     "`stop.mark`": marks.FORMAT_VERSION,
-    "`appends.journal`": appends_journal.FORMAT_VERSION,
+    "`appends.journal`": journal_format.FORMAT_VERSION,
     "`checkpoints.lmdb`": checkpoints.FORMAT_VERSION,
     "`partition.metadata`": marks.PARTITION_METADATA_VERSION,
     "`moving`": marks.MOVING_FILE_VERSION,
@@ -32,7 +31,7 @@ WRITTEN = {
     "`voter.mark`": int(bootstrap._MARK_VERSION_BY_LEVEL[-1]),
     "`metadata.copy`": metadata_copy.VERSION,
     "`first.users`": first_users.VERSION,
-    "`journal`": journal_format.VERSION,
+    "`journal`": raft_log_format.VERSION,
     "`snapshot`": snapshot.VERSION,
     "`cluster.json`": PLAN_VERSION,
 }

@@ -16,9 +16,9 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_from_message
 from controller.metadata.state import Record
 from controller.quorum.applied import AppliedState
-from controller.quorum.journal import Journal
-from controller.quorum.journal_format import scan
 from controller.quorum.library import REGULAR
+from controller.quorum.raft_log import RaftLog
+from controller.quorum.raft_log_format import scan
 from controller.quorum.snapshot import load_snapshot
 from storage.vfs.interface import read_file
 from storage.vfs.real import OsVfs
@@ -53,15 +53,15 @@ def logged(metadata: Path) -> Commands:
     with tempfile.TemporaryDirectory(prefix="ottla-decisions-") as folder:
         shutil.copytree(metadata, folder, dirs_exist_ok=True)
         header = scan(read_file(vfs, f"{folder}/journal")).header
-        journal = Journal.open(vfs, folder, header.node_id, header.directory_id)
+        raft_log = RaftLog.open(vfs, folder, header.node_id, header.directory_id)
         applied = 0
         if loaded := load_snapshot(vfs, folder):
             state.restore(loaded[0])
             applied = loaded[0].index
-        for entry, index, term in journal[:]:
-            if applied < index <= journal.getRaftCommitIndex() and entry[:1] == REGULAR:
+        for entry, index, term in raft_log[:]:
+            if applied < index <= raft_log.getRaftCommitIndex() and entry[:1] == REGULAR:
                 state.apply(index, term, entry[1:])
-        journal.close()
+        raft_log.close()
     return found
 
 

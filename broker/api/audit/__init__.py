@@ -6,7 +6,7 @@ partitions.py      splits a change by the results of its partitions
 refusals.py        which resources a response refuses
 summary.py         summarizes a change, without secrets
 entry.py           the format of one line
-journal.py         counts equal entries, and passes lines on without blocking the event loop
+audit_queue.py     counts equal entries, and passes lines on without blocking the event loop
 series.py          joins events that a client repeats all the time
 rotated_file.py    writes the file, and rotates it
 topic.py           writes the topic

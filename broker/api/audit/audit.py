@@ -12,8 +12,8 @@ All other handlers stay as they are, so that they cost nothing. If the dispatche
 before its handler runs, it reports that with `note_refused`.
 
 A *refusal* is a failed authorization or authentication, and a *right* is a permission that ACLs
-grant. Each entry is passed to every `Journal`, which is the queue of one destination: the audit
-file or the audit topic.
+grant. Each entry is passed to every `AuditQueue`, which serves one destination: the audit file or
+the audit topic.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from broker.api.audit.audit_queue import ENTRIES_PER_CLIENT_MAX, AuditQueue
 from broker.api.audit.changes import (
     CHANGE_SPECS,
     ChangedResource,
@@ -48,7 +49,6 @@ from broker.api.audit.entry import (
     change_may_have_applied,
     truncate_text,
 )
-from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX, Journal
 from broker.api.audit.refusals import refused_resources, resource_name_of
 from broker.api.audit.rotated_file import RotatedFile
 from broker.api.audit.settings import AuditSettings
@@ -99,31 +99,31 @@ ResponseObserver: TypeAlias = Callable[
 
 
 class Audit:
-    """Creates the audit entries, and passes each to all journals."""
+    """Creates the audit entries, and passes each to all queues."""
 
-    def __init__(self, *journals: Journal, logins: bool = False, http_reads: bool = False) -> None:
-        self.journals = journals
+    def __init__(self, *queues: AuditQueue, logins: bool = False, http_reads: bool = False) -> None:
+        self.queues = queues
         self._audits_logins = logins
         self._audits_http_reads = http_reads
 
     async def run(self) -> None:
         """Write entries until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for journal in self.journals:
-                group.create_task(journal.run())
+            for queue in self.queues:
+                group.create_task(queue.run())
 
     async def flush(self) -> None:
         """Wait a limited time until all entries are written."""
-        await asyncio.gather(*(journal.flush() for journal in self.journals))
+        await asyncio.gather(*(queue.flush() for queue in self.queues))
 
     def _add_entry(self, entry: AuditEntry) -> None:
-        for journal in self.journals:
-            journal.note(entry)
+        for queue in self.queues:
+            queue.note(entry)
 
     def _count_lost_entries(self, count: int) -> None:
         """Count `count` events for which no entry could be made."""
-        for journal in self.journals:
-            journal.lost += count
+        for queue in self.queues:
+            queue.lost += count
 
     def wrap(self, spec: HandlerSpec, *, has_authorizer: bool) -> HandlerSpec:
         """Return `spec`, or a copy of it whose handler also makes audit entries."""
@@ -660,16 +660,16 @@ def open_audit(
     """Open the audit log, or return None if it is off. Raises ConfigError if its file cannot be
     written.
     """
-    journals = []
+    queues = []
     if settings.file is not None:
         file = RotatedFile(settings.file, settings.file_bytes_max, settings.files_kept)
 
         async def write(lines: Sequence[bytes]) -> int:
             return await asyncio.to_thread(file.write, lines)
 
-        journals.append(Journal(settings.file, write, clock, node_id))
+        queues.append(AuditQueue(settings.file, write, clock, node_id))
     if topic is not None:
-        journals.append(Journal(f"topic {settings.topic}", topic.write, clock, node_id))
-    if not journals:
+        queues.append(AuditQueue(f"topic {settings.topic}", topic.write, clock, node_id))
+    if not queues:
         return None
-    return Audit(*journals, logins=settings.logins, http_reads=settings.http_reads)
+    return Audit(*queues, logins=settings.logins, http_reads=settings.http_reads)

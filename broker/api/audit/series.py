@@ -1,8 +1,8 @@
 """Merges audit events that a client repeats all the time: offset commits, logins and reads.
 
 A *series* is a set of equal events. Its first few events get a line each. Later events are
-*joined*: they are only counted, and one line reports them at the end of each *period*. The journal
-(journal.py) ends a period about once a minute. This module does no I/O and reads no clock.
+*joined*: they are only counted, and one line reports them at the end of each *period*. The queue
+(audit_queue.py) ends a period about once a minute. This module does no I/O and reads no clock.
 """
 
 from __future__ import annotations

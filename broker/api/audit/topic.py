@@ -59,8 +59,8 @@ class AuditTopic:
 
     After a restart or a demotion, another broker may lead this broker's partition. This broker then
     sends its entries to that leader. If `metadata.version` is below 27, the entries instead wait in
-    memory (journal.py) until this broker leads again. An entry is written twice if its partition
-    loses its leader before all in-sync replicas have it.
+    memory (audit_queue.py) until this broker leads again. An entry is written twice if its
+    partition loses its leader before all in-sync replicas have it.
 
     `replica_count` is called if the topic has to be created.
     """

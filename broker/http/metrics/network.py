@@ -7,7 +7,7 @@ from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
-from broker.api.audit.journal import Journal
+from broker.api.audit.audit_queue import AuditQueue
 from broker.api.network.listener import Server
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.telemetry.receiver import TelemetryReceiver
@@ -120,16 +120,16 @@ def api_label(api: ApiKey) -> str:
 # The audit log: how many entries were written, and how many were lost.
 
 
-def audit_families(journals: Sequence[Journal]) -> Iterator[Family]:
+def audit_families(queues: Sequence[AuditQueue]) -> Iterator[Family]:
     yield CounterMetricFamily(
         "ottla_audit_written_entries",
         "Lines written to the audit log.",
-        sum(journal.written for journal in journals),
+        sum(queue.written for queue in queues),
     )
     yield CounterMetricFamily(
         "ottla_audit_lost_entries",
         "Entries that the audit log lost: it could not be written, or a client caused too many.",
-        sum(journal.lost for journal in journals),
+        sum(queue.lost for queue in queues),
     )
 
 

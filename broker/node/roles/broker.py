@@ -232,8 +232,8 @@ class BrokerRole:
         self._parts.start(group, broker.remote_ends.run())
         if broker.audit is not None:
             self._parts.start(group, broker.audit.run())
-            for journal in broker.audit.journals:
-                self._parts.readiness.add_problem_source(journal.problems)
+            for queue in broker.audit.queues:
+                self._parts.readiness.add_problem_source(queue.problems)
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
             self._parts.readiness.add_problem_source(broker.archive.problems)

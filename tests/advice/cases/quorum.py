@@ -31,11 +31,11 @@ def metadata(site, node_id):
     return Path(site.settings[node_id]["metadata.log.dir"])
 
 
-def start_with_damaged_journal(site, node_id):
+def start_with_damaged_raft_log(site, node_id):
     site.stop(node_id)
-    with open(metadata(site, node_id) / "journal", "r+b") as journal:
-        journal.seek(700)
-        journal.write(b"\xa5" * 64)
+    with open(metadata(site, node_id) / "journal", "r+b") as raft_log:
+        raft_log.seek(700)
+        raft_log.write(b"\xa5" * 64)
     site.start(node_id)
 
 
@@ -86,23 +86,23 @@ def move_to_own_disk(site, node_id):
 
 
 @case("damaged_voter", controllers=3, auto_join=True, vary=["combined"])
-def a_journal_is_damaged_with_auto_join(site):
+def a_raft_log_is_damaged_with_auto_join(site):
     node_id = last_controller(site)
-    start_with_damaged_journal(site, node_id)
+    start_with_damaged_raft_log(site, node_id)
     expect_rejoin(site, node_id, f"start node {node_id}, which joins the quorum by itself")
 
 
 @case("damaged_voter", "not_a_voter", controllers=3, vary=["combined"])
-def a_journal_is_damaged_without_auto_join(site):
+def a_raft_log_is_damaged_without_auto_join(site):
     node_id = last_controller(site)
-    start_with_damaged_journal(site, node_id)
+    start_with_damaged_raft_log(site, node_id)
     text = f"start node {node_id} with --join, and run the commands that it prints"
     expect_rejoin(site, node_id, text)
 
 
 @case("damaged_voter", brokers=2, controllers=2, replication_factor=2, auto_join=True)
-def a_journal_of_one_of_two_controllers_is_damaged(site):
-    start_with_damaged_journal(site, last_controller(site))
+def a_raft_log_of_one_of_two_controllers_is_damaged(site):
+    start_with_damaged_raft_log(site, last_controller(site))
     site.expect_exit(2, "damaged_voter", *quorum_recovery_steps(1))
     shutil.rmtree(metadata(site, 2))
     allow_recovery(site)

@@ -104,5 +104,5 @@ def _some_batch(data: bytearray, rng: random.Random) -> int:
 
 
 def _some_byte(data: bytearray, rng: random.Random) -> int:
-    """A position before the padding of a journal or a mark."""
+    """A position before the padding of a Raft log or a mark."""
     return rng.randrange(len(data.rstrip(b"\0\n")))

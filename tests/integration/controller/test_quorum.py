@@ -1,4 +1,4 @@
-"""Real voters in one process: gRPC over loopback, journals on the real disk."""
+"""Real voters in one process: gRPC over loopback, Raft logs on the real disk."""
 
 from __future__ import annotations
 

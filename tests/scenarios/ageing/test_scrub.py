@@ -6,7 +6,7 @@ import subprocess
 from datetime import timedelta
 
 from broker.node.recovery.metadata_copy import read_copy
-from controller.quorum.journal import Journal
+from controller.quorum.raft_log import RaftLog
 from ottla.client import Admin, Consumer, Producer
 from ottla.testing import Cluster
 from ottla.tools.local.ports import free_ports
@@ -109,7 +109,7 @@ def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up
     assert "orders" in str(entry)
 
 
-def test_a_controller_that_is_no_broker_repairs_its_journal_by_itself(tmp_path):
+def test_a_controller_that_is_no_broker_repairs_its_raft_log_by_itself(tmp_path):
     raft, internal, http = (f"127.0.0.1:{port}" for port in free_ports(3))
     settings = {
         "NODE_ID": "1",
@@ -129,8 +129,8 @@ def test_a_controller_that_is_no_broker_repairs_its_journal_by_itself(tmp_path):
         stdin=subprocess.PIPE,
         cwd=tmp_path,
     ) as node:
-        journal = tmp_path / "journal"
-        wait_until(lambda: journal.exists() or node.poll())
-        flip_at(journal, 0)
-        wait_until(lambda: journal.read_bytes().startswith(b"OTTLA"))
-    assert Journal.read(OsVfs(), str(tmp_path))[1]
+        raft_log = tmp_path / "journal"
+        wait_until(lambda: raft_log.exists() or node.poll())
+        flip_at(raft_log, 0)
+        wait_until(lambda: raft_log.read_bytes().startswith(b"OTTLA"))
+    assert RaftLog.read(OsVfs(), str(tmp_path))[1]

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import Protocol
 
 from controller.quorum.engine import RaftEngine
-from controller.quorum.journal import Entry
 from controller.quorum.members import voter_set_in_entry
+from controller.quorum.raft_log import Entry
 from controller.quorum.voter_set import VoterSet, initial_voter_set
 from ottla.core.identifiers import Uuid
 
@@ -64,9 +64,9 @@ class Invariants:
 
     def _check_term_and_vote(self, voter_id: int, engine: RaftEngine) -> None:
         """A disk never forgets its term, nor for whom it voted in it."""
-        journal = engine._journal
-        disk = (voter_id, journal.header.directory_id)
-        term, vote = journal.getCurrentTerm(), journal.getVotedForNodeId()
+        raft_log = engine._raft_log
+        disk = (voter_id, raft_log.header.directory_id)
+        term, vote = raft_log.getCurrentTerm(), raft_log.getVotedForNodeId()
         known_term, known_vote = self._terms_and_votes.get(disk, (0, None))
         assert term >= known_term, f"voter {voter_id} forgot term {known_term}"
         if term == known_term and known_vote is not None:
@@ -74,9 +74,9 @@ class Invariants:
         self._terms_and_votes[disk] = (term, vote)
 
     def _check_committed(self, voter_id: int, engine: RaftEngine) -> None:
-        journal = engine._journal
-        first, commit = journal[0][1], engine.raft.commit_index
-        recent = journal[max(0, commit - RECENT - first) : max(0, commit - first + 1)]
+        raft_log = engine._raft_log
+        first, commit = raft_log[0][1], engine.raft.commit_index
+        recent = raft_log[max(0, commit - RECENT - first) : max(0, commit - first + 1)]
         if recent == self._checked_committed.get(voter_id):
             return
         self._checked_committed[voter_id] = recent
@@ -114,10 +114,10 @@ class Invariants:
             assert engine.voter_set().is_majority(not_refused), (
                 f"node {voter_id} leads in term {term} without the votes of a majority"
             )
-            first, last = engine._journal[0][1], engine.last_log_index()
+            first, last = engine._raft_log[0][1], engine.last_log_index()
             for index, (committed_term, _) in self.committed.items():
                 if index >= first and committed_term < term:
-                    held = index <= last and engine._journal[index - first][2] == committed_term
+                    held = index <= last and engine._raft_log[index - first][2] == committed_term
                     assert held, f"the leader of term {term} lacks what was committed at {index}"
         if engine.is_ready_leader():  # what was begun before it is committed
             _, committed = engine.committed_voter_set()
@@ -125,7 +125,7 @@ class Invariants:
 
     def check_logs(self, engines: Iterable[RaftEngine]) -> None:
         """Log matching, of all pairs."""
-        logs = [{index: (term, command) for command, index, term in one._journal[:]}
+        logs = [{index: (term, command) for command, index, term in one._raft_log[:]}
                 for one in engines]  # fmt: skip
         for number, log in enumerate(logs):
             for other in logs[:number]:

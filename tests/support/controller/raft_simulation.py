@@ -1,6 +1,6 @@
 """A quorum of voters in one thread: virtual time, a network that misbehaves, disks that forget.
 
-Voters are real engines over real journals on `MemoryVfs`; only clock, network and power are fake.
+Voters are real engines over real Raft logs on `MemoryVfs`; only clock, network and power are fake.
 Time moves in steps of `STEP_SECONDS`; in each, due messages arrive and due turns are taken. After
 every step the safety properties of Raft are checked over all that was ever applied anywhere.
 """
@@ -100,12 +100,12 @@ class Simulation:
     def _start(self, voter_id: int) -> None:
         voter = self.voters[voter_id]
         voter.machine = History()
-        mark, journal = open_voter_files(FOLDER, voter_id, voter.vfs, preallocated_bytes=1 << 16)
+        mark, raft_log = open_voter_files(FOLDER, voter_id, voter.vfs, preallocated_bytes=1 << 16)
         voter.state = AppliedState(voter.machine)
         voter.engine = RaftEngine(
             voter_id,
             voter.settings,
-            journal,
+            raft_log,
             voter.state,
             SnapshotStore(voter.vfs, FOLDER, self.timings),
             lambda peer, message: self._send(voter_id, peer, message),
@@ -219,9 +219,9 @@ class Simulation:
     def _send(self, source: int, target: int, message: Message) -> None:
         self.sent.append((source, target, message))
         if isinstance(message, MESSAGE_TYPES_SENT_AFTER_SYNC) and self.checks_sync_before_send:
-            journal = self.voters[source].running._journal
-            assert journal.is_durable, (
-                "a vote or an acknowledgement left before the journal was synced"
+            raft_log = self.voters[source].running._raft_log
+            assert raft_log.is_durable, (
+                "a vote or an acknowledgement left before the Raft log was synced"
             )
         if (source, target) not in self._links:
             return
@@ -286,10 +286,10 @@ class Simulation:
         now = self.clock.seconds
         if voter.busy_until > now:
             return
-        generation = engine._journal.header.generation
+        generation = engine._raft_log.header.generation
         try:
             voter.due = now + engine.turn()
-            self.counts["compaction"] += engine._journal.header.generation > generation
+            self.counts["compaction"] += engine._raft_log.header.generation > generation
         except SimulatedCrash:
             self._crash_in_midst(voter.voter_id)
         if self.random.random() * 100 < self.slow_disk_seconds_max:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from broker.api.audit.audit import Audit
-from broker.api.audit.journal import Journal
+from broker.api.audit.audit_queue import AuditQueue
 from broker.api.handlers.services import BrokerServices
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import ANONYMOUS
@@ -86,7 +86,7 @@ class LargeCluster:
         client = ControllerClient(identity, cache, settings.control, clock)
         cast(Any, client).commands.execute = self._execute
         cast(Any, client).voters._send_with_retries = self._ask_quorum
-        self.audit = Audit(Journal("nowhere", cast(Any, None), clock, 1))
+        self.audit = Audit(AuditQueue("nowhere", cast(Any, None), clock, 1))
         absent = cast(Any, None)
         self.services = BrokerServices(1, CLUSTER, settings, clock, cache, client, *[absent] * 10)
         self.services.replicas = cast(Any, SimpleNamespace())

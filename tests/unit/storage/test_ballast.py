@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from controller.quorum.journal import Journal
+from controller.quorum.raft_log import RaftLog
 from storage.ballast import (
     BALLAST_FILE_BYTES,
     BALLAST_FILES_MAX,
@@ -67,27 +67,27 @@ def test_a_write_that_keeps_failing_raises_its_error(error, is_routine, left):
     assert pieces(vfs) == left
 
 
-def test_the_journal_the_manifest_and_the_mark_survive_a_refused_overwrite():
+def test_the_raft_log_the_manifest_and_the_mark_survive_a_refused_overwrite():
     vfs = disk()
-    journal = Journal.create(vfs, "/data", 1, bytes(16), preallocated_bytes=8192)
+    raft_log = RaftLog.create(vfs, "/data", 1, bytes(16), preallocated_bytes=8192)
     file = ManifestFile(vfs, "/data/t-0")
     file.write(Manifest(bytes(16), 0, generation=1), is_durable=True)
     write_mark(vfs, "/data", MarkState.RUNNING, 1)
     for name, times in (("journal", 1), ("manifest", 1), ("stop.mark", 2)):
         vfs.fail("write", errno.ENOSPC, path=name, times=times)
-    journal.setCurrentTerm(7, 1)
+    raft_log.setCurrentTerm(7, 1)
     file.write(Manifest(bytes(16), 0, generation=2), is_durable=True)
     write_mark(vfs, "/data", MarkState.CLEAN, 1)
-    assert Journal.read(vfs, "/data")[0] == 7
+    assert RaftLog.read(vfs, "/data")[0] == 7
     assert file.read().generation == 2
     assert read_stop_state(vfs, "/data")[0] is StopState.CLEAN
     assert pieces(vfs) == BALLAST_FILES_MAX - 3
 
 
-def test_a_journal_grows_by_its_records_if_no_more_fits():
+def test_a_raft_log_grows_by_its_records_if_no_more_fits():
     vfs = MemoryVfs(capacity=12_000)
     vfs.mkdirs("/data")
-    journal = Journal.create(vfs, "/data", 1, bytes(16), preallocated_bytes=8192)
-    journal.add(bytes(9000), 1, 1)
-    journal.sync()
-    assert Journal.read(vfs, "/data")[1] == [(bytes(9000), 1, 1)]
+    raft_log = RaftLog.create(vfs, "/data", 1, bytes(16), preallocated_bytes=8192)
+    raft_log.add(bytes(9000), 1, 1)
+    raft_log.sync()
+    assert RaftLog.read(vfs, "/data")[1] == [(bytes(9000), 1, 1)]

@@ -2,7 +2,7 @@
 
 The app runs on an event loop in the test's process. A *redirect* makes the other apps of the
 process use the test's cluster too. A *leftover* is a thread or task that outlives the test, and is
-not allowed to send to the app's regular cluster. The `Journal` records what the listeners do, for
+not allowed to send to the app's regular cluster. `AppActivity` records what the listeners do, for
 the messages of failed tests.
 """
 
@@ -24,8 +24,8 @@ from ottla.app.listener import Listener, consumed_dead_letter_topics
 from ottla.app.retries import without_delays
 from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Hosted, TestHost
+from ottla.app.testing.activity import AppActivity
 from ottla.app.testing.async_run import AsyncRun
-from ottla.app.testing.journal import Journal
 from ottla.app.testing.portals import portals_to
 from ottla.app.testing.run import Run
 from ottla.app.testing.topics import Topics
@@ -110,9 +110,9 @@ def hosted(
         if not real_delays:
             app.listeners = [_without_retry_delays(listener) for listener in listeners]
             stack.callback(setattr, app, "listeners", listeners)
-        journal = Journal()
-        app.observers.append(journal)
-        stack.callback(app.observers.remove, journal)
+        activity = AppActivity()
+        app.observers.append(activity)
+        stack.callback(app.observers.remove, activity)
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
         handlers = [handler for listener in listeners for handler in listener.handlers]
         names = {name for handler in handlers for name in (*handler.topics, handler.to) if name}
@@ -121,7 +121,7 @@ def hosted(
         sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, redirect.applied_to({})))
         stack.callback(sender.close)
         host = TestHost(_STOP_SECONDS)
-        run = Run(app, registry(), sender, topics, journal, loop, host)
+        run = Run(app, registry(), sender, topics, activity, loop, host)
         # `portals_to` makes a web framework's `TestClient` run on the app's loop.
         with _run_app(app, host, loop), portals_to(loop):
             try:
@@ -129,7 +129,7 @@ def hosted(
             finally:
                 run._end()
         run._reraise_handler_exit()
-    journal.warn_of_pauses()
+    activity.warn_of_pauses()
 
 
 @contextlib.contextmanager

@@ -31,7 +31,7 @@ from ottla.app.outbox_types import event_annotation
 from ottla.app.records import Headers, Key, Record, Sent, header_list, key_bytes
 from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Host, Hosted
-from ottla.app.testing.journal import Journal, by_topic
+from ottla.app.testing.activity import AppActivity, by_topic
 from ottla.app.testing.topics import POLL_SECONDS, Topics, receives
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import OttlaError
@@ -70,7 +70,7 @@ class Run:
         registry: SchemaRegistry,
         sender: Sender,
         topics: Topics,
-        journal: Journal,
+        journal: AppActivity,
         loop: asyncio.AbstractEventLoop,
         host: Host | None = None,
     ) -> None:
@@ -78,7 +78,7 @@ class Run:
         self._registry = registry
         self._sender = sender
         self._topics = topics
-        self._journal = journal
+        self._activity = journal
         self._loop = loop
         self._sent: Counter[str] = Counter()
         self._expected_formats = ExpectedFormats()
@@ -286,11 +286,11 @@ class Run:
         lines = [
             f"{event} within {timeout:g} s",
             f"the test sent {by_topic(self._sent)}",
-            *self._journal.lines(self._app.listeners, self._loop),
+            *self._activity.lines(self._app.listeners, self._loop),
             *(f"not healthy: {problem}" for problem in self._app.problems()),
         ]
         error = TimeoutError("\n  ".join(lines))
-        error.__cause__ = self._journal.last_error
+        error.__cause__ = self._activity.last_error
         return error
 
     def _listeners_of_topic(self, topic: str) -> list[Listener]:

@@ -85,7 +85,7 @@ def test_a_removed_voter_does_not_ask_to_join_again() -> None:
         quorum.commit("one")
         quorum.converge()
         assert isinstance(quorum.remove_voter(4), Applied)
-        quorum.run(2)  # the journal records its commit index about once a second
+        quorum.run(2)  # the Raft log records its commit index about once a second
         quorum.crash(4)
         quorum.start(4)
         quorum.run(1)

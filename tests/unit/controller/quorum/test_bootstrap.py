@@ -32,13 +32,13 @@ def test_a_formatted_voter_starts_from_nothing_once() -> None:
     mark = _format(vfs)
     assert read_mark("/q", vfs) == mark
     assert (mark.voters, mark.state) == ((1, 2, 3), MarkState.FORMATTED)
-    opened, journal = open_voter_files("/q", 1, vfs)
-    journal.add(b"x", 1, 0)
-    journal.close()
+    opened, raft_log = open_voter_files("/q", 1, vfs)
+    raft_log.add(b"x", 1, 0)
+    raft_log.close()
     assert opened.state is MarkState.STARTED
-    again, journal = open_voter_files("/q", 1, vfs)
+    again, raft_log = open_voter_files("/q", 1, vfs)
     assert again == opened
-    assert len(journal) == 1
+    assert len(raft_log) == 1
 
 
 def test_a_folder_without_a_mark_does_not_vote() -> None:
@@ -46,7 +46,7 @@ def test_a_folder_without_a_mark_does_not_vote() -> None:
         open_voter_files("/q", 1, MemoryVfs())
 
 
-def test_a_journal_without_a_mark_does_not_vote() -> None:
+def test_a_raft_log_without_a_mark_does_not_vote() -> None:
     vfs = MemoryVfs()
     _format(vfs)
     open_voter_files("/q", 1, vfs)[1].close()
@@ -55,16 +55,16 @@ def test_a_journal_without_a_mark_does_not_vote() -> None:
         open_voter_files("/q", 1, vfs)
 
 
-def test_a_voter_that_lost_its_journal_does_not_vote() -> None:
+def test_a_voter_that_lost_its_raft_log_does_not_vote() -> None:
     vfs = MemoryVfs()
     _format(vfs)
     open_voter_files("/q", 1, vfs)[1].close()
     vfs.unlink("/q/journal")
-    with pytest.raises(ConfigError, match="journal of voter 1 is missing .*do not start"):
+    with pytest.raises(ConfigError, match="'journal' of voter 1 is missing .*do not start"):
         open_voter_files("/q", 1, vfs)
 
 
-def test_the_journal_of_another_disk_does_not_vote() -> None:
+def test_the_raft_log_of_another_disk_does_not_vote() -> None:
     vfs = MemoryVfs()
     _format(vfs)
     open_voter_files("/q", 1, vfs)[1].close()

@@ -75,7 +75,7 @@ def test_entries_leave_before_the_leader_syncs(clock: Clock) -> None:
 
     def spy(peer: int, message: Message) -> None:
         if isinstance(message, AppendEntries) and message.entries:
-            durable.append(leader.running._journal.is_durable)
+            durable.append(leader.running._raft_log.is_durable)
         send(peer, message)
 
     leader.running._send = spy
@@ -93,8 +93,8 @@ def test_fault_4_entries_that_the_library_would_unpickle_are_skipped(clock: Cloc
     simulation = Simulation(clock)
     leader = simulation.leader()
     for hostile in (b"\x02\x01add", b"\x03\x01version", b"\x00", b"\x00\xff"):
-        journal = leader.running._journal
-        journal.add(hostile, journal[-1][1] + 1, leader.running.raft.current_term)
+        raft_log = leader.running._raft_log
+        raft_log.add(hostile, raft_log[-1][1] + 1, leader.running.raft.current_term)
     simulation.commit("after")
     simulation.converge()
     for voter in simulation.voters.values():
@@ -121,9 +121,9 @@ def test_fault_5_no_piece_of_a_snapshot_moves_the_commit_index(clock: Clock) -> 
     leader = simulation.leader()
     follower = _others(simulation, leader)[0]
     simulation.isolate(follower.voter_id)
-    journal = follower.running._journal
+    raft_log = follower.running._raft_log
     committed = follower.running.raft.commit_index
-    journal.add(b"\x00\x01lost", journal[-1][1] + 1, journal[-1][2])
+    raft_log.add(b"\x00\x01lost", raft_log[-1][1] + 1, raft_log[-1][2])
     follower.running.receive(
         leader.voter_id,
         InstallSnapshot(leader.running.raft.current_term, b"", leader_commit=committed + 50),
@@ -143,10 +143,10 @@ def test_fault_6_a_late_message_takes_nothing_back(clock: Clock) -> None:
     )
     for number in range(10):
         simulation.commit(f"later {number}")
-    length = len(follower.running._journal)
+    length = len(follower.running._raft_log)
     simulation.sent.clear()
     follower.running.receive(leader.voter_id, early)
-    assert len(follower.running._journal) == length
+    assert len(follower.running._raft_log) == length
     follower.running.turn()
     answer = simulation.sent[0][2]
     assert (answer.success, answer.next_index) == (True, early.entries[-1][1] + 1)
@@ -160,7 +160,7 @@ def test_fault_6_what_the_message_does_not_prove_is_not_committed(clock: Clock) 
     simulation.run(0.2)
     simulation.isolate(follower.voter_id)
     end, term = follower.running.last_log_index(), leader.running.raft.current_term
-    follower.running._journal.add(b"\x00\x01own", end + 1, term)
+    follower.running._raft_log.add(b"\x00\x01own", end + 1, term)
     follower.running.receive(
         leader.voter_id,
         AppendEntries(
@@ -291,7 +291,7 @@ def test_fault_11_state_comes_back_from_our_own_snapshot(clock: Clock) -> None:
     simulation.converge()
     before = [list(voter.machine.applied) for voter in simulation.voters.values()]
     for voter in simulation.voters.values():
-        assert len(voter.running._journal) < 30
+        assert len(voter.running._raft_log) < 30
         simulation.crash(voter.voter_id)
     for voter_id in simulation.voters:
         simulation.start(voter_id)
@@ -377,7 +377,7 @@ def test_a_voter_whose_disk_is_full_stops_the_rest_go_on_and_it_comes_back(clock
         simulation.commit(f"small {number}")
     simulation.converge()
     assert "small 14" in full.machine.commands  # its compaction failed, and it goes on
-    assert full.running._journal[0][1] == 1
+    assert full.running._raft_log[0][1] == 1
 
     with pytest.raises(OSError, match="No space left"):
         simulation.commit("x" * 400_000)

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import pytest
 
-from controller.quorum import journal_format
+from controller.quorum import raft_log_format
 from controller.quorum.bootstrap import (
     MarkState,
     VoterMark,
@@ -41,10 +41,10 @@ def voter(seed: int = 0) -> MemoryVfs:
     vfs.mkdirs(FOLDER)
     vfs.fsync_dir("/")
     format_initial_voter(FOLDER, "cluster", 1, [1, 2, 3], vfs=vfs, source=random.Random(1))
-    _, journal = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
-    journal.add(b"\1", 1, 1)
-    journal.add(b"\1", 2, 1)
-    journal.close()
+    _, raft_log = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
+    raft_log.add(b"\1", 1, 1)
+    raft_log.add(b"\1", 2, 1)
+    raft_log.close()
     write_snapshot(vfs, FOLDER, SNAPSHOT.encode())
     # A compaction that a crash cut off: the next start removes it, but no refused one.
     vfs.open(f"{FOLDER}/journal.new", OpenMode.CREATE).write(b"half")
@@ -98,8 +98,8 @@ def test_a_newer_format_refuses_the_start(
 def test_a_record_that_only_a_newer_release_knows_is_no_damage() -> None:
     vfs = voter()
     data = read_file(vfs, f"{FOLDER}/journal")
-    found = journal_format.scan(data)
-    record = journal_format.encode_record(b"\x09new", found.end, 0, found.header.seed)
+    found = raft_log_format.scan(data)
+    record = raft_log_format.encode_record(b"\x09new", found.end, 0, found.header.seed)
     vfs.open(f"{FOLDER}/journal", OpenMode.WRITE).pwrite(record, found.end)
     before = content(vfs)
     with pytest.raises(
@@ -122,9 +122,9 @@ def test_a_snapshot_of_a_newer_release_is_no_damage() -> None:
 def check_migrated(vfs: MemoryVfs, before: VoterMark) -> None:
     """Whatever was left of the first attempt, the mark is whole and the next one succeeds."""
     assert read_mark(FOLDER, vfs) in (before, replace(before, version="2"))
-    opened, journal = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
-    assert (opened.state, len(journal)) == (MarkState.STARTED, 2)
-    journal.close()
+    opened, raft_log = open_voter_files(FOLDER, 1, vfs, preallocated_bytes=4096)
+    assert (opened.state, len(raft_log)) == (MarkState.STARTED, 2)
+    raft_log.close()
     block_earlier_releases(FOLDER, 26, vfs)
     assert read_mark(FOLDER, vfs) == replace(before, version="2")
 

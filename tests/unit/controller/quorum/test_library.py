@@ -17,8 +17,8 @@ def test_only_the_release_whose_faults_are_known() -> None:
 
 
 def test_the_library_makes_no_journal_and_no_pipe_of_its_own() -> None:
-    journal = object()
-    assert library.syncobj.createJournal(journal) is journal
+    raft_log = object()
+    assert library.syncobj.createJournal(raft_log) is raft_log
     assert library.syncobj.PIPE_NOTIFIER_ENABLED is False
 
 

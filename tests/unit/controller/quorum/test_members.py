@@ -159,9 +159,9 @@ def test_a_joiner_learns_of_the_voters_from_its_settings_and_from_who_refuses_it
 def test_a_set_that_cannot_be_read_does_not_count(clock: Clock) -> None:
     simulation = _known(clock, voters=1)
     leader = simulation.leader()
-    journal = leader.running._journal
+    raft_log = leader.running._raft_log
     entry = REGULAR + encode_voters(leader.running.voter_set())[:-1]
-    leader.running._add_entry(entry, journal[-1][1] + 1, leader.running.raft.current_term)
+    leader.running._add_entry(entry, raft_log[-1][1] + 1, leader.running.raft.current_term)
     assert leader.running.voter_set().ids == (1,)
     simulation.commit("after")
 

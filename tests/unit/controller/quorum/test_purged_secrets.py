@@ -1,4 +1,4 @@
-"""A secret that no link has leaves the journal and the snapshot."""
+"""A secret that no link has leaves the Raft log and the snapshot."""
 
 import errno
 from dataclasses import replace
@@ -10,8 +10,8 @@ from controller.metadata.codec import decode_snapshot, mirror_link_message
 from controller.metadata.mirror_state import MirrorSourceCredentials
 from controller.quorum.applied import AppliedState
 from controller.quorum.commands import encode_command
-from controller.quorum.journal import Journal, PendingJournalFile
 from controller.quorum.library import NO_OP, REGULAR
+from controller.quorum.raft_log import PendingLogFile, RaftLog
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from controller.state_machine import MetadataStateMachine
@@ -29,9 +29,9 @@ class Voter:
         self.vfs = MemoryVfs()
         self.vfs.mkdirs("/q")
         self.vfs.fsync_dir("/")
-        self.journal = Journal.create(self.vfs, "/q", 1, bytes(16), preallocated_bytes=4096)
-        self.journal.add(NO_OP, 1, 1)
-        self.journal.sync()
+        self.raft_log = RaftLog.create(self.vfs, "/q", 1, bytes(16), preallocated_bytes=4096)
+        self.raft_log.add(NO_OP, 1, 1)
+        self.raft_log.sync()
         self.restart()
         first = pb.ActivateController(
             controller_id=1, cluster_id=CLUSTER, level_of_new_cluster=Level.LATEST
@@ -40,27 +40,27 @@ class Voter:
 
     def restart(self):
         self.vfs.power_cut()
-        self.journal = Journal.open(self.vfs, "/q", 1, bytes(16), preallocated_bytes=4096)
+        self.raft_log = RaftLog.open(self.vfs, "/q", 1, bytes(16), preallocated_bytes=4096)
         self.machine = MetadataStateMachine()
         self.state, self.store = (
             AppliedState(self.machine),
             SnapshotStore(self.vfs, "/q", Timings()),
         )
-        self.applied = self.store.recover(self.journal, self.state)
+        self.applied = self.store.recover(self.raft_log, self.state)
         self.catch_up()
 
     def catch_up(self):
-        for command, index, term in self.journal[:]:
+        for command, index, term in self.raft_log[:]:
             if index > self.applied:
                 self.state.apply(index, term, command[1:])
                 self.applied = index
         for _ in range(2):
-            self.store.step(self.journal, self.state, self.applied, 0.0)
+            self.store.step(self.raft_log, self.state, self.applied, 0.0)
 
     def do(self, **kind):
         (entry,) = encode_command(pb.Command(controller_epoch=1, **kind).SerializeToString())
-        self.journal.add(REGULAR + entry, self.applied + 1, 1)
-        self.journal.sync()
+        self.raft_log.add(REGULAR + entry, self.applied + 1, 1)
+        self.raft_log.sync()
         self.catch_up()
 
     def link(self):
@@ -108,7 +108,7 @@ def test_a_restart_completes_an_interrupted_purge(monkeypatch):
     voter = Voter()
     voter.change(password=OLD)
     with monkeypatch.context() as patch:
-        patch.setattr(PendingJournalFile, "write", fail)
+        patch.setattr(PendingLogFile, "write", fail)
         voter.change(password=NEW)
     assert voter.stored() == {OLD, NEW}
     voter.restart()

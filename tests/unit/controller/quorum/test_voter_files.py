@@ -12,8 +12,8 @@ from controller.quorum.bootstrap import (
     read_mark,
     write_mark,
 )
-from controller.quorum.journal_format import FIRST_RECORD_POSITION
 from controller.quorum.library import Node
+from controller.quorum.raft_log_format import FIRST_RECORD_POSITION
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from ottla.core.errors import ConfigError
@@ -33,27 +33,27 @@ class Voter:
         self.vfs.fsync_dir("/")
         self.start()
         for index in range(1, 8):
-            self.journal.add(b"\x00\x01%d" % index, index, 1)
-        for command, index, term in self.journal[1:APPLIED]:
+            self.raft_log.add(b"\x00\x01%d" % index, index, 1)
+        for command, index, term in self.raft_log[1:APPLIED]:
             self.state.apply(index, term, command[1:])
         self.turn()
-        self.journal.setCurrentTerm(4, 2)
+        self.raft_log.setCurrentTerm(4, 2)
 
     def start(self):
         self.vfs.power_cut()
-        mark, self.journal = open_voter_files("/q", 1, self.vfs, preallocated_bytes=8192)
+        mark, self.raft_log = open_voter_files("/q", 1, self.vfs, preallocated_bytes=8192)
         self.machine = History()
         self.state = AppliedState(self.machine)
         self.store = SnapshotStore(self.vfs, "/q", Timings(entries_between_snapshots=3))
-        self.store.recover(self.journal, self.state)
-        self.files = voter_files.VoterFiles(self.vfs, "/q", mark, self.journal, self.store)
+        self.store.recover(self.raft_log, self.state)
+        self.files = voter_files.VoterFiles(self.vfs, "/q", mark, self.raft_log, self.store)
 
     def turn(self):
         for _ in range(2):
-            self.store.step(self.journal, self.state, APPLIED, 0.0)
+            self.store.step(self.raft_log, self.state, APPLIED, 0.0)
 
     def memory(self):
-        return self.journal[:], self.journal.getVotedForNodeId(), self.machine.applied
+        return self.raft_log[:], self.raft_log.getVotedForNodeId(), self.machine.applied
 
     def flip(self, name, position):
         file = self.vfs.open(f"/q/{name}", OpenMode.WRITE)
@@ -66,7 +66,7 @@ def test_damage_anywhere_in_a_file_is_repaired_before_the_next_start(name):
     voter = Voter()
     positions = range(len(read_file(voter.vfs, f"/q/{name}")))
     if name == "journal":
-        positions = [*range(48), *range(FIRST_RECORD_POSITION, voter.journal.bytes_used)]
+        positions = [*range(48), *range(FIRST_RECORD_POSITION, voter.raft_log.bytes_used)]
     for position in positions[::3]:
         voter = Voter()
         before = voter.memory()
@@ -106,8 +106,8 @@ def test_writes_and_a_compaction_during_the_check_are_no_damage(monkeypatch):
 
     def open_late(files, name):
         voter.store.is_rewrite_due = True
-        voter.store.step(voter.journal, voter.state, APPLIED, 0.0)
-        voter.journal.setCurrentTerm(5, 3)
+        voter.store.step(voter.raft_log, voter.state, APPLIED, 0.0)
+        voter.raft_log.setCurrentTerm(5, 3)
         voter.turn()
         return open_file(files, name)
 
@@ -145,7 +145,7 @@ def test_a_repaired_mark_keeps_its_level():
     assert read_mark("/q", voter.vfs).level == 27
 
 
-def test_damage_in_a_freshly_compacted_journal_is_no_torn_tail():
+def test_damage_in_a_freshly_compacted_raft_log_is_no_torn_tail():
     voter = Voter()
     voter.store.is_rewrite_due = True
     voter.turn()

@@ -3,8 +3,8 @@ from __future__ import annotations
 import dataclasses
 import json
 
+from broker.api.audit.audit_queue import DISTINCT_ENTRIES_MAX, ENTRIES_PER_CLIENT_MAX, RepeatCounter
 from broker.api.audit.entry import AuditEntry
-from broker.api.audit.journal import DISTINCT_ENTRIES_MAX, ENTRIES_PER_CLIENT_MAX, RepeatCounter
 
 REFUSED = AuditEntry(
     "User:eve", None, "10.0.0.9", "CLIENTS", "FETCH", "READ", "TOPIC", "secret", 29

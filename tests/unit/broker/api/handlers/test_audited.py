@@ -10,8 +10,8 @@ from typing import Any, cast
 import pytest
 
 from broker.api.audit.audit import Audit
+from broker.api.audit.audit_queue import ENTRIES_PER_CLIENT_MAX
 from broker.api.audit.entry import AuditEntry
-from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX
 from broker.api.handlers import load_all_handlers, sasl
 from broker.api.handlers.spec import CloseConnection
 from broker.api.security.access import CLUSTER_NAME, Operation
@@ -51,7 +51,7 @@ from tests.support.security.sasl import credentials
 
 
 class Entries(list[AuditEntry]):
-    """The journal of an audit log."""
+    """The queue of an audit log."""
 
     lost = 0
     note = list.append

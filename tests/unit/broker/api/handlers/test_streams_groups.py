@@ -70,8 +70,8 @@ class Broker:
         return [TopicResult(one.name, code, self.refusal, TOPIC_ID, 1, 1, {}) for one in topics]
 
     async def call(self, handler: ModuleType, request: Any, version: int | None = None) -> Any:
-        journal: Any = SimpleNamespace(note=self.audited.append)
-        spec = Audit(journal).wrap(handler.HANDLER, has_authorizer=False)
+        queue: Any = SimpleNamespace(note=self.audited.append)
+        spec = Audit(queue).wrap(handler.HANDLER, has_authorizer=False)
         version = spec.max_version if version is None else version
         context = RequestContext(spec.api_key, version, 1, "c", Session("c", "CLIENTS", "::1"))
         try:

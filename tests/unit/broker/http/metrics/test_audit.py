@@ -8,8 +8,8 @@ from tests.support.broker.metrics_page import values
 
 
 def test_written_and_lost_entries_are_shown() -> None:
-    journal = cast(Any, SimpleNamespace(written=3, lost=4))
-    assert values(audit_families([journal, journal])) == {
+    queue = cast(Any, SimpleNamespace(written=3, lost=4))
+    assert values(audit_families([queue, queue])) == {
         ("ottla_audit_written_entries_total",): 6,
         ("ottla_audit_lost_entries_total",): 8,
     }

@@ -53,13 +53,13 @@ def survivor(seed: int = 0) -> NodeFolders:
         pb.Command(unfence_broker=pb.UnfenceBroker(broker_id=1, broker_epoch=3)),
         pb.Command(create_topics=pb.CreateTopics(topics=[topic])),
     ]
-    _, journal = open_voter_files("/metadata", 1, vfs)
-    journal.setCurrentTerm(TERM, None)
-    journal.add(library.NO_OP, 1, 0)
+    _, raft_log = open_voter_files("/metadata", 1, vfs)
+    raft_log.setCurrentTerm(TERM, None)
+    raft_log.add(library.NO_OP, 1, 0)
     for index, command in enumerate(commands, 2):
         command.controller_epoch = TERM
-        journal.add(library.REGULAR + encode_command(command.SerializeToString())[0], index, TERM)
-    journal.close()
+        raft_log.add(library.REGULAR + encode_command(command.SerializeToString())[0], index, TERM)
+    raft_log.close()
     return NodeFolders(vfs, 1, ["/log"], "/metadata")
 
 
@@ -83,20 +83,20 @@ def test_the_survivor_becomes_the_only_voter_with_a_new_directory_id() -> None:
     node = survivor()
     vfs = memory(node)
     log_directory(vfs, "/log")
-    before, journal_before = read_mark("/metadata", vfs), read_file(vfs, "/metadata/journal")
+    before, raft_log_before = read_mark("/metadata", vfs), read_file(vfs, "/metadata/journal")
     plan = recover(node)
 
     assert plan.state.topic_ids == {"t": TOPIC_ID}
-    mark, journal = open_voter_files("/metadata", 1, vfs)
+    mark, raft_log = open_voter_files("/metadata", 1, vfs)
     assert before is not None
     assert mark.directory_id != before.directory_id
-    assert (mark.level, journal.getCurrentTerm()) == (Level.LATEST, plan.term)
+    assert (mark.level, raft_log.getCurrentTerm()) == (Level.LATEST, plan.term)
     loaded = load_snapshot(vfs, "/metadata")
     assert loaded is not None
     assert loaded[0].voters is not None
     voters = loaded[0].voters[1].voters
     assert {one: voter.directory_id for one, voter in voters.items()} == {1: mark.directory_id}
-    assert read_file(vfs, "/metadata/before-recovery.1/journal") == journal_before
+    assert read_file(vfs, "/metadata/before-recovery.1/journal") == raft_log_before
     assert read_min_controller_epoch(vfs, "/log") == plan.term
 
 
@@ -105,7 +105,7 @@ def test_a_recovery_can_be_repeated_after_a_power_cut_at_any_operation() -> None
     for operations in itertools.count():
         node = survivor(seed=operations)
         vfs = memory(node)
-        journal_before = read_file(vfs, "/metadata/journal")
+        raft_log_before = read_file(vfs, "/metadata/journal")
         plan = plan_of(node)
         vfs.crash_after(operations)
         try:
@@ -115,7 +115,7 @@ def test_a_recovery_can_be_repeated_after_a_power_cut_at_any_operation() -> None
         else:
             break
         assert recover(node).state.topic_ids == {"t": TOPIC_ID}
-        assert read_file(vfs, "/metadata/before-recovery.1/journal") == journal_before
+        assert read_file(vfs, "/metadata/before-recovery.1/journal") == raft_log_before
         open_voter_files("/metadata", 1, vfs)
     assert operations > 20
 

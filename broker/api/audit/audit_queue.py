@@ -1,8 +1,8 @@
 """Passes entries on to the file or topic of the audit log, without blocking the event loop.
 
-A `Journal` is the in-memory queue of lines for one of these destinations, with the task that writes
-them. To limit the size of the log, repeated events share one line with a count. A *series* is a set
-of equal successful events, such as the offset commits of one consumer (series.py).
+An `AuditQueue` is the in-memory queue of lines for one of these destinations, with the task that
+writes them. To limit the size of the log, repeated events share one line with a count. A *series*
+is a set of equal successful events, such as the offset commits of one consumer (series.py).
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ ProtocolError if it wrote none.
 """
 
 
-class Journal:
+class AuditQueue:
     """The queue of lines for one destination.
 
     The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals
@@ -113,7 +113,7 @@ class Journal:
         self._period_timer: asyncio.TimerHandle | None = None
         self._lines: deque[bytes] = deque()
         self._waiting_bytes = 0
-        # Set to wake `_write_lines` when a line is queued or the journal closes.
+        # Set to wake `_write_lines` when a line is queued or the queue closes.
         self._wake = asyncio.Event()
         self._is_written = asyncio.Event()
         self._is_written.set()

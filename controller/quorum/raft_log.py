@@ -1,9 +1,10 @@
-"""The *journal*: the file in which a controller stores its Raft log, term and vote.
+"""The *Raft log*: the file in which a controller stores its entries, term and vote.
 
-`Journal` has the interface that the Raft library pysyncobj expects. journal_format.py describes the
-layout. The file is a sequence of records, and a *body* is a record's content without its header.
+The file is named `journal`, which is the word of the Raft library pysyncobj. `RaftLog` has the
+interface that this library expects. raft_log_format.py describes the layout. The file is a sequence
+of records, and a *body* is a record's content without its header.
 
-Crash contract. The journal assumes that, until `fsync` returns, writes may reach the disk in any
+Crash contract. The Raft log assumes that, until `fsync` returns, writes may reach the disk in any
 order and torn at any byte. It also assumes that `rename` is atomic, and durable after `fsync_dir`.
 The following then holds after any crash:
 
@@ -17,7 +18,7 @@ The following then holds after any crash:
 If a write fails because the disk is full, it is repeated after space is freed from the folder's
 *ballast*, which is filler kept for this purpose. If that is not enough, a running voter waits for
 space (space_wait.py). If writing, syncing or replacing the file in use fails with any other
-OSError, the journal refuses every further append and sync. It never retries a failed sync.
+OSError, the Raft log refuses every further append and sync. It never retries a failed sync.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ from typing import NamedTuple, TypeAlias, overload
 
 from crc32c import crc32c
 
-from controller.quorum import journal_format as layout
-from controller.quorum.journal_format import Header, RecordKind, refuse_newer_file
+from controller.quorum import raft_log_format as layout
+from controller.quorum.raft_log_format import Header, RecordKind, refuse_newer_file
 from controller.quorum.remedies import damaged_file_error
 from controller.quorum.space_wait import DiskSpaceWaiter
 from ottla.core.checks import check
@@ -49,7 +50,7 @@ PREALLOCATED_BYTES = 4 << 20
 
 
 class SyncedFileState(NamedTuple):
-    """The size and the checksum that the journal file must have after its last sync.
+    """The size and the checksum that the Raft log file must have after its last sync.
 
     `checksum` is the CRC-32C of the bytes up to `end`.
 
@@ -63,10 +64,10 @@ class SyncedFileState(NamedTuple):
     checksum: int
 
 
-class PendingJournalFile:
-    """A new journal file that is being written. `write` may run in another thread. Only the
-    journal's own thread uses the rest. Until the new file is in use, that thread appends to the old
-    file and also keeps the new bodies in `tail`."""
+class PendingLogFile:
+    """A new file of the Raft log that is being written. `write` may run in another thread. Only the
+    Raft log's own thread uses the rest. Until the new file is in use, that thread appends to the
+    old file and also keeps the new bodies in `tail`."""
 
     def __init__(self, vfs: Vfs, path: str, header: Header, bodies: list[bytes], size: int) -> None:
         self.header = header
@@ -100,14 +101,14 @@ class PendingJournalFile:
         self.file.fsync()
 
 
-class Journal:
+class RaftLog:
     """The entries of the log, in memory and on disk. Only one thread at a time may use it."""
 
     def __init__(
         self, vfs: Vfs, folder: str, header: Header, *, preallocated_bytes: int, incarnation: int
     ) -> None:
         self.header = header
-        # How often a process has opened this journal.
+        # How often a process has opened this Raft log.
         self.incarnation = incarnation
         self._vfs = vfs
         self._folder = folder
@@ -124,7 +125,7 @@ class Journal:
         self._commit_index = 1
         # The commit index in the last COMMIT record, which may lag behind `_commit_index`.
         self._recorded_commit_index = 1
-        self._compaction: PendingJournalFile | None = None
+        self._compaction: PendingLogFile | None = None
         self._is_broken = False
         self._checksum = 0
         self.sync_count = 0
@@ -146,18 +147,18 @@ class Journal:
         directory_id: Uuid,
         *,
         preallocated_bytes: int = PREALLOCATED_BYTES,
-    ) -> Journal:
-        """Create an empty journal in a folder that has none."""
-        check(not vfs.exists(f"{folder}/{FILE_NAME}"), "a journal already exists in this folder")
-        journal = cls(
+    ) -> RaftLog:
+        """Create an empty Raft log in a folder that has none."""
+        check(not vfs.exists(f"{folder}/{FILE_NAME}"), "a Raft log already exists in this folder")
+        raft_log = cls(
             vfs,
             folder,
             Header(node_id, directory_id, 0),
             preallocated_bytes=preallocated_bytes,
             incarnation=1,
         )
-        journal._rewrite_file([])
-        return journal
+        raft_log._rewrite_file([])
+        return raft_log
 
     @classmethod
     def open(
@@ -168,52 +169,52 @@ class Journal:
         directory_id: Uuid,
         *,
         preallocated_bytes: int = PREALLOCATED_BYTES,
-    ) -> Journal:
-        """Open the journal of a folder. Raises ConfigError if it is damaged or a newer release
+    ) -> RaftLog:
+        """Open the Raft log of a folder. Raises ConfigError if it is damaged or a newer release
         wrote it."""
         path = f"{folder}/{FILE_NAME}"
-        journal, scan, size = cls._load(vfs, folder, preallocated_bytes)
+        raft_log, scan, size = cls._load(vfs, folder, preallocated_bytes)
         if (scan.header.node_id, scan.header.directory_id) != (node_id, directory_id):
             raise damaged_file_error(path, "it belongs to another voter or directory")
         if size < preallocated_bytes:
             # The file is preallocated, and no crash shortens it. If it is shorter, the voter may
             # have lost votes and acknowledged entries.
             raise damaged_file_error(path, f"it was cut short to {size} bytes")
-        journal._file = vfs.open(path, OpenMode.WRITE)
-        journal._size = size
-        journal._end = journal._durable_end = scan.end
+        raft_log._file = vfs.open(path, OpenMode.WRITE)
+        raft_log._size = size
+        raft_log._end = raft_log._durable_end = scan.end
         if scan.nonzero_bytes_end > scan.end:
             # Overwrite the remains of a torn write. Otherwise they could be read as records once
             # new records end where the remains begin.
-            journal._write(journal._file, bytes(scan.nonzero_bytes_end - scan.end), scan.end)
-        journal.incarnation += 1
-        journal._append(layout.encode_number_body(RecordKind.START, journal.incarnation))
-        journal.sync()
-        return journal
+            raft_log._write(raft_log._file, bytes(scan.nonzero_bytes_end - scan.end), scan.end)
+        raft_log.incarnation += 1
+        raft_log._append(layout.encode_number_body(RecordKind.START, raft_log.incarnation))
+        raft_log.sync()
+        return raft_log
 
     @classmethod
     def read(cls, vfs: Vfs, folder: str) -> tuple[int, list[Entry]]:
-        """Return the term and the entries in the journal of a folder. Changes nothing. Raises
+        """Return the term and the entries in the Raft log of a folder. Changes nothing. Raises
         ConfigError as `open` does.
         """
-        journal, _, _ = cls._load(vfs, folder, PREALLOCATED_BYTES)
-        return journal._term, journal._entries
+        raft_log, _, _ = cls._load(vfs, folder, PREALLOCATED_BYTES)
+        return raft_log._term, raft_log._entries
 
     @classmethod
     def write(cls, vfs: Vfs, folder: str, header: Header, entries: list[Entry]) -> None:
-        """Replace the journal of a folder in one step. The new one has `entries`, all committed,
+        """Replace the Raft log of a folder in one step. The new one has `entries`, all committed,
         and the term of the last of them."""
-        journal = cls(vfs, folder, header, preallocated_bytes=PREALLOCATED_BYTES, incarnation=1)
-        _, journal._commit_index, journal._term = entries[-1]
-        journal._recorded_commit_index = journal._commit_index
-        journal._rewrite_file(entries)
-        journal.close()
+        raft_log = cls(vfs, folder, header, preallocated_bytes=PREALLOCATED_BYTES, incarnation=1)
+        _, raft_log._commit_index, raft_log._term = entries[-1]
+        raft_log._recorded_commit_index = raft_log._commit_index
+        raft_log._rewrite_file(entries)
+        raft_log.close()
 
     @classmethod
     def _load(
         cls, vfs: Vfs, folder: str, preallocated_bytes: int
-    ) -> tuple[Journal, layout.ScanResult, int]:
-        """Return the journal without an open file, its records, and the size of its file."""
+    ) -> tuple[RaftLog, layout.ScanResult, int]:
+        """Return the Raft log without an open file, its records, and the size of its file."""
         path = f"{folder}/{FILE_NAME}"
         refuse_newer_file(vfs, path, layout.MAGIC, layout.VERSION)
         content = read_file(vfs, path)
@@ -221,17 +222,17 @@ class Journal:
             scan = layout.scan(content)
         except DecodeError as error:
             raise damaged_file_error(path, str(error)) from error
-        journal = cls(
+        raft_log = cls(
             vfs, folder, scan.header, preallocated_bytes=preallocated_bytes, incarnation=0
         )
         try:
             for body in scan.bodies:
-                journal._replay(body)
-            journal._check_committed()
+                raft_log._replay(body)
+            raft_log._check_committed()
         except DecodeError as error:
             raise damaged_file_error(path, str(error)) from error
-        journal._checksum = crc32c(memoryview(content)[: scan.end])
-        return journal, scan, len(content)
+        raft_log._checksum = crc32c(memoryview(content)[: scan.end])
+        return raft_log, scan, len(content)
 
     def _replay(self, body: bytes) -> None:
         """Apply the body of one stored record to the state in memory."""
@@ -326,7 +327,7 @@ class Journal:
         return len(self._entries)
 
     def _destroy(self) -> None:
-        """Close the journal. pysyncobj calls this method by this name."""
+        """Close the Raft log. pysyncobj calls this method by this name."""
         self.close()
 
     # Durability
@@ -338,7 +339,7 @@ class Journal:
 
     @property
     def is_broken(self) -> bool:
-        """Whether the journal is closed or has failed. It then accepts no more records."""
+        """Whether the Raft log is closed or has failed. It then accepts no more records."""
         return self._is_broken
 
     @property
@@ -367,7 +368,7 @@ class Journal:
 
     def _append(self, body: bytes) -> None:
         """Queue a record in memory. The next sync writes it."""
-        check(not self._is_broken, "the journal is closed or failed")
+        check(not self._is_broken, "the Raft log is closed or failed")
         position = self._end + len(self._pending)
         self._pending += layout.encode_record(body, position, self._durable_end, self.header.seed)
         if self._compaction is not None:
@@ -375,7 +376,7 @@ class Journal:
 
     def _write_and_sync(self) -> None:
         file = self._file
-        check(file is not None, "the journal has no file")
+        check(file is not None, "the Raft log has no file")
         assert file is not None
         self._grow(file, self._end + len(self._pending))
         self._write(file, self._pending, self._end)
@@ -417,8 +418,8 @@ class Journal:
         self.synced = SyncedFileState(self.header.generation, self._size, self._end, checksum)
 
     def _run_or_mark_broken[T](self, action: Callable[[], T]) -> T:
-        """Run `action`. If it raises OSError, the journal accepts no more records."""
-        check(not self._is_broken, "the journal is closed or failed")
+        """Run `action`. If it raises OSError, the Raft log accepts no more records."""
+        check(not self._is_broken, "the Raft log is closed or failed")
         try:
             return action()
         except OSError:
@@ -427,15 +428,15 @@ class Journal:
 
     # Compaction
 
-    def begin_compaction(self, first: Entry) -> PendingJournalFile:
+    def begin_compaction(self, first: Entry) -> PendingLogFile:
         """Start a new file that begins with `first`, in place of the entry with its index."""
         position = first[1] - self._entries[0][1]
         check(position >= 0, "compaction to an entry that is gone", index=first[1])
         self._compaction = self._prepare_new_file([first, *self._entries[position + 1 :]])
         return self._compaction
 
-    def finish_compaction(self, compaction: PendingJournalFile) -> None:
-        """Replace the journal with the new file, which is already written.
+    def finish_compaction(self, compaction: PendingLogFile) -> None:
+        """Replace the Raft log with the new file, which is already written.
 
         After an OSError, the old file is intact and stays in use, unless `is_broken` is set. In
         that case the sync of the old file or the rename has failed.
@@ -472,7 +473,7 @@ class Journal:
         self._switch_to_new_file(compaction)
         self._entries = list(entries)
 
-    def _prepare_new_file(self, entries: list[Entry]) -> PendingJournalFile:
+    def _prepare_new_file(self, entries: list[Entry]) -> PendingLogFile:
         bodies = [
             layout.encode_number_body(RecordKind.START, self.incarnation),
             layout.encode_vote_body(self._term, self._voted_for),
@@ -481,9 +482,9 @@ class Journal:
         ]
         header = Header(self.header.node_id, self.header.directory_id, self.header.generation + 1)
         path = f"{self._folder}/{NEW_FILE_NAME}"
-        return PendingJournalFile(self._vfs, path, header, bodies, self._preallocated_bytes)
+        return PendingLogFile(self._vfs, path, header, bodies, self._preallocated_bytes)
 
-    def _append_tail(self, compaction: PendingJournalFile) -> None:
+    def _append_tail(self, compaction: PendingLogFile) -> None:
         """Write and sync in the new file the records that were appended during the compaction."""
         content = bytearray()
         for body in compaction.tail:
@@ -499,7 +500,7 @@ class Journal:
         compaction.checksum = crc32c(content, compaction.checksum)
         compaction.size = max(compaction.size, compaction.end)
 
-    def _switch_to_new_file(self, compaction: PendingJournalFile) -> None:
+    def _switch_to_new_file(self, compaction: PendingLogFile) -> None:
         new_file = compaction.file
         check(new_file is not None, "a compaction is finished before it is written")
         self.synced = None

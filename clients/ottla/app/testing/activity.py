@@ -32,7 +32,7 @@ class _Frame(NamedTuple):
     function: str
 
 
-class Journal(PauseObserver):
+class AppActivity(PauseObserver):
     """Counts what each listener does during a test. Any thread may report to it."""
 
     def __init__(self) -> None:

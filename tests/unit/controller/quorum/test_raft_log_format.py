@@ -1,11 +1,11 @@
-"""The bytes of the journal: what is a torn tail, and what is damage."""
+"""The bytes of the Raft log: what is a torn tail, and what is damage."""
 
 from __future__ import annotations
 
 import pytest
 
-from controller.quorum import journal_format as layout
-from controller.quorum.journal_format import FIRST_RECORD_POSITION, Header, RecordKind
+from controller.quorum import raft_log_format as layout
+from controller.quorum.raft_log_format import FIRST_RECORD_POSITION, Header, RecordKind
 from ottla.core.errors import DecodeError
 
 HEADER = Header(7, b"directory-id-16b", 3)
@@ -13,7 +13,7 @@ SIZE = 4096
 
 
 def _file(*batches: list[bytes]) -> bytearray:
-    """A journal whose batches were synced one after the other."""
+    """A Raft log whose batches were synced one after the other."""
     content = bytearray(HEADER.encode())
     for batch in batches:
         durable = len(content)

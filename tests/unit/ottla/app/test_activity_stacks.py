@@ -5,7 +5,7 @@ import threading
 from contextlib import closing
 
 from ottla.app import App
-from ottla.app.testing.journal import Journal
+from ottla.app.testing.activity import AppActivity
 
 
 def test_the_line_of_a_waiting_handler_is_found_even_if_its_name_is_not_ascii():
@@ -20,7 +20,7 @@ def test_the_line_of_a_waiting_handler_is_found_even_if_its_name_is_not_ascii():
     thread.start()
     began.wait()
     with closing(asyncio.new_event_loop()) as loop:
-        lines = Journal().lines(app.listeners, loop)
+        lines = AppActivity().lines(app.listeners, loop)
     release.set()
     thread.join()
     assert f"  still running at {__file__}:{function.__code__.co_firstlineno + 2}" in lines

@@ -1,6 +1,6 @@
-"""The byte layout of the *journal*, the file with a controller's Raft log, term and vote.
+"""The byte layout of the *Raft log*, the file with a controller's entries, term and vote.
 
-The module also rejects files that a newer release wrote: the journal, the snapshot, and the
+The module also rejects files that a newer release wrote: the Raft log, the snapshot, and the
 identity file `voter.mark` (the *mark*). Integers are little-endian.
 
 A file is preallocated with zeros and overwritten, so that a sync does not grow it (SAFETY.md, rule
@@ -26,7 +26,7 @@ Records follow from 512, each at a multiple of 8:
       2 TRUNCATE  u64 index: this entry and all after it are void
       3 VOTE      u64 term, i32 voter that got the vote (-1: nobody)
       4 COMMIT    u64 index: everything up to it is committed
-      5 START     u64 incarnation: how often a process opened this journal
+      5 START     u64 incarnation: how often a process opened this Raft log
 
 The durable position distinguishes a torn tail from damage. After a crash, only bytes that were not
 synced may be missing or torn. An unreadable record at position p is therefore the end of the log,
@@ -74,7 +74,7 @@ class RecordKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The header of a journal file. `generation` rises by one at each compaction."""
+    """The header of a Raft log file. `generation` rises by one at each compaction."""
 
     node_id: int
     directory_id: Uuid
@@ -100,7 +100,7 @@ class Header:
 
 @dataclass(frozen=True, slots=True)
 class ScanResult:
-    """The content of a journal: the bodies of its records up to `end`.
+    """The content of a Raft log: the bodies of its records up to `end`.
 
     The bytes from `end` to `nonzero_bytes_end` are remains of writes that a crash interrupted.
     """
@@ -150,12 +150,12 @@ def encode_record(body: bytes, position: int, durable: int, seed: int) -> bytes:
 
 
 def decode_header(content: bytes) -> Header:
-    """Decode the header of a journal. Raises DecodeError with the reason if it is invalid."""
+    """Decode the header of a Raft log. Raises DecodeError with the reason if it is invalid."""
     if len(content) < FIRST_RECORD_POSITION:
         raise DecodeError(f"it has only {len(content)} bytes")
     magic, version, node_id, directory_id, generation = _FILE_HEADER_STRUCT.unpack_from(content)
     if magic != MAGIC:
-        raise DecodeError("it does not begin with the magic bytes of a journal")
+        raise DecodeError("it does not begin with the magic bytes of a Raft log")
     if _CRC_STRUCT.unpack_from(content, _FILE_HEADER_STRUCT.size)[0] != _crc32c.crc32c(
         content[: _FILE_HEADER_STRUCT.size]
     ):
@@ -166,7 +166,7 @@ def decode_header(content: bytes) -> Header:
 
 
 def scan(content: bytes) -> ScanResult:
-    """Read a whole journal file. Raises DecodeError if a part that was synced is damaged."""
+    """Read a whole Raft log file. Raises DecodeError if a part that was synced is damaged."""
     header = decode_header(content)
     seed = header.seed
     bodies: list[bytes] = []
@@ -218,7 +218,7 @@ def _readable_records_after(
             yield candidate, record[1]
 
 
-# The versions of a voter's files. The journal and the snapshot both begin with
+# The versions of a voter's files. The Raft log and the snapshot both begin with
 #
 #     0   8s   magic
 #     8   u32  version, little-endian
