@@ -6,7 +6,7 @@ LMDB does its own input and output (see storage/README.md).
 """
 
 from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in
-from storage.vfs.inherited import confirm_or_rewrite
+from storage.vfs.inherited import confirm_or_rewrite, is_confirmed
 from storage.vfs.interface import (
     UNLIMITED_FREE_BYTES,
     Buffer,
@@ -51,6 +51,7 @@ __all__ = [
     "disable_copy_on_write",
     "disable_copy_on_write_in",
     "is_cached",
+    "is_confirmed",
     "pwrite_all",
     "read_cached_into",
     "read_file",

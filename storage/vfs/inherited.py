@@ -16,39 +16,67 @@ from storage.vfs.interface import OpenMode, Vfs, VfsFile, pwrite_all
 from storage.vfs.uncached import read_directly
 
 _CHUNK_BYTES: Final = 4 << 20
+"""A chunk is written again as a whole, since a lost page of zeros reads like a stored one."""
 _PAGE_BYTES: Final = 4096
 
 
-def confirm_or_rewrite(vfs: Vfs, path: str, start: int = 0, end: int | None = None) -> None:
+def confirm_or_rewrite(
+    vfs: Vfs, path: str, start: int = 0, end: int | None = None, *, is_suspect: bool = False
+) -> None:
     """Make sure that the next successful sync of a file covers its bytes from `start` to `end`.
 
-    This compares the page cache with the disk, and writes the pages again that differ. Without
-    direct reads, it writes the whole range again. It does not sync, and it keeps the file's time.
-    `end` is exclusive, and defaults to the file's size. Nobody else may write to the range
-    meanwhile.
+    This compares the page cache with the disk, and writes again what differs. It writes the whole
+    range again if direct reads are unavailable, or if `is_suspect` says that a sync is known to
+    have failed. It does not sync, and it keeps the file's time. `end` is exclusive, and defaults to
+    the file's size. Nobody else may write to the range meanwhile.
 
     Blocks. Raises OSError. The call may be repeated, such as after freeing space.
     """
     with closing(vfs.open(path, OpenMode.READ)) as file:
-        end = file.size() if end is None else min(end, file.size())
-        for position in range(start, end, _CHUNK_BYTES):
-            if parts := [*_unconfirmed_parts(file, position, min(_CHUNK_BYTES, end - position))]:
-                _rewrite(vfs, path, parts)
+        for position, size in _chunks(file, start, end):
+            if is_suspect or not _is_on_disk(file, position, size):
+                _rewrite(vfs, path, [*_readable_parts(file, position, size)])
 
 
-def _unconfirmed_parts(file: VfsFile, position: int, size: int) -> Iterator[tuple[int, bytes]]:
-    """Yield the position and the cached bytes of each part of a range that the disk may lack."""
-    cached = _read_unless_unreadable(file, size, position)
-    stored = read_directly(file, size, position)
-    if cached is not None and stored is None:
-        yield position, cached
-    elif cached is None or cached != stored:
-        end = position + size
-        for page in range(position - position % _PAGE_BYTES, end, _PAGE_BYTES):
-            low, high = max(page, position), min(page + _PAGE_BYTES, end)
-            part = _read_unless_unreadable(file, high - low, low)
-            if part and (stored is None or part != stored[low - position : high - position]):
-                yield low, part
+def is_confirmed(vfs: Vfs, path: str, start: int = 0) -> bool:
+    """Return whether direct reads show that the disk has a file's bytes from `start` on.
+
+    This writes nothing, so other threads may use the file. Blocks. Raises OSError.
+    """
+    with closing(vfs.open(path, OpenMode.READ)) as file:
+        return all(_is_on_disk(file, *chunk) for chunk in _chunks(file, start, None))
+
+
+def _chunks(file: VfsFile, start: int, end: int | None) -> Iterator[tuple[int, int]]:
+    """Yield the position and the size of each piece in which a range is compared."""
+    end = file.size() if end is None else min(end, file.size())
+    for position in range(start, end, _CHUNK_BYTES):
+        yield position, min(_CHUNK_BYTES, end - position)
+
+
+def _is_on_disk(file: VfsFile, position: int, size: int) -> bool:
+    """Return whether a direct read returns the same bytes as the page cache."""
+    try:
+        stored = read_directly(file, size, position, unreadable_pages_max=0)
+    except OSError as error:
+        # ext4 answers EIO for the pages of a failed write-back until they are written again. The
+        # read also starts a write-back, whose error the next sync reports once more.
+        if error.errno not in (errno.EIO, errno.ENOSPC, errno.EDQUOT):
+            raise
+        return False
+    return stored is not None and stored == _read_unless_unreadable(file, size, position)
+
+
+def _readable_parts(file: VfsFile, position: int, size: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the position and the bytes of each part of a range that the page cache can supply."""
+    if (data := _read_unless_unreadable(file, size, position)) is not None:
+        yield position, data
+        return
+    end = position + size
+    for page in range(position - position % _PAGE_BYTES, end, _PAGE_BYTES):
+        low, high = max(page, position), min(page + _PAGE_BYTES, end)
+        if part := _read_unless_unreadable(file, high - low, low):
+            yield low, part
 
 
 def _read_unless_unreadable(file: VfsFile, size: int, position: int) -> bytes | None:

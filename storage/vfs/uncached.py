@@ -30,11 +30,14 @@ def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
     return file.pread(size, position) if stored is None else stored
 
 
-def read_directly(file: VfsFile, size: int, position: int) -> bytes | None:
+def read_directly(
+    file: VfsFile, size: int, position: int, *, unreadable_pages_max: int = UNREADABLE_PAGES_MAX
+) -> bytes | None:
     """Read from the disk, bypassing the page cache. Returns None if that is not possible. Blocks.
 
     The kernel first writes the range's dirty pages to the disk. A page that the disk cannot read is
-    returned as zeros, so that it fails its checksum like any other damage.
+    returned as zeros, so that it fails its checksum like any other damage. With more than
+    `unreadable_pages_max` such pages, this raises OSError.
     """
     if not size:
         return b""
@@ -48,7 +51,8 @@ def read_directly(file: VfsFile, size: int, position: int) -> bytes | None:
     try:
         skipped = position % DIRECT_BYTES
         size = max(0, min(size, file.size() - position))
-        return bytes(_read_pages(descriptor, skipped + size, position - skipped)[skipped:])
+        pages = _read_pages(descriptor, skipped + size, position - skipped, unreadable_pages_max)
+        return bytes(pages[skipped:])
     except OSError as error:
         if error.errno != errno.EINVAL:  # the file system needs another alignment
             raise
@@ -63,7 +67,7 @@ def read_file_uncached(vfs: Vfs, path: str) -> bytes:
         return read_uncached(file, file.size(), 0)
 
 
-def _read_pages(descriptor: int, size: int, position: int) -> memoryview:
+def _read_pages(descriptor: int, size: int, position: int, unreadable_pages_max: int) -> memoryview:
     """Read directly from an aligned position. After a read error, continue page by page."""
     # A mapping is aligned, as a direct read requires.
     memory = mmap.mmap(-1, size + -size % DIRECT_BYTES or DIRECT_BYTES, mmap.MAP_PRIVATE)
@@ -77,7 +81,7 @@ def _read_pages(descriptor: int, size: int, position: int) -> memoryview:
                 descriptor, [pages[filled_bytes : filled_bytes + step]], position + filled_bytes
             )
         except OSError as error:
-            if error.errno != errno.EIO or unreadable_pages == UNREADABLE_PAGES_MAX:
+            if error.errno != errno.EIO or unreadable_pages == unreadable_pages_max:
                 raise
             if step > DIRECT_BYTES:
                 step = DIRECT_BYTES

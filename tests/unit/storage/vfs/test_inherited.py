@@ -54,6 +54,15 @@ def test_a_sync_covers_the_rewritten_pages_and_the_file_keeps_its_time(
     assert read_file(vfs, "/a") == CONTENT
 
 
+def test_pages_that_fail_a_direct_read_are_rewritten():
+    vfs = after_failed_sync()
+    vfs.fail("pread_directly", errno.EIO, times=100)  # as on ext4
+    confirm_or_rewrite(vfs, "/a")
+    vfs.open("/a", OpenMode.READ).fsync()
+    vfs.power_cut()
+    assert read_file(vfs, "/a") == CONTENT
+
+
 def test_bytes_that_the_disk_has_are_not_written():
     vfs = after_failed_sync()
     vfs.fail("write", errno.ENOSPC)
@@ -80,7 +89,7 @@ def test_a_real_file_keeps_its_bytes_and_its_time_without_direct_reads(
     vfs, path = OsVfs(), str(tmp_path / "a")
     (tmp_path / "a").write_bytes(CONTENT)
     vfs.set_modified_ms(path, 1_700_000_000_000, counts_as_set=was_set)
-    monkeypatch.setattr(inherited, "read_directly", lambda *_: None)
+    monkeypatch.setattr(inherited, "read_directly", lambda *_, **__: None)
     confirm_or_rewrite(vfs, path)
     assert read_file(vfs, path) == CONTENT
     assert (vfs.modified_ms(path), vfs.is_modified_ms_set(path)) == (1_700_000_000_000, was_set)
