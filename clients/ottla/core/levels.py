@@ -148,7 +148,11 @@ class Level:
     PASSWORD_IDS: Final = 32
     """A new password can end the logins of the old one, at once or after a time."""
 
+    # 0.10.0
+    OUTSIDERS: Final = 33
+    """`ottla recover` records which of the replicas that a partition waits for were out of sync."""
+
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""
-    LATEST: Final = 32
+    LATEST: Final = 33
     """The highest level that this release supports."""

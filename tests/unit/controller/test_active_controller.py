@@ -336,7 +336,7 @@ def test_preferred_leaders_are_restored(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.parametrize(
-    ("levels", "level"), [({}, 32), ({1: 32, 2: 32, 3: None}, 32), ({1: 32, 2: 31, 3: None}, 31)]
+    ("levels", "level"), [({}, 33), ({1: 33, 2: 33, 3: None}, 33), ({1: 33, 2: 32, 3: None}, 32)]
 )
 def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
     monkeypatch: pytest.MonkeyPatch, levels: dict[int, int | None], level: int

@@ -257,3 +257,15 @@ def test_a_log_of_level_31_leads_to_the_same_state(seed: int, fingerprint: str) 
     for _ in range(1_500):
         story.step()
     assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [(1, "50e825b4400f3d47"), (2, "d8e25eb89ff25b3f"), (3, "6a5c9b6e1384ff0e")],
+)
+def test_a_log_of_level_32_leads_to_the_same_state(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(32)
+    for _ in range(1_500):
+        story.step()
+    assert story.fingerprint() == fingerprint
