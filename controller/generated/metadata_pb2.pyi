@@ -771,6 +771,7 @@ class PartitionRecord(_message.Message):
     ORIGINAL_ORDER_FIELD_NUMBER: _builtins.int
     RESUME_OFFSET_FIELD_NUMBER: _builtins.int
     AWAITS_RESUME_OFFSET_FIELD_NUMBER: _builtins.int
+    OUTSIDERS_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Empty inside a PartitionsRecord, which names the topic."""
     index: _builtins.int
@@ -829,6 +830,10 @@ class PartitionRecord(_message.Message):
     def original_order(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """While the partition is reassigned: the replicas that a cancellation restores. From level 30 on."""
 
+    @_builtins.property
+    def outsiders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The part of last_known_elr that was out of sync before `ottla recover`. From level 33 on."""
+
     def __init__(
         self,
         *,
@@ -855,10 +860,11 @@ class PartitionRecord(_message.Message):
         original_order: _abc.Iterable[_builtins.int] | None = ...,
         resume_offset: _builtins.int = ...,
         awaits_resume_offset: _builtins.bool = ...,
+        outsiders: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "last_leader_id", b"last_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "awaits_resume_offset", b"awaits_resume_offset", "elr", b"elr", "former_directories", b"former_directories", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "resume_offset", b"resume_offset", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "awaits_resume_offset", b"awaits_resume_offset", "elr", b"elr", "former_directories", b"former_directories", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "outsiders", b"outsiders", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "resume_offset", b"resume_offset", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_leader_id: _TypeAlias = _typing.Literal["last_leader_id"]  # noqa: Y015
     _WhichOneofArgType__last_leader_id: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id"]  # noqa: Y015

@@ -109,6 +109,8 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
     if partition.elr or partition.last_known_elr:
         message.elr.extend(partition.elr)
         message.last_known_elr.extend(partition.last_known_elr)
+    if partition.outsiders:
+        message.outsiders.extend(partition.outsiders)
     for end in partition.log_ends:
         message.log_ends.add(
             broker_id=end.broker_id,
@@ -184,6 +186,7 @@ def partition_from_message(
         tuple(message.original_order[:]),
         message.resume_offset,
         message.awaits_resume_offset,
+        tuple(message.outsiders[:]),
     )
 
 

@@ -14,6 +14,7 @@ Invariants of every partition (tests/property/test_cluster_state.py checks them)
     last_leader_id is None, or a replica of a partition without a leader
     move_reason is NONE and move_rate is None without a reassignment
     original_order is empty, or has the replicas of a reassignment that are not adding
+    outsiders are a part of last_known_elr
     offline_replicas are in neither isr nor elr
     former_directories and unmatched_replicas name only replicas outside the isr
     full_replicas are in isr only if all isr members are full
@@ -314,6 +315,10 @@ class PartitionMetadata(_GcUntracked):
     awaits_resume_offset: bool = False
     """Whether an election may have lost records, and no leader has reported its log end since.
     Nothing is appended meanwhile.
+    """
+    outsiders: tuple[int, ...] = ()
+    """The part of `last_known_elr` that was out of sync before `ottla recover`. The election waits
+    for these replicas, but they win only as outsiders (longest_log.py). From level 33 on.
     """
 
     @property

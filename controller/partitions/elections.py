@@ -192,6 +192,7 @@ def elect(
         leader_epoch=partition.leader_epoch + (elected.leader_id != partition.leader_id),
         elr=elr,
         last_known_elr=last_known,
+        outsiders=tuple(r for r in partition.outsiders if r in last_known),
         log_ends=tuple(
             e for e in partition.log_ends if needs_log_ends and e.broker_id not in lost_data
         ),

@@ -9,6 +9,9 @@ epoch when a later leader commits it. A former leader can thus have an uncommitt
 higher epoch in the place of a committed one (figure 8 of the Raft paper). But an outsider can also
 have committed records that all members have lost. It wins only if its log extends the best
 member's.
+
+After `ottla recover`, the election waits for every replica, so all are in `last_known_elr`.
+`PartitionMetadata.outsiders` then names those that are not members.
 """
 
 from __future__ import annotations
@@ -21,7 +24,8 @@ from controller.metadata.state import LogEnd, PartitionMetadata
 def longest_log(partition: PartitionMetadata, log_ends: Sequence[LogEnd]) -> LogEnd:
     """Return the log that should lead. `log_ends` must not be empty."""
     # A member without its directory may report an old copy of its log.
-    member_ids = set(partition.last_known_elr) - partition.replicas_missing_directory
+    outsider_ids = partition.replicas_missing_directory.union(partition.outsiders)
+    member_ids = set(partition.last_known_elr) - outsider_ids
     members = [end for end in log_ends if end.broker_id in member_ids]
     if not members:
         return _furthest(partition, log_ends)

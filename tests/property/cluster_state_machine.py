@@ -568,6 +568,7 @@ class ClusterMachine(RuleBasedStateMachine):
         assert not (isr & elr)
         assert not (isr & last_known)
         assert not (elr & last_known)
+        assert set(partition.outsiders) <= last_known
         for group in (partition.elr, partition.last_known_elr):
             assert list(group) == sorted(group, key=partition.replicas.index)
         assert all(self.state.is_active(member) for member in isr)

@@ -19,17 +19,18 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.node.recovery.inventory import BrokerDiskInventory
+from broker.node.recovery.inventory import BrokerDiskInventory, FoundLog
 from broker.node.recovery.topics import (
     BrokersByInventory,
     RecoveredTopic,
+    find_outsiders,
     leaderless_with_raised_epochs,
     recover_topics,
 )
 from controller.decisions.broker_commands import PRODUCER_ID_BLOCK_SIZE
 from controller.metadata.goals import GoalState
 from controller.metadata.mirror_state import MirroredTopicRemoved
-from controller.metadata.rules import METADATA_VERSION_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import (
     TOPIC,
     BrokerRegistration,
@@ -152,7 +153,8 @@ def plan_recovery(
         # Withdraw the placement goals, such as drains. An operator may have withdrawn them after
         # this metadata was written.
         *(replace(goal, state=GoalState.WITHDRAWN) for goal in states[0].active_goals()),
-        *_topic_records(states[0], topics, timestamp_ms),
+        *_topic_records(states[0], topics),
+        *_deleted_topic_records(states[0], topics, inventories, brokers, timestamp_ms),
         *_mirror_records(states[0], topics),
         _producer_id_record(states, inventories, index),
         *(
@@ -293,20 +295,33 @@ def _fenced_registrations(
         )
 
 
-def _topic_records(
-    newest: ClusterState, topics: Sequence[RecoveredTopic], timestamp_ms: int
-) -> Iterator[Record]:
-    """Yield the records that replace the topics of the newest metadata.
-
-    The time in which a deleted topic can be undeleted starts again, because the topic may have been
-    undeleted after this metadata.
-    """
+def _topic_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
+    """Yield the records that replace the topics of the newest metadata."""
     yield from map(TopicRemoved, newest.topics)
     for topic in topics:
         topic_id = topic.topic_id
         yield TopicCreated(topic.name, topic_id, topic.internal, topic.undeleted_partition_count)
         yield from partition_records(topic_id, topic.partitions)
         yield ConfigsChanged(TOPIC, topic.name, topic.settings)
+
+
+def _deleted_topic_records(
+    newest: ClusterState,
+    topics: Sequence[RecoveredTopic],
+    inventories: Sequence[BrokerDiskInventory],
+    brokers: BrokersByInventory,
+    timestamp_ms: int,
+) -> Iterator[Record]:
+    """Yield the records that replace the deleted topics that can be undeleted.
+
+    The time in which such a topic can be undeleted starts again, because the topic may have been
+    undeleted after this metadata.
+    """
+    level = finalized_level(newest)
+    logs: dict[tuple[Uuid, int], list[tuple[int, FoundLog]]] = {}
+    for inventory in inventories:
+        for log in inventory.logs:
+            logs.setdefault((log.topic_id, log.partition), []).append((inventory.node_id, log))
     in_use = {topic.topic_id for topic in topics}
     for deleted, undeletion in newest.undeletable_topics():
         yield DeletedTopicForgotten(deleted.topic_id)
@@ -314,10 +329,12 @@ def _topic_records(
             kept_ms = undeletion.until_timestamp_ms - undeletion.deleted_timestamp_ms
             until_ms = min(timestamp_ms + kept_ms, _TIMESTAMP_MAX)
             yield replace(deleted, undeletion=replace(undeletion, until_timestamp_ms=until_ms))
-            partitions = newest.deleted_partitions[deleted.topic_id]
-            yield DeletedPartitions(
-                deleted.topic_id, tuple(map(leaderless_with_raised_epochs, partitions))
-            )
+            partitions = []
+            for partition in newest.deleted_partitions[deleted.topic_id]:
+                partition_logs = logs.get((deleted.topic_id, partition.index), [])
+                outsiders = find_outsiders(partition, partition_logs, brokers, level)
+                partitions.append(leaderless_with_raised_epochs(partition, outsiders))
+            yield DeletedPartitions(deleted.topic_id, tuple(partitions))
 
 
 def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:

@@ -11,7 +11,9 @@ unless the metadata says that its topic was deleted.
 
 No partition gets a leader, an ISR or eligible leader replicas, since the metadata may be old. The
 replicas are put in `last_known_elr` instead. The controller then waits until all of them have
-reported their log ends, and elects the longest log (controller/partitions/elections.py).
+reported their log ends, and elects the longest log (controller/partitions/elections.py). A replica
+that was out of sync is marked as an *outsider*. It leads only if its log extends the best log of
+the other replicas (SAFETY.md, rule 68).
 """
 
 from __future__ import annotations
@@ -117,7 +119,7 @@ def recover_topics(
         for topic in _resolve_name_conflict(namesakes, brokers, preferred)
     ]
     for topic in topics:
-        topic.partitions = _recover_partitions(topic, brokers, finalized_level(states[0]))
+        topic.partitions = _recover_partitions(topic, brokers, states[0])
         if topic.original_name is not None:
             topic.internal, topic.settings = (
                 False,
@@ -251,12 +253,14 @@ def _known_replica_ids(topic: RecoveredTopic) -> set[int]:
 
 
 def _recover_partitions(
-    topic: RecoveredTopic, brokers: BrokersByInventory, level: int
+    topic: RecoveredTopic, brokers: BrokersByInventory, newest: ClusterState
 ) -> tuple[PartitionMetadata, ...]:
     """Return the topic's partitions, without leaders.
 
-    Each broker with a log becomes a replica. `level` is the cluster's `metadata.version`.
+    Each broker with a log becomes a replica. `newest` is the newest metadata.
     """
+    level = finalized_level(newest)
+    is_current = topic.is_in_newest_metadata or topic.topic_id in newest.deleted_partitions
     logs: dict[int, list[tuple[int, FoundLog]]] = {}
     for broker_id, log in topic.logs:
         logs.setdefault(log.partition, []).append((broker_id, log))
@@ -289,20 +293,58 @@ def _recover_partitions(
             if level >= Level.UNMATCHED_REPLICAS
             else frozenset()
         )
-        epochs = [
-            log.leader_epoch for _, log in partition_logs if log.leader_epoch < LEADER_EPOCH_MAX
-        ]
+        outsiders = (
+            find_outsiders(base_partition, partition_logs, brokers, level)
+            if is_current and index < len(topic.known)
+            else frozenset()
+        )
         latest = replace(
             base_partition,
             replicas=tuple(replicas),
             original_order=base_partition.original_order
             if len(replicas) == len(base_partition.replicas)
             else (),
-            leader_epoch=max([base_partition.leader_epoch, *epochs]),
+            leader_epoch=max(
+                base_partition.leader_epoch, _last_epoch(log for _, log in partition_logs)
+            ),
             unmatched_replicas=tuple(replica for replica in replicas if replica in unmatched),
         )
-        partitions.append(leaderless_with_raised_epochs(latest, awaited))
+        partitions.append(leaderless_with_raised_epochs(latest, outsiders, awaited))
     return tuple(partitions)
+
+
+def find_outsiders(
+    partition: PartitionMetadata,
+    logs: Sequence[tuple[int, FoundLog]],
+    brokers: BrokersByInventory,
+    level: int,
+) -> frozenset[int]:
+    """Return the brokers that have records of the partition, but were out of sync.
+
+    `partition` comes from the newest metadata, and `level` is the cluster's `metadata.version`.
+    Returns no broker if the logs show that the metadata is outdated, or if a replica's log was not
+    read. Any replica may then have been in sync.
+    """
+    if level < Level.OUTSIDERS or not brokers.unread.isdisjoint(partition.replicas):
+        return frozenset()
+    members = {*partition.isr, *partition.elr, *partition.last_known_elr}
+    members.difference_update(partition.outsiders)  # from an earlier recovery
+    member_epoch = _last_epoch(log for broker_id, log in logs if broker_id in members)
+    last_epoch = _last_epoch(log for _, log in logs)
+    has_later_leader = last_epoch > partition.leader_epoch
+    # A replica with records of the current leader may have joined the ISR since. It must not lose
+    # to a member that has yet to truncate its log for that leader.
+    is_ahead_of_members = member_epoch < last_epoch == partition.leader_epoch
+    if has_later_leader or is_ahead_of_members:
+        return frozenset()
+    return frozenset(broker_id for broker_id, log in logs if log.has_records) - members
+
+
+def _last_epoch(logs: Iterable[FoundLog]) -> int:
+    """Return the highest valid leader epoch of these logs, or -1 if they have none."""
+    return max(
+        (log.leader_epoch for log in logs if log.leader_epoch < LEADER_EPOCH_MAX), default=-1
+    )
 
 
 def _brokers_with_logs(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) -> set[int]:
@@ -323,19 +365,21 @@ def _brokers_with_logs(logs: Sequence[tuple[int, FoundLog]], replicas: Collectio
 
 
 def leaderless_with_raised_epochs(
-    partition: PartitionMetadata, awaited: Sequence[int] = ()
+    partition: PartitionMetadata, outsiders: Collection[int], awaited: Sequence[int] = ()
 ) -> PartitionMetadata:
     """Return the partition without a leader, and with higher epochs.
 
     It waits for the logs of `awaited`, or of all replicas if `awaited` is empty.
     """
+    last_known = tuple(awaited) or partition.replicas
     return replace(
         partition,
         isr=(),
         elr=(),
         leader_id=None,
         last_leader_id=None,
-        last_known_elr=tuple(awaited) or partition.replicas,
+        last_known_elr=last_known,
+        outsiders=tuple(replica for replica in last_known if replica in outsiders),
         log_ends=(),
         offline_replicas=(),
         full_replicas=(),

@@ -240,6 +240,7 @@ SINCE = {
             "PartitionRecord.resume_offset",
         }
     ),
+    33: frozenset({"PartitionRecord.outsiders"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})
@@ -340,6 +341,6 @@ def test_a_cluster_of_the_previous_level_gets_no_field_of_a_later_one(
             commands = [pb.Command.FromString(data) for _, _, data in harness.quorum.commands]
             messages += commands
             written = {field for message in messages for field in set_fields(message)}
-            assert written.isdisjoint(SINCE[32])
+            assert written.isdisjoint(SINCE[32] | SINCE[33])
 
     run(test())

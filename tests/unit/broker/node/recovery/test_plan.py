@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from itertools import permutations
 from typing import Any
 
 import pytest
@@ -13,7 +15,7 @@ from broker.node.recovery.plan import OperatorChoices, RecoveryPlan, plan_recove
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.rules import finalized_level
-from controller.metadata.state import TOPIC, PartitionMetadata, TopicMetadata
+from controller.metadata.state import TOPIC, PartitionMetadata, TopicMetadata, partition_records
 from controller.quorum.replacement import StoredVoterMetadata
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid
@@ -92,11 +94,6 @@ def test_the_longest_log_leads_whatever_the_old_isr_says() -> None:
     assert cluster.partition().leader_id == 3
 
 
-@pytest.mark.xfail(
-    strict=True,
-    reason="After `ottla recover`, a former leader's uncommitted record can replace a committed "
-    "one.",
-)
 def test_a_former_leader_with_an_uncommitted_record_of_a_higher_epoch_does_not_lead() -> None:
     cluster, topic_id = with_topic((1, 2, 3))
     cluster.set_isr(1, 2)
@@ -111,6 +108,122 @@ def test_a_former_leader_with_an_uncommitted_record_of_a_higher_epoch_does_not_l
             end.epoch_starts.add(leader_epoch=leader_epoch, start_offset=start_offset)
         cluster.do(report_log_ends=report)
     assert cluster.partition().leader_id in (1, 2)
+
+
+def change_partition(cluster: Cluster, **fields: Any) -> None:
+    partition = replace(cluster.partition(), **fields)
+    for record in partition_records(partition.topic_id, [partition]):
+        cluster.state.replay(record)
+
+
+def after_a_former_leader_left_the_isr(**options: int) -> tuple[Cluster, Uuid]:
+    """Broker 1 leads in epoch 2, and broker 3 is out of sync."""
+    cluster = Cluster(3, **options)
+    topic_id = cluster.topic("t", (1, 2, 3)).topic_id
+    cluster.set_isr(1, 2)
+    change_partition(cluster, leader_epoch=2)
+    return cluster, topic_id
+
+
+def logs_with_epochs(
+    cluster: Cluster, topic_id: Uuid, *epochs: int, is_stray: bool = False
+) -> list[BrokerDiskInventory]:
+    """Return the inventories of brokers 1, 2 and so on, whose logs end in these leader epochs."""
+    return [
+        inventory(
+            node_id, [found(topic_id, leader_epoch=epoch, is_stray=is_stray)], copy_of(cluster)
+        )
+        for node_id, epoch in enumerate(epochs, 1)
+    ]
+
+
+def report_log(cluster: Cluster, broker_id: int, epochs: Sequence[int]) -> None:
+    """Start a broker, and report a log that has one record for each of `epochs`."""
+    cluster.start(broker_id)
+    command = pb.ReportLogEnds(broker_id=broker_id, broker_epoch=cluster.epoch(broker_id))
+    end = command.partitions.add(
+        topic_id=cluster.partition().topic_id, last_epoch=epochs[-1], log_end_offset=len(epochs)
+    )
+    for epoch in sorted(set(epochs)):
+        end.epoch_starts.add(leader_epoch=epoch, start_offset=epochs.index(epoch))
+    cluster.do(report_log_ends=command)
+
+
+@pytest.mark.parametrize("order", [*permutations((1, 2, 3))])
+@pytest.mark.parametrize(
+    ("logs", "leader_id"),
+    [
+        pytest.param([(0, 0), (0, 0), (0, 1)], 1, id="an uncommitted record of a former leader"),
+        pytest.param([(0, 0), (0, 0), (0, 1, 1)], 1, id="a longer log of a former leader"),
+        pytest.param([(0,), (0,), (0, 1)], 3, id="a record that the members have lost"),
+        pytest.param([(0, 0), (0, 0), (0, 2)], 3, id="a record of the current leader"),
+        pytest.param([(0, 0), (0, 0), (0, 3)], 3, id="a record of a later leader"),
+    ],
+)
+def test_every_replica_is_awaited_and_the_log_with_the_committed_records_leads(
+    logs: list[tuple[int, ...]], leader_id: int, order: tuple[int, ...]
+) -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    plan = plan_of(*logs_with_epochs(cluster, topic_id, *(log[-1] for log in logs)))
+
+    cluster.state, cluster.index = plan.state, plan.index
+    for broker_id in order:
+        assert cluster.partition().leader_id is None
+        report_log(cluster, broker_id, logs[broker_id - 1])
+    assert (cluster.partition().leader_id, cluster.partition().outsiders) == (leader_id, ())
+
+
+@pytest.mark.parametrize("field", ["isr", "elr", "last_known_elr"])
+def test_a_replica_that_was_in_sync_eligible_or_last_known_is_no_outsider(field: str) -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    change_partition(cluster, **{"isr": (), "leader_id": None, field: (2,)})
+    assert partition_of(plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1))).outsiders == (1, 3)
+
+
+def test_a_later_epoch_in_any_log_makes_every_replica_a_member() -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    assert not partition_of(plan_of(*logs_with_epochs(cluster, topic_id, 3, 0, 1))).outsiders
+
+
+def test_no_replica_is_an_outsider_while_a_log_was_not_read() -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    first, _, third = logs_with_epochs(cluster, topic_id, 0, 0, 1)
+    assert not partition_of(plan_of(first, third)).outsiders
+    assert partition_of(plan_of(first, third, lost_brokers=frozenset({2}))).outsiders == (3,)
+
+
+def test_an_older_copy_of_the_metadata_names_no_outsider() -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    newer = Cluster(3)
+    newer.do(9, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
+    plan = plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1), voters=[voter_of(newer)])
+    assert not partition_of(plan).outsiders
+
+
+def test_a_repeated_recovery_keeps_the_outsiders() -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    plan = plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1))
+    cluster.state, cluster.index = plan.state, plan.index
+    assert partition_of(plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1))).outsiders == (3,)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_former_leader_is_an_outsider_also_after_an_undeletion(is_deleted: bool) -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr()
+    delete(cluster, undelete_ms=500)
+    plan = plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1, is_stray=is_deleted))
+
+    cluster.state, cluster.index = plan.state, plan.index
+    if is_deleted:
+        cluster.do(undelete_topic=pb.UndeleteTopic(topic_id=topic_id, name="t", deleted_name="t"))
+    for broker_id, log in ((1, (0, 0)), (2, (0, 0)), (3, (0, 1))):
+        report_log(cluster, broker_id, log)
+    assert cluster.partition().leader_id == 1
+
+
+def test_a_recovery_below_level_33_records_no_outsiders() -> None:
+    cluster, topic_id = after_a_former_leader_left_the_isr(level=32)
+    assert not partition_of(plan_of(*logs_with_epochs(cluster, topic_id, 0, 0, 1))).outsiders
 
 
 @pytest.mark.parametrize("is_undeleted", [False, True])
