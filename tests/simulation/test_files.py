@@ -10,22 +10,23 @@ from functools import partial
 import pytest
 
 from tests.simulation.campaign import run_each, run_planted, shared_pool
-from tests.simulation.files.campaign import SITUATIONS, run_situation
+from tests.simulation.files.campaign import SITUATIONS, run_case, run_situation
+from tests.simulation.files.failures import FailureKind
 from tests.simulation.files.limits import limit_of
 from tests.simulation.files.planted import FILES_PLANTED
-from tests.simulation.files.settings import Case, Setup, Stop, settings_for
+from tests.simulation.files.settings import Case, Setup, Stop
 from tests.simulation.limits import JOBS
 
 pytestmark = pytest.mark.process
 
 SYMPTOMS = {
-    "files: first offset is a deletion": "lost",
-    "files: absent index is proof": "aborted",
-    "files: foreign segment accepted": "wrong",
-    "files: unproven log leads": "wrong",
-    "files: tail not compared": "wrong",
-    "files: no probation": "lost",
-    "files: lost folder unnoticed": "shortened",
+    "files: first offset is a deletion": FailureKind.LOST,
+    "files: absent index is proof": FailureKind.ABORTED,
+    "files: foreign segment accepted": FailureKind.WRONG,
+    "files: unproven log leads": FailureKind.WRONG,
+    "files: tail not compared": FailureKind.WRONG,
+    "files: no probation": FailureKind.LOST,
+    "files: lost folder unnoticed": FailureKind.SHORTENED,
 }
 MENDED = (
     "plain/usual/crash/remove:12.log+swap:18.log",
@@ -51,14 +52,13 @@ def test_faults_of_one_or_two_files_cost_no_record_and_mislead_no_reader() -> No
     for result in shared_pool(JOBS).map(partial(run_situation, seed=1), chosen):
         assert result.count
         failures = result.failures.items()
-        assert {str(case): text for case, text in failures if not limit_of(case, text)} == {}
+        assert {str(case): one for case, one in failures if not limit_of(case, one)} == {}
 
 
 def test_cases_that_have_found_a_fault_pass() -> None:
     cases = [*map(Case.parse, MENDED)]
-    for case, outcome in zip(cases, run_each(0, map(settings_for, cases), JOBS), strict=True):
-        failure = outcome.violation.removeprefix(f"{case}: ")
-        assert not failure or limit_of(case, failure), outcome.violation
+    for case, failure in zip(cases, shared_pool(JOBS).map(run_case, cases), strict=True):
+        assert failure is None or limit_of(case, failure), f"{case}: {failure}"
 
 
 def test_planted_faults_are_found_by_cases_that_pass_without_them() -> None:

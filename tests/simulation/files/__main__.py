@@ -34,7 +34,7 @@ def main() -> int:
     excused: Counter[str] = Counter()
     run = partial(run_situation, pattern=options.faults)
     for result in shared_pool(options.jobs).map(run, chosen):
-        limits = {case: limit_of(case, text) for case, text in result.failures.items()}
+        limits = {case: limit_of(case, failure) for case, failure in result.failures.items()}
         excused.update(limit.reason for limit in limits.values() if limit)
         wrong = [case for case in limits if not limits[case]]
         count, failed = count + result.count, failed + len(wrong)

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from itertools import product
 from types import FrameType
 
+from tests.simulation.files.failures import Failure, FailureKind
 from tests.simulation.files.faults import is_of_segments, is_shared, pairs
 from tests.simulation.files.settings import Case, Kind, Setup, Situation, Stop, settings_for
 from tests.simulation.files.trial import Trial
@@ -52,7 +53,12 @@ class Result:
     situation: Situation
     count: int = 0
     cpu_seconds: float = 0.0
-    failures: dict[Case, str] = field(default_factory=dict)
+    failures: dict[Case, Failure] = field(default_factory=dict)
+
+
+def run_case(case: Case) -> Failure | None:
+    """Run one case alone, and return its failure even if a limit excuses it."""
+    return FileWorld(0, settings_for(case)).find_failure()
 
 
 def run_situation(situation: Situation, pattern: str = "", seed: int | None = None) -> Result:
@@ -140,29 +146,32 @@ def _batches(cases: list[Case], size: int) -> list[list[Case]]:
 def _run(world: FileWorld, batch: list[Case], result: Result) -> None:
     """If the whole trial fails, its halves show which case is the cause."""
     outcome = _in_fork(world, batch)
-    if isinstance(outcome, str) and len(batch) > 1:
+    if isinstance(outcome, Failure) and len(batch) > 1:
         before = len(result.failures)
         _run(world, batch[: len(batch) // 2], result)
         _run(world, batch[len(batch) // 2 :], result)
         if len(result.failures) == before:
-            result.failures[batch[0]] = f"{outcome} (only together with {len(batch) - 1} others)"
+            text = f"{outcome.text} (only together with {len(batch) - 1} others)"
+            result.failures[batch[0]] = Failure(outcome.kind, text)
         return
     result.count += len(batch)
-    result.failures |= {batch[0]: outcome} if isinstance(outcome, str) else outcome
+    result.failures |= {batch[0]: outcome} if isinstance(outcome, Failure) else outcome
 
 
-def _in_fork(world: FileWorld, batch: list[Case]) -> dict[Case, str] | str:
+def _in_fork(world: FileWorld, batch: list[Case]) -> dict[Case, Failure] | Failure:
     """Return the failures, or why the whole trial failed. A limit on its CPU time ends a loop that
     never lets virtual time pass."""
     reading, writing = os.pipe()
     if (child := os.fork()) == 0:
 
-        def respond(outcome: dict[Case, str] | str) -> None:
+        def respond(outcome: dict[Case, Failure] | Failure) -> None:
             with open(writing, "wb") as pipe:
                 pickle.dump(outcome, pipe)
             os._exit(0)
 
-        signal.signal(signal.SIGVTALRM, lambda _, frame: respond(f"endless: {_places(frame)}"))
+        signal.signal(
+            signal.SIGVTALRM, lambda _, frame: respond(Failure(FailureKind.ENDLESS, _places(frame)))
+        )
         signal.setitimer(signal.ITIMER_VIRTUAL, 10 + len(batch))
         try:
             respond(_try(world, batch))
@@ -180,8 +189,10 @@ def _places(frame: FrameType | None) -> str:
     return ", ".join(f"{os.path.basename(one.filename)}:{one.lineno}" for one in reversed(stack))
 
 
-def _try(world: FileWorld, batch: list[Case]) -> dict[Case, str] | str:
+def _try(world: FileWorld, batch: list[Case]) -> dict[Case, Failure] | Failure:
     try:
         return world.loop.run_until_complete(Trial(world, dict(enumerate(batch, 1))).run())
     except Exception as error:
-        return f"failed: {traceback.format_exception_only(error)[0].splitlines()[0]}"
+        return Failure(
+            FailureKind.FAILED, traceback.format_exception_only(error)[0].splitlines()[0]
+        )

@@ -22,15 +22,13 @@ from tests.simulation.ageing.history import (
     split,
     table_of,
 )
+from tests.simulation.files.failures import Failure, FailureKind, Wrong
 from tests.simulation.files.node import FileNode
 from tests.simulation.files.scripts import Script
 from tests.simulation.files.settings import TOPIC
 
 _LATEST, _EARLIEST = -1, -2
-
-
-class Wrong(Exception):
-    """Each argument describes a broken promise. Its first word names the promise."""
+_NO_OFFSET = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +89,7 @@ class Reader:
             try:
                 await check()
             except Wrong as wrong:
-                broken += wrong.args
+                broken += wrong.failures
             except ProtocolError as error:
                 refusals.append(error)
         if broken:
@@ -100,25 +98,29 @@ class Reader:
             raise refusals[0]
 
     async def _check_start(self) -> None:
-        if (start := await self._offset_at(_EARLIEST)) > self._expected.deleted_below:
-            raise Wrong(f"skipped: the leader's earliest offset is {start}")
+        deleted_below = self._expected.deleted_below
+        if (start := await self._offset_at(_EARLIEST)) > deleted_below:
+            text = f"the leader's earliest offset is {start}"
+            raise Wrong(Failure(FailureKind.SKIPPED, text, deleted_below))
 
     async def _check_end(self) -> None:
         if (latest := await self._offset_at(_LATEST)) < self._expected.end:
-            raise Wrong(f"shortened: the leader's latest offset is {latest}")
+            text = f"the leader's latest offset is {latest}"
+            raise Wrong(Failure(FailureKind.SHORTENED, text, latest))
 
     async def _check_deleted(self) -> None:
         if below := self._expected.deleted_below:
             data = await self._fetch(below - 1, 1, is_committed=False)
             if data.records:
-                raise Wrong(f"deleted: offset {below - 1} is served")
+                text = f"offset {below - 1} is served"
+                raise Wrong(Failure(FailureKind.DELETED, text, below - 1))
 
     async def check_committed(self, end: int, bytes_max: int) -> None:
         records = await self._read(end, bytes_max, is_committed=True)
         if self._expected.is_compacted:
             expected = table_of(self._expected.committed.values())
             if text := difference(table_of(records), expected):
-                raise Wrong(f"table: {text}")
+                raise Wrong(Failure(FailureKind.TABLE, text))
 
     async def _check_written(self) -> None:
         await self._read(self._expected.end, 1 << 16, is_committed=False)
@@ -138,7 +140,8 @@ class Reader:
             offset += 1
         for key, record in table_of(records).items():
             if key in self._expected.erased_keys:
-                raise Wrong(f"deleted: offset {record.offset} is served without its tombstone")
+                text = f"offset {record.offset} is served without its tombstone"
+                raise Wrong(Failure(FailureKind.DELETED, text, record.offset))
         if refusal is not None:
             raise refusal
         return records
@@ -148,10 +151,11 @@ class Reader:
     ) -> tuple[list[Record], int]:
         expected, batches = self._expected, split(data.records)
         if not batches or not all(crc_matches(one, 0, decode(one).header) for one in batches):
-            raise Wrong(f"wrong: a fetch at {start} returns damaged bytes")
+            raise Wrong(Failure(FailureKind.WRONG, f"a fetch at {start} returns damaged bytes"))
         end = decode(batches[-1]).header.next_offset
         if end <= start:
-            raise Wrong(f"wrong: a fetch at {start} returns a batch that ends at {end}")
+            text = f"a fetch at {start} returns a batch that ends at {end}"
+            raise Wrong(Failure(FailureKind.WRONG, text))
         aborted = [(one.first_offset, one.producer_id) for one in data.aborted_transactions or ()]
         found = [
             one
@@ -160,14 +164,17 @@ class Reader:
         ]
         for record in found:
             if record != expected.written.get(record.offset):
-                raise Wrong(f"wrong: offset {record.offset} has the value {record.value!r:.10}")
+                text = f"offset {record.offset} has the value {record.value!r:.10}"
+                raise Wrong(Failure(FailureKind.WRONG, text, record.offset))
             if is_committed and record.offset not in expected.committed:
-                raise Wrong(f"aborted: offset {record.offset} is served as committed")
+                text = f"offset {record.offset} is served as committed"
+                raise Wrong(Failure(FailureKind.ABORTED, text, record.offset))
         due = expected.required if is_committed or expected.is_compacted else expected.written
         # A response may span a gap of millions of offsets.
         due_here = {offset for offset in due if start <= offset < end}
         if skipped := due_here - {one.offset for one in found}:
-            raise Wrong(f"skipped: a fetch at {start} lacks the offsets {sorted(skipped)}")
+            text = f"a fetch at {start} lacks the offsets {sorted(skipped)}"
+            raise Wrong(Failure(FailureKind.SKIPPED, text, min(skipped)))
         return found, end
 
     async def _check_times(self) -> None:
@@ -177,7 +184,9 @@ class Reader:
         for offset in sorted(one for one in expected.required if one < latest)[1::2]:
             found = await self._offset_at(expected.written[offset].timestamp)
             if not expected.deleted_below <= found <= offset:
-                raise Wrong(f"searched: the search for the time of offset {offset} returns {found}")
+                kind = FailureKind.UNFOUND if found == _NO_OFFSET else FailureKind.SEARCHED
+                text = f"the search for the time of offset {offset} returns {found}"
+                raise Wrong(Failure(kind, text, offset))
 
     async def _offset_at(self, timestamp: int) -> int:
         topic = ListOffsetsTopic(TOPIC, [ListOffsetsPartition(self._index, timestamp=timestamp)])

@@ -7,10 +7,10 @@ from unittest import mock
 import pytest
 
 from storage.recovery import survey
+from tests.simulation.files.campaign import run_case
+from tests.simulation.files.failures import Failure, FailureKind
 from tests.simulation.files.limits import limit_of
-from tests.simulation.files.settings import Case, settings_for
-from tests.simulation.files.world import FileWorld
-from tests.simulation.ledger import Violation
+from tests.simulation.files.settings import Case
 
 FOREIGN_FOLDERS = (
     "plain/single/clean/swap:all+remove:/checkpoints",
@@ -26,26 +26,18 @@ REUSES_OFFSETS = pytest.mark.xfail(
 )
 
 
-def failure_of(name: str) -> str:
-    case = Case.parse(name)
-    try:
-        FileWorld(0, settings_for(case)).run()
-    except Violation as violation:
-        return str(violation).removeprefix(f"{case}: ")
-    return ""
-
-
 @pytest.mark.parametrize("name", FOREIGN_FOLDERS)
 def test_the_only_replica_serves_no_record_of_another_partitions_folder(name: str) -> None:
-    assert failure_of(name) == ""
+    assert run_case(Case.parse(name)) is None
 
 
 @pytest.mark.parametrize("name", FOREIGN_FOLDERS)
 def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) -> None:
     """In the first case, the excused return of deleted records is found first."""
     with mock.patch.object(survey, "_other_partition", return_value=None):
-        failure = failure_of(name)
-    assert failure.startswith("wrong")
+        failure = run_case(Case.parse(name))
+    assert failure
+    assert failure.kind is FailureKind.WRONG
     assert limit_of(Case.parse(name), failure) is None
 
 
@@ -62,12 +54,27 @@ def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) ->
     ],
 )
 def test_the_only_replica_skips_the_lost_offsets_of_its_newest_segment(name: str) -> None:
-    failure = failure_of(name)
-    assert failure.startswith("skipped")
+    failure = run_case(Case.parse(name))
+    assert failure
+    assert failure.kind is FailureKind.SKIPPED
     assert limit_of(Case.parse(name), failure) is not None
 
 
 def test_only_a_lost_manifest_excuses_reusing_the_offsets_of_a_removed_segment() -> None:
-    name, failure = "plain/single/crash/remove:18.log", "shortened: the latest offset is 18"
+    name, failure = "plain/single/crash/remove:18.log", Failure(FailureKind.SHORTENED, "", 18)
     assert limit_of(Case.parse(name), failure) is None
     assert limit_of(Case.parse(f"{name}+age:manifest"), failure) is not None
+
+
+@pytest.mark.parametrize(("offset", "is_excused"), [(None, False), (11, False), (12, True)])
+def test_the_offset_of_a_failure_decides_and_not_its_text(
+    offset: int | None, is_excused: bool
+) -> None:
+    failure = Failure(FailureKind.SKIPPED, "offset 18", offset)
+    assert bool(limit_of(Case.parse("plain/single/crash/remove:18.log"), failure)) == is_excused
+
+
+def test_a_lost_journal_excuses_only_a_gap() -> None:
+    case = Case.parse("plain/single/power/remove:/logs/appends.journal")
+    excused = {kind for kind in FailureKind if limit_of(case, Failure(kind, "", 18))}
+    assert excused == {FailureKind.SKIPPED, FailureKind.UNFOUND}

@@ -11,10 +11,11 @@ from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.log.log import Log
 from tests.simulation.disk import Disk
+from tests.simulation.files.failures import Failure, FailureKind, Wrong
 from tests.simulation.files.faults import is_shared
 from tests.simulation.files.limits import limit_of
 from tests.simulation.files.node import FileNode
-from tests.simulation.files.reader import Expected, Reader, Wrong
+from tests.simulation.files.reader import Expected, Reader
 from tests.simulation.files.settings import TOPIC, VICTIM, Case, Setup
 from tests.simulation.ledger import Violation
 
@@ -44,14 +45,14 @@ class Trial:
         self._expected = {
             index: Expected.of(world.authors[index].history, world.script) for index in cases
         }
-        self._failures: dict[int, str] = {}
-        self._early: dict[int, str] = {}
+        self._failures: dict[int, Failure] = {}
+        self._early: dict[int, Failure] = {}
         """Failures that the trial continues after, since a limit may excuse them."""
         self._began_s = 0.0
         self._read_thoroughly: set[Log] = set()
         self._written: set[int] = set()
 
-    async def run(self) -> dict[Case, str]:
+    async def run(self) -> dict[Case, Failure]:
         """Return what is wrong in each case that fails."""
         world, victim = self._world, self._victim
         (shared,) = {tuple(filter(is_shared, case.faults)) for case in self._cases.values()}
@@ -84,7 +85,7 @@ class Trial:
         if victim.ended and not (shared and _REFUSAL.search(victim.ended)):
             raise Violation(f"the victim has ended: {victim.ended}")
         await self._for_all(self._check_others, self._cases)
-        return {self._cases[index]: text for index, text in (self._early | self._failures).items()}
+        return {self._cases[index]: one for index, one in (self._early | self._failures).items()}
 
     async def _until_started(self) -> None:
         victim = self._victim
@@ -96,11 +97,11 @@ class Trial:
         """Retries become rare, since a replica that is stuck would take most of the CPU time."""
         return 0.2 + (self._world.loop.now - self._began_s) / 4
 
-    def _fail(self, index: int, text: str) -> None:
+    def _fail(self, index: int, failure: Failure) -> None:
         """A loss on another replica counts before all else, so that no limit hides it."""
-        self._world.note("trial", "partition %d: %s", index, text)
-        if index not in self._failures or text.startswith("lost"):
-            self._failures[index] = text
+        self._world.note("trial", "partition %d: %s", index, failure)
+        if index not in self._failures or failure.kind is FailureKind.LOST:
+            self._failures[index] = failure
 
     async def _for_all(
         self, step: Callable[[int], Awaitable[None]], indexes: Iterable[int]
@@ -110,8 +111,8 @@ class Trial:
                 await step(index)
             except Wrong as wrong:
                 case = self._cases[index]
-                unexcused = (text for text in wrong.args if not limit_of(case, text))
-                self._fail(index, next(unexcused, wrong.args[0]))
+                unexcused = (one for one in wrong.failures if not limit_of(case, one))
+                self._fail(index, next(unexcused, wrong.failures[0]))
 
         await asyncio.gather(*map(judge, indexes))
 
@@ -120,8 +121,8 @@ class Trial:
         if broker_id == VICTIM or log.topic != TOPIC or expected is None:
             return
         if log.log_end_offset < expected.end or log.log_start_offset >= expected.end:
-            text = f"lost: broker {broker_id} cuts its log to offset {log.log_end_offset}"
-            self._fail(log.partition, text)
+            text = f"broker {broker_id} cuts its log to offset {log.log_end_offset}"
+            self._fail(log.partition, Failure(FailureKind.LOST, text))
 
     def _replica(self, index: int) -> Partition | None:
         found = self._victim.replicas.maybe_partition(TOPIC, index)
@@ -148,14 +149,14 @@ class Trial:
             if is_in_sync:
                 raise
             early = [
-                f"early: before the replica is in sync, {text}"
-                for text in wrong.args
-                if text.startswith("deleted")
+                Failure(FailureKind.EARLY, f"before the replica is in sync, {one}", one.offset)
+                for one in wrong.failures
+                if one.kind is FailureKind.DELETED
             ]
-            if others := [text for text in wrong.args if not text.startswith("deleted")]:
+            if others := [one for one in wrong.failures if one.kind is not FailureKind.DELETED]:
                 raise Wrong(*others, *early) from None
             self._early.setdefault(index, early[0])
-            return ProtocolError(ErrorCode.REPLICA_NOT_AVAILABLE, early[0])
+            return ProtocolError(ErrorCode.REPLICA_NOT_AVAILABLE, str(early[0]))
         return None
 
     async def _return(self, index: int) -> None:
@@ -182,7 +183,8 @@ class Trial:
             appended, _ = world.authors[index].append(replica, world.script.afterwards)
             await replica.wait_committed(appended.last_offset + 1, appended.leader_epoch)
             if appended.base_offset < self._expected[index].end:
-                raise Wrong(f"reused: a new batch gets offset {appended.base_offset}")
+                text = f"a new batch gets offset {appended.base_offset}"
+                raise Wrong(Failure(FailureKind.REUSED, text, appended.base_offset))
 
         try:
             await asyncio.wait_for(self._victim.process.spawn(write()), 5)
@@ -220,7 +222,7 @@ class Trial:
             if self._is_reported(index):
                 return
             if world.loop.now > deadline:
-                raise Wrong(f"stuck: {lack}")
+                raise Wrong(Failure(FailureKind.STUCK, lack))
             await asyncio.sleep(self._retry_s)
 
     async def _check_others(self, index: int) -> None:
@@ -228,7 +230,8 @@ class Trial:
         for node in self._world.others:
             while (refusal := await self._read_other(node, index)) is not None:
                 if self._world.loop.now > deadline:
-                    raise Wrong(f"lost: broker {node.broker_id} responds with {refusal}")
+                    text = f"broker {node.broker_id} responds with {refusal}"
+                    raise Wrong(Failure(FailureKind.LOST, text))
                 await asyncio.sleep(self._retry_s)
 
     async def _read_other(self, node: FileNode, index: int) -> ProtocolError | None:
@@ -240,7 +243,7 @@ class Trial:
         try:
             await node.process.spawn(reader.check_committed(end, 1 << 16))
         except Wrong as wrong:
-            raise Wrong(f"lost: on broker {node.broker_id}, {wrong}") from None
+            raise Wrong(Failure(FailureKind.LOST, f"on broker {node.broker_id}, {wrong}")) from None
         except ProtocolError as error:
             return error
         return None

@@ -31,6 +31,7 @@ from storage.segments import checksums
 from tests.simulation.ageing.history import decode, split
 from tests.simulation.archive.settings import ArchivePlan
 from tests.simulation.disk import FOLDER
+from tests.simulation.files.failures import Failure
 from tests.simulation.files.faults import Volumes
 from tests.simulation.files.node import FileNode, TieredNode
 from tests.simulation.files.scripts import SCRIPTS, SMALL_FILES, Author, Step
@@ -128,16 +129,19 @@ class FileWorld(World):
         return self.oracle.state.topics[self.topic_id].partitions
 
     def run(self) -> Report:
+        if failure := self.find_failure():
+            raise Violation(f"{self.case}: {failure}")
+        return report_of(self)
+
+    def find_failure(self) -> Failure | None:
+        """Run the case, and return its failure even if a limit excuses it."""
         with self.running():
             try:
                 self.prepare()
                 trial = Trial(self, {1: self.case})
-                failures = self.loop.run_until_complete(trial.run())
+                return self.loop.run_until_complete(trial.run()).get(self.case)
             finally:
                 self._bury()
-        if failures:
-            raise Violation(f"{self.case}: {failures[self.case]}")
-        return report_of(self)
 
     @contextmanager
     def running(self) -> Iterator[None]:
