@@ -12,6 +12,8 @@ The following then holds after any crash:
   commit index never moves past entries that are not synced.
 - An unreadable tail that was not synced is cut off. If anything else is unreadable, the voter
   refuses to start.
+- `open` does not trust the page cache, because an earlier process may have seen a sync fail. It
+  rewrites in place what the disk lacks, and syncs the file and its folder (SAFETY.md, rule 75).
 - Compaction writes `journal.new`, syncs it, renames it over `journal` and syncs the folder. A
   crash leaves either the old file or the new one, and both are whole.
 
@@ -40,7 +42,15 @@ from ottla.core.identifiers import Uuid
 from storage.ballast import retry_freeing_ballast
 from storage.errors import DISK_FULL_ERRNOS
 from storage.process.descriptors import retry_on_descriptor_shortage
-from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, read_file
+from storage.vfs import (
+    OpenMode,
+    Vfs,
+    VfsFile,
+    confirm_or_rewrite,
+    disable_copy_on_write,
+    pwrite_all,
+    read_file,
+)
 
 Entry: TypeAlias = tuple[bytes, int, int]  # command, index, term
 
@@ -97,7 +107,7 @@ class PendingLogFile:
         content += bytes(self.size - len(content))
         self.file = self._vfs.open(self._path, OpenMode.CREATE_NEW)
         disable_copy_on_write(self.file.fileno)
-        _write_at(self.file, content, 0)
+        pwrite_all(self.file, content, 0)
         self.file.fsync()
 
 
@@ -170,9 +180,13 @@ class RaftLog:
         *,
         preallocated_bytes: int = PREALLOCATED_BYTES,
     ) -> RaftLog:
-        """Open the Raft log of a folder. Raises ConfigError if it is damaged or a newer release
-        wrote it."""
+        """Open the Raft log of a folder, and make its content and the folder's names durable.
+
+        Raises ConfigError if the file is damaged or a newer release wrote it.
+        """
         path = f"{folder}/{FILE_NAME}"
+        # The file is read afterwards. Until then, the kernel may drop pages that the disk lacks.
+        retry_freeing_ballast(vfs, folder, partial(confirm_or_rewrite, vfs, path))
         raft_log, scan, size = cls._load(vfs, folder, preallocated_bytes)
         if (scan.header.node_id, scan.header.directory_id) != (node_id, directory_id):
             raise damaged_file_error(path, "it belongs to another voter or directory")
@@ -187,6 +201,10 @@ class RaftLog:
             # Overwrite the remains of a torn write. Otherwise they could be read as records once
             # new records end where the remains begin.
             raft_log._write(raft_log._file, bytes(scan.nonzero_bytes_end - scan.end), scan.end)
+        # The next record states that all before it is durable, so it must not share their sync.
+        raft_log._file.fsync()
+        # An earlier process may have renamed this file, the snapshot or the mark without a sync.
+        vfs.fsync_dir(folder)
         raft_log.incarnation += 1
         raft_log._append(layout.encode_number_body(RecordKind.START, raft_log.incarnation))
         raft_log.sync()
@@ -395,7 +413,7 @@ class RaftLog:
         """
         try:
             while end > self._size:
-                _write_at(file, bytes(self._preallocated_bytes), self._size)
+                pwrite_all(file, bytes(self._preallocated_bytes), self._size)
                 self._size += self._preallocated_bytes
         except OSError as error:
             if error.errno not in DISK_FULL_ERRNOS:
@@ -403,7 +421,7 @@ class RaftLog:
             self._size = max(end, file.size())
 
     def _write(self, file: VfsFile, data: bytes | bytearray, position: int) -> None:
-        write = partial(_write_at, file, bytes(data), position)
+        write = partial(pwrite_all, file, bytes(data), position)
         self.retry_while_disk_full(partial(retry_freeing_ballast, self._vfs, self._folder, write))
 
     def retry_while_disk_full(self, write: Callable[[], None]) -> None:
@@ -494,7 +512,7 @@ class RaftLog:
             return
         check(compaction.file is not None, "a compaction is finished before it is written")
         assert compaction.file is not None
-        _write_at(compaction.file, content, compaction.end)
+        pwrite_all(compaction.file, content, compaction.end)
         compaction.file.fsync()
         compaction.end += len(content)
         compaction.checksum = crc32c(content, compaction.checksum)
@@ -519,15 +537,3 @@ class RaftLog:
         rename = partial(self._vfs.rename, *paths)
         self.retry_while_disk_full(partial(retry_freeing_ballast, self._vfs, self._folder, rename))
         retry_on_descriptor_shortage(self._vfs.fsync_dir, self._folder)
-
-
-def _write_at(file: VfsFile, data: bytes | bytearray, position: int) -> None:
-    """Write all of `data`, looping on short writes."""
-    view = memoryview(data)
-    written = 0
-    while written < len(data):
-        count = file.pwrite(view[written:], position + written)
-        if count <= 0:
-            raise OSError(5, "a write stored no bytes", file.path)
-        written += count
-    view.release()
