@@ -524,7 +524,7 @@ class LogManager:
         self.unused.close_released_logs()
         for directory in self.directories:
             try:
-                if not self.unused.are_all_synced(directory):
+                if not self.unused.sync_for_clean_stop(directory):
                     synced_paths.discard(directory.path)
             except OSError as error:
                 directory.fail(error)

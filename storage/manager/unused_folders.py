@@ -19,6 +19,7 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -36,6 +37,7 @@ from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import PartitionFolders
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
 from storage.log.log import Log
+from storage.manager.kept_logs import open_kept_log
 from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs, PartitionKey
 from storage.vfs import Vfs, read_file
 
@@ -43,6 +45,12 @@ logger = logging.getLogger(__name__)
 
 
 PATHS_SHOWN_MAX: Final = 3
+KEPT_LOGS_RECOVERY_MS_MAX: Final = 10_000
+"""How long a stop begins to recover kept logs, in all directories together.
+
+A supervisor kills a process whose stop takes too long. An unclean mark only slows the next start.
+"""
+_RECOVERY_THREAD_COUNT: Final = 4  # the file system combines waiting syncs into one commit
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,19 +213,49 @@ class UnusedFolders:
                         self._is_synced[folder.key] = is_synced
                         del self._released[folder.key]
 
-    def are_all_synced(self, directory: LogDirectory) -> bool:
-        """Whether all unused folders are synced, so that the directory may be marked as cleanly
-        stopped.
+    def sync_for_clean_stop(self, directory: LogDirectory) -> bool:
+        """Recover and sync the kept folders that a crash has left in a directory.
 
-        After a crash, a folder is not synced until its log is opened. Blocks. Raises OSError if the
-        disk fails.
+        Returns whether all unused folders are synced, so that the directory may be marked as
+        cleanly stopped. After a crash, any other folder is not synced until its log is opened. Call
+        this only when no more logs are opened. Blocks. Raises OSError if the disk fails.
         """
         was_clean = directory.stop_state is StopState.CLEAN
         if was_clean and all(self._is_synced.values()):
             return True
-        return all(
-            self._is_synced.get(folder.key, was_clean) for folder in self._list_unused_in(directory)
-        )
+        unsynced = [
+            folder
+            for folder in self._list_unused_in(directory)
+            if not self._is_synced.get(folder.key, was_clean)
+        ]
+        # If this process has failed to close a log, a second sync would prove nothing.
+        if any(not folder.is_kept or folder.key in self._is_synced for folder in unsynced):
+            return False
+        deadline_ms = self._clock.now_ms() + KEPT_LOGS_RECOVERY_MS_MAX // len(self._directories)
+        with ThreadPoolExecutor(_RECOVERY_THREAD_COUNT, "kept-logs") as threads:
+            return all(threads.map(partial(self._sync_kept, deadline_ms=deadline_ms), unsynced))
+
+    def _sync_kept(self, folder: UnusedFolder, deadline_ms: int) -> bool:
+        """Recover and close the log in a kept folder. Returns whether it is synced."""
+
+        def recover_and_close(folder: UnusedFolder) -> None:
+            log = open_kept_log(
+                folder.path,
+                topic=folder.topic,
+                partition=folder.partition,
+                topic_id=folder.topic_id,
+                directory=folder.directory,
+                checkpoints=self._checkpoints,
+                clock=self._clock,
+                vfs=self._vfs,
+            )
+            self._is_synced[folder.key] = log is not None and close_log(log)
+
+        if not self._vfs.is_dir(folder.path):  # somebody removed it by hand
+            return False
+        if folder.directory.running and self._clock.now_ms() < deadline_ms:
+            self._run_if_online(folder.directory, recover_and_close, folder)
+        return self._is_synced.get(folder.key, False)
 
     # Finding
 

@@ -78,7 +78,6 @@ class Machine:
 
 def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
-    machine.settings["ottla.topic.undelete.ms"] = 0  # a kept folder is not recovered
     with machine.run("--initialize") as process:
         machine.wait_serving(3)
         wait_until(lambda: brokers_seen(machine.address) == IDS)

@@ -152,12 +152,6 @@ def test_a_stop_before_the_mark_leaves_it_as_it_was() -> None:
     assert take(vfs, "/a").directories[0].stop_state is StopState.PROCESS_CRASH
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="After a crash, each start checks the ends of all logs again while a deleted topic from "
-    "before the crash can be undeleted.",
-)
 def test_the_folder_of_a_deleted_topic_allows_a_clean_stop_after_a_crash() -> None:
     disk = Disk()
     fill(disk.open(), 3)
