@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from typing import Final
 
 from storage.vfs.interface import OpenMode, Vfs, VfsFile, pwrite_all
-from storage.vfs.uncached import read_directly
+from storage.vfs.uncached import DirectReader
 
 _CHUNK_BYTES: Final = 4 << 20
 """A chunk is written again as a whole, since a lost page of zeros reads like a stored one."""
@@ -33,9 +33,9 @@ def confirm_or_rewrite(
     Blocks. Raises OSError. The call may be repeated, such as after freeing space.
     """
     with closing(vfs.open(path, OpenMode.READ)) as file:
-        for position, size in _chunks(file, start, end):
-            if is_suspect or not _is_on_disk(file, position, size):
-                _rewrite(vfs, path, [*_readable_parts(file, position, size)])
+        find_chunks = _chunks if is_suspect else _unconfirmed_chunks
+        for position, size in find_chunks(file, start, end):
+            _rewrite(vfs, path, [*_readable_parts(file, position, size)])
 
 
 def is_confirmed(vfs: Vfs, path: str, start: int = 0) -> bool:
@@ -44,7 +44,7 @@ def is_confirmed(vfs: Vfs, path: str, start: int = 0) -> bool:
     This writes nothing, so other threads may use the file. Blocks. Raises OSError.
     """
     with closing(vfs.open(path, OpenMode.READ)) as file:
-        return all(_is_on_disk(file, *chunk) for chunk in _chunks(file, start, None))
+        return not any(_unconfirmed_chunks(file, start, None))
 
 
 def _chunks(file: VfsFile, start: int, end: int | None) -> Iterator[tuple[int, int]]:
@@ -54,17 +54,26 @@ def _chunks(file: VfsFile, start: int, end: int | None) -> Iterator[tuple[int, i
         yield position, min(_CHUNK_BYTES, end - position)
 
 
-def _is_on_disk(file: VfsFile, position: int, size: int) -> bool:
+def _unconfirmed_chunks(file: VfsFile, start: int, end: int | None) -> Iterator[tuple[int, int]]:
+    """Yield the position and the size of each chunk that the disk may lack."""
+    if chunks := [*_chunks(file, start, end)]:
+        with closing(DirectReader(file, max(size for _, size in chunks))) as reader:
+            yield from (chunk for chunk in chunks if not _is_on_disk(file, reader, *chunk))
+
+
+def _is_on_disk(file: VfsFile, reader: DirectReader, position: int, size: int) -> bool:
     """Return whether a direct read returns the same bytes as the page cache."""
     try:
-        stored = read_directly(file, size, position, unreadable_pages_max=0)
+        stored = reader.read(size, position)
     except OSError as error:
         # ext4 answers EIO for the pages of a failed write-back until they are written again. The
         # read also starts a write-back, whose error the next sync reports once more.
         if error.errno not in (errno.EIO, errno.ENOSPC, errno.EDQUOT):
             raise
         return False
-    return stored is not None and stored == _read_unless_unreadable(file, size, position)
+    if stored is None or (cached := _read_unless_unreadable(file, size, position)) is None:
+        return False
+    return len(cached) == len(stored) and cached.startswith(stored)  # `==` is slow for a view
 
 
 def _readable_parts(file: VfsFile, position: int, size: int) -> Iterator[tuple[int, bytes]]:

@@ -10,6 +10,7 @@ import errno
 import io
 import mmap
 import os
+from collections.abc import Callable
 from contextlib import closing
 from typing import Final
 
@@ -18,47 +19,66 @@ from ottla.core.system.operating_system import (
     open_for_direct_reads,
     prefer_huge_pages,
 )
-from storage.vfs.interface import OpenMode, Vfs, VfsFile
+from storage.vfs.interface import Buffer, OpenMode, Vfs, VfsFile
 
 UNREADABLE_PAGES_MAX: Final = 16
 """The most unreadable pages in one read. With more, the whole disk counts as failed."""
 
 
-def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
-    """Read like `read_directly`, or through the page cache if direct reads are unavailable."""
-    stored = read_directly(file, size, position)
-    return file.pread(size, position) if stored is None else stored
+class DirectReader:
+    """Reads pieces of a file, of up to `size_max` bytes each, from the disk. All methods block.
 
-
-def read_directly(
-    file: VfsFile, size: int, position: int, *, unreadable_pages_max: int = UNREADABLE_PAGES_MAX
-) -> bytes | None:
-    """Read from the disk, bypassing the page cache. Returns None if that is not possible. Blocks.
-
-    The kernel first writes the range's dirty pages to the disk. A page that the disk cannot read is
-    returned as zeros, so that it fails its checksum like any other damage. With more than
-    `unreadable_pages_max` such pages, this raises OSError.
+    The pieces share one buffer, because new memory costs more time than the read itself.
     """
-    if not size:
-        return b""
-    try:
-        descriptor = open_for_direct_reads(file.fileno(), file.path)
-    except io.UnsupportedOperation:  # a file in memory, which may simulate a disk
-        read = getattr(file, "pread_directly", None)
-        return read(size, position) if read else None
-    if descriptor is None:
-        return None
-    try:
+
+    def __init__(self, file: VfsFile, size_max: int) -> None:
+        self._file = file
+        self._descriptor: int | None = None
+        self._read_simulated: Callable[[int, int], bytes | None] | None = None
+        # A mapping is aligned, as a direct read requires. A piece may begin and end within a page.
+        memory = mmap.mmap(-1, size_max + 2 * DIRECT_BYTES, mmap.MAP_PRIVATE)
+        prefer_huge_pages(memory)
+        self._pages = memoryview(memory)
+        try:
+            self._descriptor = open_for_direct_reads(file.fileno(), file.path)
+        except io.UnsupportedOperation:  # a file in memory, which may simulate a disk
+            self._read_simulated = getattr(file, "pread_directly", None)
+
+    def read(self, size: int, position: int, *, unreadable_pages_max: int = 0) -> Buffer | None:
+        """Return the bytes, which are valid until the next read. Returns None without direct reads.
+
+        The kernel first writes the range's dirty pages to the disk. Up to `unreadable_pages_max`
+        pages that the disk cannot read are returned as zeros. With more, this raises OSError.
+        """
+        if self._descriptor is None:
+            return self._read_simulated(size, position) if self._read_simulated else None
         skipped = position % DIRECT_BYTES
-        size = max(0, min(size, file.size() - position))
-        pages = _read_pages(descriptor, skipped + size, position - skipped, unreadable_pages_max)
-        return bytes(pages[skipped:])
-    except OSError as error:
-        if error.errno != errno.EINVAL:  # the file system needs another alignment
-            raise
-        return None
-    finally:
-        os.close(descriptor)
+        end = skipped + size
+        pages = self._pages[: end + -end % DIRECT_BYTES]
+        try:
+            count = _read_pages(self._descriptor, pages, position - skipped, unreadable_pages_max)
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # the file system needs another alignment
+                raise
+            return None
+        return pages[skipped : min(count, end)]
+
+    def close(self) -> None:
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+
+
+def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
+    """Read from the disk, or through the page cache if direct reads are unavailable. Blocks.
+
+    A page that the disk cannot read is returned as zeros, so that it fails its checksum like any
+    other damage.
+    """
+    if (size := min(size, file.size() - position)) <= 0:
+        return b""
+    with closing(DirectReader(file, size)) as reader:
+        stored = reader.read(size, position, unreadable_pages_max=UNREADABLE_PAGES_MAX)
+    return file.pread(size, position) if stored is None else bytes(stored)
 
 
 def read_file_uncached(vfs: Vfs, path: str) -> bytes:
@@ -67,15 +87,16 @@ def read_file_uncached(vfs: Vfs, path: str) -> bytes:
         return read_uncached(file, file.size(), 0)
 
 
-def _read_pages(descriptor: int, size: int, position: int, unreadable_pages_max: int) -> memoryview:
-    """Read directly from an aligned position. After a read error, continue page by page."""
-    # A mapping is aligned, as a direct read requires.
-    memory = mmap.mmap(-1, size + -size % DIRECT_BYTES or DIRECT_BYTES, mmap.MAP_PRIVATE)
-    prefer_huge_pages(memory)
-    pages = memoryview(memory)
+def _read_pages(
+    descriptor: int, pages: memoryview, position: int, unreadable_pages_max: int
+) -> int:
+    """Fill `pages` directly from an aligned position, and return the number of bytes read.
+
+    After a read error, this continues page by page.
+    """
     filled_bytes = unreadable_pages = 0
     step = len(pages)
-    while filled_bytes < size and not filled_bytes % DIRECT_BYTES:
+    while filled_bytes < len(pages) and not filled_bytes % DIRECT_BYTES:
         try:
             count = os.preadv(
                 descriptor, [pages[filled_bytes : filled_bytes + step]], position + filled_bytes
@@ -92,4 +113,4 @@ def _read_pages(descriptor: int, size: int, position: int, unreadable_pages_max:
         if not count:
             break
         filled_bytes += count
-    return pages[: min(filled_bytes, size)]
+    return filled_bytes

@@ -165,7 +165,7 @@ class MemoryFile:
             return bytes(self._inode.content[position : position + size])
 
     def pread_directly(self, size: int, position: int) -> bytes | None:
-        """Read past the page cache, for `storage.vfs.uncached.read_directly`."""
+        """Read past the page cache, for `storage.vfs.uncached.DirectReader`."""
         if not self._vfs.has_direct_reads:
             return None
         with self._vfs.guard("pread_directly", self.path):

@@ -89,7 +89,7 @@ def test_a_real_file_keeps_its_bytes_and_its_time_without_direct_reads(
     vfs, path = OsVfs(), str(tmp_path / "a")
     (tmp_path / "a").write_bytes(CONTENT)
     vfs.set_modified_ms(path, 1_700_000_000_000, counts_as_set=was_set)
-    monkeypatch.setattr(inherited, "read_directly", lambda *_, **__: None)
+    monkeypatch.setattr(inherited.DirectReader, "read", lambda *_: None)
     confirm_or_rewrite(vfs, path)
     assert read_file(vfs, path) == CONTENT
     assert (vfs.modified_ms(path), vfs.is_modified_ms_set(path)) == (1_700_000_000_000, was_set)
