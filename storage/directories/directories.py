@@ -35,6 +35,7 @@ from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.marks import MarkState
 from storage.directories.startup import open_directories
+from storage.directories.unopened_tails import is_tail_confirmed
 from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.vfs import OpenMode, Vfs, VfsLock, commit_freed_space
 
@@ -75,6 +76,7 @@ class Directories:
         self.wants_journals = False
         """Whether the finalized `metadata.version` enables journals."""
         self._with_journal: set[LogDirectory] = set()  # their marks name a journal
+        self._unconfirmed_folders: set[str] = set()  # `mark_synced` does not read them again
         self._meta_lock = threading.Lock()
         # The number of unplanned copies that `choose_for_replica_copy` has placed in each
         # directory.
@@ -160,11 +162,18 @@ class Directories:
     def mark_synced(self, directory: LogDirectory, flushed_folders: Collection[str]) -> None:
         """Sync the folders of all other logs, and then mark the directory as synced (rule 69).
 
-        Blocks. If a folder changes meanwhile, or descriptors are short, the caller tries again.
+        Blocks. If a folder changes meanwhile, or descriptors are short, the caller tries again. If
+        the disk lacks a part of a folder, the mark waits until that log is opened or removed.
         """
         vfs = self._vfs
         try:
-            for folder in sorted({*self._log_folders(directory)}.difference(flushed_folders)):
+            folders = sorted({*self._log_folders(directory)}.difference(flushed_folders))
+            if not self._unconfirmed_folders.isdisjoint(folders):
+                return
+            for folder in folders:
+                if not is_tail_confirmed(vfs, folder):
+                    self._unconfirmed_folders.add(folder)
+                    return
                 for name in vfs.listdir(folder):
                     if not vfs.is_dir(path := os.path.join(folder, name)):
                         vfs.open(path, OpenMode.READ).fsync()

@@ -19,6 +19,7 @@ from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
 from storage.directories.headroom import IncomingReplicaCopies
 from storage.directories.journal import AppendJournal
+from storage.directories.loss_verdicts import Loss, LossVerdicts
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
@@ -72,7 +73,6 @@ class LogDirectory:
         "free_space",
         "has_blocks",
         "has_kept_counted_batches",
-        "has_lost_journal",
         "has_manifests",
         "has_older_checkpoints",
         "health_lock",
@@ -84,11 +84,11 @@ class LogDirectory:
         "is_unmounted",
         "journal",
         "last_broker_epoch",
+        "loss_verdicts",
         "losses",
         "mount_point",
         "open_segments",
         "path",
-        "shortened_folders",
         "stop_state",
         "suspect",
         "used_logs",
@@ -112,10 +112,8 @@ class LogDirectory:
         self.stop_state = stop_state
         self.has_kept_counted_batches = False
         """Whether the last process left all batches synced that have ever counted here."""
-        self.has_lost_journal = False
-        """Whether the start has found the journal missing or damaged."""
-        self.shortened_folders: set[str] = set()
-        """The names of the unopened folders whose newest batches the journal could not restore."""
+        self.loss_verdicts: LossVerdicts | None = None
+        """The losses that their logs have yet to record. It is None like `used_logs`."""
         self.is_marked_synced = False
         """Whether this process promises the same in its mark (marks.py)."""
         self.health_lock = threading.RLock()
@@ -206,10 +204,22 @@ class LogDirectory:
             self._is_stuck = is_stuck
             self._update_health()
 
+    def has_loss_verdict(self, key: tuple[Uuid, int], loss: Loss | None = None) -> bool:
+        """Return whether a log has yet to record this loss, or any loss (SAFETY.md, rule 77)."""
+        return self.loss_verdicts is not None and self.loss_verdicts.has(key, loss)
+
     def remove_from_used_logs(self, key: tuple[Uuid, int], *, is_durable: bool = False) -> None:
-        """Erase a removed log from `used_logs`, if the directory is online. Blocks."""
+        """Erase a removed log from `used_logs` and `loss_verdicts`, if the directory is online.
+
+        Blocks. A failure is only logged.
+        """
         if self.used_logs is not None and not self.offline:
             self.used_logs.forget(key, is_durable=is_durable)
+        if self.loss_verdicts is not None and not self.offline:
+            try:
+                self.loss_verdicts.remove(key)
+            except OSError as error:
+                _log.warning("%s keeps the verdict of a removed log: %s", self.path, error)
 
     def void_journal_entries(self, folder: str) -> None:
         """Prepare a log's folder for any change other than an append (SAFETY.md, rule 72).

@@ -17,11 +17,11 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
+from ottla.core.identifiers import Uuid
 from ottla.record.batch import HEADER_SIZE, read_header
 from storage import names
 from storage.ballast import retry_freeing_ballast
 from storage.directories import marks
-from storage.directories.directory import StopState
 from storage.directories.journal import write_ring
 from storage.directories.journal_format import (
     JournalContent,
@@ -30,7 +30,16 @@ from storage.directories.journal_format import (
     decode_journal,
     encode_round,
 )
-from storage.vfs import OpenMode, Vfs, VfsFile, pwrite_all, read_file, replace_file
+from storage.directories.loss_verdicts import Loss, LossVerdicts
+from storage.vfs import (
+    OpenMode,
+    Vfs,
+    VfsFile,
+    confirm_or_rewrite,
+    pwrite_all,
+    read_file,
+    replace_file,
+)
 from storage.vfs.syncing import in_groups, sync_together
 
 
@@ -44,23 +53,15 @@ class Restoration(NamedTuple):
     """Whether the file ends before `position`, because earlier bytes are lost."""
 
 
-class JournalReplay(NamedTuple):
-    """What a replay could not restore. Batches that have counted may be lost there."""
+def replay_journal(vfs: Vfs, directory: str, verdicts: LossVerdicts, timestamp_ms: int) -> bool:
+    """Replay the journal, sync the segments, store the verdicts of loss, and empty the journal.
 
-    is_whole: bool
-    """False if the directory's mark names a journal that is missing or damaged."""
-    shortened_folders: set[str]
-    """The names of the folders whose newest entry found its file removed, replaced or shortened."""
-
-
-def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> JournalReplay:
-    """Replay the journal, sync the segments, and empty the journal. Blocks.
-
-    Raises OSError and NewerFormat.
+    Returns False if the directory's mark names a journal that is missing or damaged. Blocks. Raises
+    OSError and NewerFormat.
     """
     content, is_whole = read_journal(vfs, directory)
-    stop_state, _ = marks.read_stop_state(vfs, directory)
-    restore = partial(_restore, vfs, directory, trusts_cache=stop_state is StopState.PROCESS_CRASH)
+    _, is_suspect = marks.read_stop_state(vfs, directory)
+    restore = partial(_restore, vfs, directory, is_suspect=is_suspect)
     restorations = [] if content is None else [*_restorations(vfs, directory, content)]
     for group in in_groups(part for part in restorations if not part.follows_hole):
         sync_together([restore(restoration) for restoration in group])
@@ -68,19 +69,39 @@ def replay_journal(vfs: Vfs, directory: str, timestamp_ms: int) -> JournalReplay
         if restoration.follows_hole:
             save = partial(_save_as_cut_file, vfs, restoration, timestamp_ms)
             retry_freeing_ballast(vfs, directory, save)
+    if content is not None:
+        verdicts.add([*_shortened_logs(vfs, directory, content, restorations)], Loss.SHORTENED)
     path = os.path.join(directory, names.JOURNAL_FILE)
     if not is_whole and vfs.exists(path):  # emptied, it would look whole to the next start
         vfs.rename(path, os.path.join(directory, names.DAMAGED_JOURNAL_FILE))
         vfs.fsync_dir(directory)
-    elif content is not None and content.entries:
+    elif content is not None and (content.entries or not content.is_damaged):
+        # Also without entries: the round that has ended them may be only cached (rule 75).
         _empty(vfs, directory, content)
+    return is_whole
+
+
+def _shortened_logs(
+    vfs: Vfs, directory: str, content: JournalContent, restorations: Sequence[Restoration]
+) -> Iterator[tuple[Uuid, int]]:
+    """Yield (topic id, partition) of each log whose newest entry could not be restored.
+
+    A log whose folder is gone, or belongs to another topic, was deleted or moved after a sync of
+    its files. If somebody has removed the folder instead, `used-logs` shows that (rule 62).
+    """
     is_restored = {part.path: not part.follows_hole for part in restorations}
-    shortened_folders = {
-        name
-        for name, entries in (content.entries if content else {}).items()
-        if not is_restored.get(_path_of(directory, entries[-1].segment))
-    }
-    return JournalReplay(is_whole, shortened_folders)
+    for name, entries in content.entries.items():
+        segment, parsed = entries[-1].segment, names.parse_log_folder_name(name)
+        if parsed is None or is_restored.get(_path_of(directory, segment)):
+            continue
+        folder = os.path.join(directory, name)
+        if vfs.is_dir(folder) and _may_belong_to_topic(vfs, folder, segment.topic_id):
+            _, partition = parsed
+            yield segment.topic_id, partition
+
+
+def _may_belong_to_topic(vfs: Vfs, folder: str, topic_id: Uuid) -> bool:
+    return marks.read_partition_metadata(vfs, folder) in (None, topic_id)
 
 
 def pending_restorations(vfs: Vfs, directory: str) -> list[Restoration]:
@@ -126,7 +147,7 @@ def _size_of_same_file(vfs: Vfs, path: str, segment: SegmentIdentity) -> int | N
     """Return the size of the file at `path`. Returns None if it is missing or another file."""
     if not vfs.exists(path):
         return None
-    if marks.read_partition_metadata(vfs, os.path.dirname(path)) not in (None, segment.topic_id):
+    if not _may_belong_to_topic(vfs, os.path.dirname(path), segment.topic_id):
         return None
     with closing(vfs.open(path, OpenMode.READ)) as file:
         try:
@@ -147,15 +168,20 @@ def _contiguous_parts(entries: Sequence[JournalEntry]) -> list[tuple[int, bytes]
     return [(position, bytes(data)) for position, data in parts]
 
 
-def _restore(vfs: Vfs, directory: str, restoration: Restoration, *, trusts_cache: bool) -> VfsFile:
-    """Write the bytes, unless the file has them. A write would renew the time of their arrival.
+def _restore(vfs: Vfs, directory: str, restoration: Restoration, *, is_suspect: bool) -> VfsFile:
+    """Write the bytes that the disk lacks, and return the file for its sync (SAFETY.md, rule 75).
 
-    Without `trusts_cache`, they are always written: after a failed sync, they may be only cached.
+    A file that has all bytes keeps its time, which is that of their arrival.
     """
     path, position, data, _ = restoration
     file = vfs.open(path, OpenMode.WRITE)
-    if not trusts_cache or file.pread(len(data), position) != data:
-        retry_freeing_ballast(vfs, directory, partial(pwrite_all, file, data, position))
+
+    def write() -> None:
+        confirm_or_rewrite(vfs, path, position, position + len(data), is_suspect=is_suspect)
+        if file.pread(len(data), position) != data:
+            pwrite_all(file, data, position)
+
+    retry_freeing_ballast(vfs, directory, write)
     return file
 
 

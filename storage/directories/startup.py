@@ -19,9 +19,11 @@ from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
+from storage.directories.folders import PartitionFolders
 from storage.directories.free_space import FreeSpace
 from storage.directories.journal import AppendJournal
 from storage.directories.journal_replay import replay_journal
+from storage.directories.loss_verdicts import Loss, LossVerdicts
 from storage.directories.preloading import preload_logs
 from storage.directories.used_logs import WrittenLogRegistry
 from storage.vfs import UNLIMITED_FREE_BYTES, Vfs, VfsLock
@@ -140,7 +142,8 @@ def _open_directory(
         marks.write_meta_properties(vfs, path, meta)
     # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
-    is_journal_whole, shortened_folders = replay_journal(vfs, path, clock.timestamp_ms())
+    verdicts = LossVerdicts(vfs, path)
+    is_journal_whole = replay_journal(vfs, path, verdicts, clock.timestamp_ms())
     if not is_journal_whole:
         state = StopState.UNCLEAN
     broker_epoch = marks.read_broker_epoch(vfs, path)
@@ -153,9 +156,10 @@ def _open_directory(
         checkpoints_id=marks.read_checkpoints_id(vfs, path),
     )
     directory.has_kept_counted_batches = is_journal_whole and marks.is_marked_synced(vfs, path)
-    directory.shortened_folders = shortened_folders
+    directory.loss_verdicts = verdicts
     if not is_journal_whole:
-        directory.has_lost_journal = True
+        # The next mark names no journal, and so ends the evidence (SAFETY.md, rule 77).
+        verdicts.add([*PartitionFolders(vfs).list_partition_ids(directory)], Loss.UNKNOWN_END)
         loss = (
             f"{os.path.join(path, names.JOURNAL_FILE)} was missing or damaged, so partitions "
             "without another in-sync replica may have lost their newest records"

@@ -30,7 +30,7 @@ from crc32c import crc32c
 
 from ottla.core.identifiers import Uuid
 from storage import names
-from storage.vfs import OpenMode, Vfs
+from storage.vfs import OpenMode, Vfs, confirm_or_rewrite
 
 logger = logging.getLogger(__name__)
 
@@ -80,6 +80,11 @@ class WrittenLogRegistry:
         if not self._vfs.exists(self._path):
             return
         with closing(self._vfs.open(self._path, OpenMode.READ)) as file:
+            try:  # a flag is written only once, and its sync may have failed (rule 75)
+                confirm_or_rewrite(self._vfs, self._path)
+                file.fsync()
+            except OSError as error:
+                self._warn(error)
             data = file.pread(file.size(), 0)
         self._end_position = len(data) - len(data) % _SLOT_BYTES
         for position in range(0, self._end_position, _SLOT_BYTES):
@@ -150,6 +155,9 @@ class WrittenLogRegistry:
                 self._vfs.fsync_dir(self._directory_path)
                 self._is_name_synced = True
         except OSError as error:
-            if not self._has_warned:
-                self._has_warned = True
-                logger.warning("%s was not written: %s", self._path, error)
+            self._warn(error)
+
+    def _warn(self, error: OSError) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            logger.warning("%s was not written: %s", self._path, error)

@@ -132,7 +132,10 @@ class LostLogDetector:
     def _end_offset_upper_bound(self, directory: LogDirectory, key: LogKey) -> int:
         """Return an upper bound for the end offset of the lost log, or 0 if nothing is known."""
         end_offset = self._end_offset_lower_bound(directory, key)
-        is_exact = directory.can_detect_lost_log_tails and not self._checkpoints.is_unclean(key)
+        is_exact = directory.can_detect_lost_log_tails and not (
+            self._checkpoints.is_unclean(key)
+            or directory.has_loss_verdict((key.topic_id, key.partition))
+        )
         if end_offset and not is_exact:
             end_offset += OFFSETS_SINCE_CHECKPOINT_MAX
         return max(end_offset, self._checkpoints.resume_offset(key))

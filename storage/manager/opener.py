@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import threading
 from collections.abc import Callable
 from functools import partial
@@ -15,8 +16,9 @@ from storage.ballast import retry_freeing_ballast
 from storage.checkpoints.cache import LogKey
 from storage.config import LogConfig
 from storage.directories.directories import Directories
-from storage.directories.directory import LogDirectory
+from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import PartitionFolders
+from storage.directories.loss_verdicts import Loss
 from storage.errors import (
     DISK_FULL_ERRNOS,
     DiskFull,
@@ -31,7 +33,7 @@ from storage.manager.moving import MovingLogs
 from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs
 from storage.manager.placement import NewReplicaPlacement
 from storage.manager.unused_folders import UnusedFolders
-from storage.vfs import Vfs
+from storage.vfs import Vfs, confirm_or_rewrite
 
 _log = logging.getLogger(__name__)
 
@@ -117,6 +119,7 @@ class LogOpener:
                         f"{topic}-{partition}: {len(self._logs)} logs are open, three quarters of "
                         "the files that this process may open; raise the limit (ulimit -n)"
                     )
+                is_inherited = directory is not None
                 if directory is None:
                     if may_exist:
                         self._directories.check_all_online(f"{topic}-{partition}")
@@ -141,6 +144,8 @@ class LogOpener:
                 # A sync failed in the last run, so this file may exist only in the page cache.
                 if directory.suspect:
                     self._folders.rewrite_partition_metadata(directory, topic, partition, topic_id)
+                elif is_inherited:
+                    self._confirm_partition_metadata(directory, topic, partition, topic_id)
                 other_directories = self._folders.other_directories_with(
                     self._directories.all, directory, topic, partition, topic_id
                 )
@@ -222,7 +227,28 @@ class LogOpener:
         )
         # On a full disk, free ballast (filler files) to open the log. Retention cannot free space
         # in a log that is not open.
-        return retry_freeing_ballast(self._vfs, directory.path, load, is_routine=True)
+        log = retry_freeing_ballast(self._vfs, directory.path, load, is_routine=True)
+        # A verdict of loss stays until the manifest and the checkpoints have it (rule 77).
+        verdicts, key = directory.loss_verdicts, (topic_id, partition)
+        if verdicts is not None and verdicts.has(key):
+            if verdicts.has(key, Loss.SHORTENED):
+                log.recorder.commit()
+            if self._checkpoints.try_commit():
+                verdicts.remove(key)
+        return log
+
+    def _confirm_partition_metadata(
+        self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid
+    ) -> None:
+        """Prepare partition.metadata for its sync, unless it is provably synced (rule 75)."""
+        checkpoint = self._checkpoints.log(LogKey(directory.directory_id, topic_id, partition))
+        if directory.stop_state is StopState.CLEAN or (checkpoint and checkpoint.recovery_point):
+            return
+        folder = self._folders.path(directory, topic, partition)
+        confirm = partial(
+            confirm_or_rewrite, self._vfs, os.path.join(folder, names.PARTITION_METADATA)
+        )
+        retry_freeing_ballast(self._vfs, directory.path, confirm, is_routine=True)
 
     def _resolve_duplicate_logs(self, first: Log, other: Log) -> Log:
         """Keep one of two logs of a partition: the one with the later leader epoch, or else the one

@@ -27,7 +27,7 @@ from storage.ballast import retry_freeing_ballast
 from storage.errors import DISK_FULL_ERRNOS
 from storage.manifest.manifest import SEGMENT_ENTRY_BYTES_MIN, VERSION, Manifest, decode, encode
 from storage.segments.scan import read_filling_bad_pages
-from storage.vfs import OpenMode, Vfs, VfsFile, replace_file
+from storage.vfs import OpenMode, Vfs, VfsFile, confirm_or_rewrite, replace_file
 
 SLOT_BYTES_MIN: Final = 4096
 FILE_BYTES_MAX: Final = 256 << 20
@@ -85,9 +85,17 @@ class ManifestFile:
     def sync(self) -> None:
         """Make the file durable as it was read. An earlier process may have died before that."""
         with contextlib.closing(self._vfs.open(self.path, OpenMode.READ)) as file:
-            file.fsync()
+            self._sync_inherited_slot(file)
         self._vfs.fsync_dir(os.path.dirname(self.path))
         self._is_synced = True
+
+    def _sync_inherited_slot(self, file: VfsFile) -> None:
+        """Sync the current slot, although an earlier sync may have failed (SAFETY.md, rule 75)."""
+        start = (1 - self._next_slot) * self._slot_bytes
+        confirm = partial(confirm_or_rewrite, self._vfs, self.path, start, start + self._slot_bytes)
+        directory = os.path.dirname(os.path.dirname(self.path))
+        retry_freeing_ballast(self._vfs, directory, confirm, is_routine=True)
+        file.fsync()
 
     def forget(self) -> None:
         """Make the next write replace the whole file.
@@ -127,7 +135,7 @@ class ManifestFile:
             if file.size() != 2 * self._slot_bytes:
                 return False
             if not self._is_synced:
-                file.fsync()
+                self._sync_inherited_slot(file)
                 self._is_synced = True
             position, rest = self._next_slot * self._slot_bytes, memoryview(slot)
             directory = os.path.dirname(os.path.dirname(self.path))

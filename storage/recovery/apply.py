@@ -25,6 +25,7 @@ from storage import names
 from storage.checkpoints.cache import OFFSETS_SINCE_CHECKPOINT_MAX, Checkpoints, LogKey
 from storage.config import LogConfig
 from storage.directories.directory import LogDirectory, StopState
+from storage.directories.loss_verdicts import Loss
 from storage.errors import DISK_FULL_ERRNOS, LogDamaged
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
@@ -120,13 +121,19 @@ def recover_log(
         what = "lacks its last records" if survey.files else "has no segments"
         raise SyncedTailMissing(folder, what, judgement.synced_offset)
 
-    lacks_journaled_end = os.path.basename(folder) in directory.shortened_folders
+    partition_key = key.topic_id, key.partition
+    if names.MOVING_MARKER in file_names and directory.loss_verdicts is not None:
+        directory.loss_verdicts.remove(partition_key)  # this is a new copy, which has lost nothing
+    lacks_journaled_end = directory.has_loss_verdict(partition_key, Loss.SHORTENED)
+    had_records = judgement.synced_offset > judgement.manifest.start_offset or any(
+        file.size for file in survey.files.values()
+    )
     if not is_replicated and (
         lacks_journaled_end
         or may_lack_unknown_end(survey, judgement)
-        or (directory.has_lost_journal and any(file.size for file in survey.files.values()))
+        or (had_records and directory.has_loss_verdict(partition_key, Loss.UNKNOWN_END))
     ):
-        _save_resume_offset(checkpoints, key, judgement.synced_offset)
+        _save_resume_offset(directory, checkpoints, key, judgement.synced_offset)
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
     # This writer keeps the bytes that recovery removes from the log, in separate files.
@@ -147,14 +154,13 @@ def recover_log(
         # segment at the synced offset turns the missing records into a damaged range.
         logger.error("%s", missing.what)
         if stop is not StopState.CLEAN:
-            _save_resume_offset(checkpoints, key, missing.offset)
+            _save_resume_offset(directory, checkpoints, key, missing.offset)
         _create_empty_segment_file(vfs, folder, missing.offset)
         vfs.fsync_dir(folder)
         bases = sorted([*bases, missing.offset])
         loaded = replace(load(), is_shortened=True)
 
     if lacks_journaled_end:
-        directory.shortened_folders.remove(os.path.basename(folder))
         loaded = replace(loaded, is_shortened=True)
     manifest = _build_manifest(loaded, judgement)
     if survey.source is not ManifestSource.MANIFEST:
@@ -178,15 +184,19 @@ def recover_log(
     return RecoveredLog(loaded, recorder, keeper.files, is_changed)
 
 
-def _save_resume_offset(checkpoints: Checkpoints, key: LogKey, synced_offset: int) -> None:
+def _save_resume_offset(
+    directory: LogDirectory, checkpoints: Checkpoints, key: LogKey, synced_offset: int
+) -> None:
     """Keep the only replica from assigning the offsets of its lost end again (SAFETY.md, rule 66).
 
-    Call this before the folder changes, since the next start may not notice the loss.
+    Call this before the folder changes, since the next start may not notice the loss. If the
+    checkpoints cannot be written, a verdict of loss keeps the evidence (rule 77).
     """
     known_end = max(synced_offset, checkpoints.high_watermark(key) or 0)
     resume_offset = known_end + OFFSETS_SINCE_CHECKPOINT_MAX
     checkpoints.note_resume_offset(key, max(resume_offset, checkpoints.resume_offset(key)))
-    checkpoints.try_commit()
+    if not checkpoints.try_commit() and directory.loss_verdicts is not None:
+        directory.loss_verdicts.add([(key.topic_id, key.partition)], Loss.UNKNOWN_END)
 
 
 def _sync_newest_manifest(survey: LogFolderScan, file: ManifestFile) -> None:

@@ -108,7 +108,7 @@ class SegmentLoader:
     ) -> LoadedLog:
         """Load the segments with the base offsets `bases`.
 
-        `rewrites_tail` means that a sync has failed, so the scanned bytes have to be written again.
+        `rewrites_tail` means that a sync has failed, so the unsynced bytes must be written again.
         """
         if not bases:
             return self._create_empty_log()

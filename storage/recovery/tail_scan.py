@@ -43,9 +43,8 @@ from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
 from storage.segments.cut_files import RemovedBytesSaver
 from storage.segments.entries import EMPTY_SEGMENT_FINGERPRINT
 from storage.segments.indexing import restore_up_to_index_point
-from storage.segments.scan import read_filling_bad_pages
 from storage.segments.segment import Segment
-from storage.vfs import OpenMode, Vfs, VfsFile
+from storage.vfs import OpenMode, Vfs, VfsFile, confirm_or_rewrite
 
 logger = logging.getLogger(__name__)
 
@@ -98,7 +97,7 @@ class TailScan:
         """Scan the last of `segments`. `later` are the base offsets of the following ones.
 
         If the scanned segment ends below the next base offset, the log ends there, and the later
-        segments are renamed out of use. With `rewrites`, the scanned bytes are written again,
+        segments are renamed out of use. With `rewrites`, the unsynced bytes are written again,
         because a sync has failed.
         """
         segment, recovery_point = segments[-1], self.epochs.recovery_point
@@ -112,13 +111,11 @@ class TailScan:
             batches = segment.batches(CHUNK_BYTES)
         batches.size, batches.recovery_point = size, recovery_point
         batches.end_offset = later[0] if later else None
-        synced_bytes, verdict = self._walk(segment, batches, later)
+        synced_bytes, verdict = self._walk(segment, batches, later, rewrites=rewrites)
         if segment.next_offset < min([self.synced_offset, *later[:1]]):  # before anything is cut
             what = f"{segment.path}.log ends at offset {segment.next_offset}"
             raise SyncedTailMissing(os.path.dirname(segment.path), what, self.synced_offset)
         self.scanned_bytes += segment.size - synced_bytes
-        if rewrites:
-            _rewrite_range_for_sync(segment.file, synced_bytes, segment.size)
         if later and segment.next_offset != later[0]:
             self._set_later_segments_aside(segment, later)
         suffix = names.CUT_SUFFIX if verdict is Verdict.UNPROVEN else names.TORN_SUFFIX
@@ -146,7 +143,7 @@ class TailScan:
         )
 
     def _walk(
-        self, segment: Segment, batches: BatchWalker, later: Sequence[int]
+        self, segment: Segment, batches: BatchWalker, later: Sequence[int], *, rewrites: bool
     ) -> tuple[int, Verdict]:
         """Add the file's batches to `segment` until the log or the file ends.
 
@@ -155,6 +152,7 @@ class TailScan:
         """
         interval = segment.expected.config.index_interval_bytes
         recovery_point, synced_bytes = self.epochs.recovery_point, segment.size
+        is_confirmed = self._survey.circumstances.stop is StopState.CLEAN
         entry = self._manifest.entry_at(segment.base_offset)
         recorded_content = entry.content if entry else None
         walk = batches.walk(
@@ -179,6 +177,12 @@ class TailScan:
                 return synced_bytes, verdict
             if segment.next_offset <= recovery_point:
                 synced_bytes = segment.size
+            elif not is_confirmed and segment.next_offset > self.synced_offset:
+                # Confirm the rest before it is scanned (SAFETY.md, rule 75). Otherwise the kernel
+                # could drop a page of a failed sync after the scan has accepted it.
+                path = segment.file_path(names.LOG_SUFFIX)
+                confirm_or_rewrite(self._vfs, path, position, is_suspect=rewrites)
+                is_confirmed = True
         return synced_bytes, Verdict.TORN
 
     def _note_batch(
@@ -349,13 +353,3 @@ def truncate_and_save_tail(
         logger.warning("the disk has no room to keep the torn batch of %s.log", segment.path)
     segment.file.truncate(end)
     segment.dirty = True
-
-
-def _rewrite_range_for_sync(file: VfsFile, start: int, end: int) -> None:
-    """Read a range of the file, and write the same bytes again.
-
-    The kernel counts pages whose sync failed as clean, so a later sync would skip them.
-    """
-    while start < end:
-        data = read_filling_bad_pages(file, min(CHUNK_BYTES, end - start), start)
-        start += file.pwrite(data, start)

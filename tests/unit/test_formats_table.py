@@ -27,6 +27,7 @@ WRITTEN = {
     "`*.log`": MAGIC,
     "`*.txnindex`": transaction_index._VERSION,
     "`used-logs`": 0,  # it has no version field
+    "`*.shortened` and `*.unknown-end`": 0,  # they are empty
     "`pending-moves`": 0,  # it has no version field
     "`voter.mark`": int(bootstrap._MARK_VERSION_BY_LEVEL[-1]),
     "`metadata.copy`": metadata_copy.VERSION,

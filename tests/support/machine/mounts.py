@@ -11,6 +11,8 @@ import errno
 import fcntl
 import functools
 import os
+import re
+import shutil
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -222,3 +224,42 @@ class Xfs(LoopDisk):
 
     KIND = "xfs"
     MOUNT_OPTIONS = ("defaults",)
+
+
+class ThinExt4(Ext4):
+    """A thin-provisioned disk: its syncs fail while its pool is full. Needs debugfs."""
+
+    def __init__(self, path: Path, megabytes: int) -> None:
+        super().__init__(path, megabytes)
+        self._pool = Tmpfs(path.with_name(path.name + ".pool"), megabytes)
+        self._image = self._pool.path / "image"
+
+    @contextlib.contextmanager
+    def mounted(self) -> Iterator[Self]:
+        self.path.mkdir(parents=True, exist_ok=True)
+        with self._pool.mounted():
+            image = str(self._image)
+            _run("truncate", "-s", f"{self._megabytes}M", image)
+            eager = "lazy_itable_init=0,lazy_journal_init=0"
+            _run("mkfs.ext4", "-q", "-b", "4096", "-N", "2048", "-E", eager, image)
+            # As on a disk in use, the tables and ext4's own journal (inode 8) have their space.
+            journal = subprocess.check_output(["debugfs", "-R", "stat <8>", image], text=True)
+            with open(image, "r+b") as file:
+                for first, last in [(0, 1023), *re.findall(r"\):(\d+)-(\d+)", journal)]:
+                    size = (int(last) - int(first) + 1) * 4096
+                    os.posix_fallocate(file.fileno(), int(first) * 4096, size)
+            self._mount(self.MOUNT_OPTIONS[0])
+            try:
+                yield self
+            finally:
+                _run("umount", "--lazy", str(self.path))
+
+    @contextlib.contextmanager
+    def full_pool(self) -> Iterator[None]:
+        """Until the block ends, each write to a block that was never written fails."""
+        pool = str(self._pool.path)
+        _run("mount", "-o", f"remount,size={shutil.disk_usage(pool).used}", pool)
+        try:
+            yield
+        finally:
+            self._pool.grow(0)
