@@ -89,6 +89,19 @@ def test_a_torn_end_of_a_deleted_topic_is_no_damage_after_the_clean_stop():
     assert_whole(disk.open(), 3)
 
 
+def test_the_pages_of_a_sync_that_failed_before_the_crash_are_written_again():
+    disk = Disk()
+    fill(disk.open(), 3)
+    disk.vfs.fail("fsync", errno.EIO, path=".log")
+    with pytest.raises(OSError, match="Input/output"):
+        disk.vfs.open(f"{FOLDER}/{0:020}.log", OpenMode.WRITE).fsync()
+    disk.vfs.process_crash()
+    keep_after_restart(disk)
+
+    assert stop_and_cut_power(disk) is StopState.CLEAN
+    assert_whole(disk.open(), 3)
+
+
 @pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC])
 def test_the_stop_is_not_clean_if_a_deleted_topic_cannot_be_synced(error):
     disk = Disk()
