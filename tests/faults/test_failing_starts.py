@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import subprocess
 from pathlib import Path
 
 from ottla.client import Producer
@@ -82,6 +83,8 @@ def test_a_start_after_a_kill_needs_no_space_for_the_tail_and_keeps_its_arrival(
         cluster.kill(1)
         (segment,) = disk.glob("log/orders-0/*.log")
         arrival_ms = segment.stat().st_mtime_ns // 1_000_000
+        # The copy shares the blocks, as a snapshot does, so an overwrite would free nothing.
+        subprocess.run(["cp", "--reflink=always", segment, disk / "copy"], check=True)
         fill_up(disk)
         cluster.start(1)
         assert stored_values(cluster) == values
