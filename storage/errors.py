@@ -70,12 +70,3 @@ class DamagedBatch(OSError):
 
     The log is notified, and examines those bytes for damage.
     """
-
-
-class IndexesNotSaved(OSError):
-    """The batches of a segment are synced, but the disk has no room for its indexes or for
-    the manifest.
-
-    Unlike a failed sync, this may be retried: the next attempt writes those files again from the
-    start.
-    """

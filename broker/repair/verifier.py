@@ -275,7 +275,7 @@ class ReplicaRemovalVerifier:
 
         for path in await repair_log_folder_files(log, is_still_open, asyncio.to_thread):
             logger.error("%s was damaged or removed, and is written anew", path)
-        await asyncio.to_thread(log.flush)
+        await log.flush_in_thread()
         if not await asyncio.to_thread(has_all_files, log.vfs, log):
             self._checked.pop(key, None)  # the next read marks a removed segment as damaged
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "a file of the log is missing")

@@ -307,6 +307,8 @@ class LogDirectoryMover:
             ):
                 raise _CopyAbandoned
 
+        # If a power cut removed a new log's folder, the traces of its copy would report a loss.
+        await log.flush_in_thread(sealed_only=True)
         copy = await asyncio.to_thread(self._logs.moving.begin, log, directory)
         self._logs.moving.add(copy)
         self._logs.notify_placement_changed()
@@ -320,7 +322,7 @@ class LogDirectoryMover:
         while True:
             await self._copy(log, copy, check)
             copy.advance_log_start(log.deleted_below)
-            await asyncio.to_thread(copy.flush)
+            await copy.flush_in_thread()
             is_start_saved = await self._logs.housekeeping.save_log_starts([copy])
             if is_start_saved and not is_marked_complete:
                 await asyncio.to_thread(self._logs.moving.mark_copy_complete, copy)
@@ -334,13 +336,16 @@ class LogDirectoryMover:
             is_announced = (
                 self._logs.placement is None or self._logs.placement.may_swap_in_moved_log(*key)
             )
-            if not (is_start_saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
+            # A flush writes to the old folder by its path.
+            is_busy = stalled_ms > SWAP_STALLED_MS_MAX or log.durability.is_flushing
+            if is_busy or not (is_start_saved and is_announced):
                 await asyncio.sleep(SWAP_RETRY_MS / 1_000)
                 check()
             elif (old_folder := self._try_replace_log_with_copy(partition, log, copy)) is not None:
                 break
         await asyncio.to_thread(self._logs.moving.finish, copy, log.directory)
         if not log.directory.offline:
+            copy.durability.unsynced_folders.discard(log.directory.path)
             # Hand the old log's renamed folder over for deletion.
             self._logs.retire(old_folder, log.config)
         self.moved += 1
@@ -372,7 +377,7 @@ class LogDirectoryMover:
             unsynced_bytes += len(data)
             if unsynced_bytes >= FSYNC_INTERVAL_BYTES:
                 unsynced_bytes = 0
-                await asyncio.to_thread(copy.flush)
+                await copy.flush_in_thread()
             check()
             # Sleep in short steps, so that a new rate or a cancellation ends a long wait.
             while wait_ms := self._throttle.wait_ms(self._clock.now_ms()):
@@ -384,7 +389,8 @@ class LogDirectoryMover:
         renamed folder's path, or None if the copy is not ready and the caller must retry.
 
         This blocks the event loop for a few writes, a sync and a rename. The copy must therefore be
-        nearly complete, and the caller must have checked that neither disk is stalled.
+        nearly complete, and the caller must have checked that neither disk is stalled, and that
+        no flush of the log is under way.
         """
         if log.damage.replay_offset is not None:  # the copy would inherit wrong producer state
             raise _CopyAbandoned

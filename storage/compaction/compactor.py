@@ -236,7 +236,7 @@ class Compactor:
             # The log start offset must be durable before the records below it go. Otherwise a
             # crash would leave a log that claims offsets whose records it lacks.
             log.facts.record_log_start_offset()
-            await asyncio.to_thread(log.flush)
+            await log.flush_in_thread()
             log.checkpointer.note()
             await asyncio.to_thread(log.checkpointer.commit)
             if log.directory.has_manifests and not log.recorder.is_log_start_durable:
@@ -250,7 +250,7 @@ class Compactor:
             if isinstance(outcome, Damaged):
                 log.damage.suspect(outcome.base_offset, outcome.end_offset)
                 raise OSError(outcome.message)
-            await asyncio.to_thread(log.flush_sealed_segments)
+            await log.flush_in_thread(sealed_only=True)
         except (OSError, ProtocolError) as error:
             # Retention and truncations are no faults, and damage has its own report.
             if is_valid() and not segment.removed:
@@ -360,7 +360,7 @@ class Compactor:
         try:
             if self._must_seal_active_segment(log):
                 log.seal(log.active_segment)
-                await asyncio.to_thread(log.flush_sealed_segments)
+                await log.flush_in_thread(sealed_only=True)
             for segment in _segments_without_first_timestamp(log):
                 try:
                     await run_lookup(partial(_load_first_timestamp, log, segment))
@@ -461,7 +461,7 @@ class Compactor:
             # Sync the transaction markers first. If a power cut removed a marker after this pass,
             # the transaction would be undecided again. The pass may then have deleted older records
             # in favour of records that are not committed.
-            await asyncio.to_thread(log.flush)
+            await log.flush_in_thread()
             job = self._build_job(log, plan, await _aborted_transactions(log, plan))
             outcome = await self._apply_outcomes(log, job, segments, is_valid)
             if isinstance(outcome, Damaged):
@@ -487,7 +487,7 @@ class Compactor:
             # Sync the renames before storing the clean offset. Otherwise a power cut could bring
             # back the old segments below that offset, and no later pass would apply their
             # tombstones again.
-            await asyncio.to_thread(log.flush_sealed_segments)
+            await log.flush_in_thread(sealed_only=True)
             if log.truncations != truncations or not log.health.usable:
                 raise OSError(_LOG_CHANGED_MESSAGE)
         except (OSError, ProtocolError) as error:

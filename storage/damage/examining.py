@@ -25,11 +25,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
@@ -44,6 +44,7 @@ from storage.damage.block_check import (
 )
 from storage.damage.log_damage import DamagedLog, DamageJobs, close_surplus_files
 from storage.lookups import run_lookup
+from storage.process.threads import ThreadRunner
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
 from storage.segments.blocks import BlockBoundary, BlockChecksums
@@ -297,7 +298,7 @@ async def check_segment_range(
     offset: int,
     bytes_max: int,
     reopen: FileReopener | None = None,
-    in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = asyncio.to_thread,
+    in_thread: ThreadRunner = asyncio.to_thread,
 ) -> tuple[int, int]:
     """Check about `bytes_max` of one segment from `offset` on, and their index entries.
 
@@ -411,7 +412,7 @@ def _adopt_checksums(log: DamagedLog, segment: Segment, sums: RunningChecksums) 
     if segment.size == sums.size:
         sums.end_block()
         segment.checksums.replace(sums)
-        segment.dirty = True
+        segment.mark_dirty()
         log.on_change(log)
 
 
@@ -443,15 +444,15 @@ async def _repair_base_offsets(log: DamagedLog, segment: Segment, piece: _RangeC
                 logger.warning("restored offset %d at byte %d of %s", offset, position, path)
         except OSError as error:  # the next scrub tries again
             logger.error("cannot restore an offset in %s: %s", path, error)
-        segment.dirty = True
 
     log.directory.damage_count += 1
     if piece.moved.keys() != piece.confirmed_offset_fix_positions:
         # The checksums may have been computed from the wrong offsets.
         log.facts.forget_checksums(segment)
+    segment.mark_dirty()
     log.queue_file_change(write)  # queued, so that a later truncation cannot run before this write
     try:
-        await log.damage.in_thread(log.flush)
+        await log.flush_in_thread(in_thread=log.damage.in_thread)
     finally:
         segment.changes += 1
         log.rewrites.note_repaired(())
@@ -468,7 +469,7 @@ async def _resave_checksums_if_different(
     if not await log.damage.in_thread(partial(segment.checksums.is_file_intact, blocks, reopen)):
         segment.checksums.mark_for_rewrite()
         if segment.sealed:  # the active segment's file is saved with its indexes
-            segment.dirty = True
+            segment.mark_dirty()
             log.on_change(log)
 
 
@@ -482,8 +483,8 @@ async def _check_transaction_index(
         return
     if not is_intact and index.mark_for_rewrite():
         log.damage.note_damaged_index(segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
-        segment.dirty = True
-        await log.damage.in_thread(log.flush)
+        segment.mark_dirty()
+        await log.flush_in_thread(in_thread=log.damage.in_thread)
         return
     indexed = index.marker_offsets(min(piece.aborted, default=piece.next_offset), piece.next_offset)
     is_lacking = indexed is not None and not piece.aborted <= indexed

@@ -39,6 +39,7 @@ from storage.directories.directory import LogDirectory
 from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import ManifestEdit, ManifestRecorder
+from storage.process.threads import ThreadRunner
 from storage.producers.replayer import ProducerStateReplayer, UnreplayedRange
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import Damage
@@ -156,7 +157,7 @@ class DamagedLog(Protocol):
     def seal(self, segment: Segment) -> None: ...
     def queue_file_change(self, step: Callable[[], object]) -> None: ...
     def write_queued(self) -> None: ...
-    def flush(self) -> None: ...
+    async def flush_in_thread(self, *, in_thread: ThreadRunner) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

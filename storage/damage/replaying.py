@@ -79,9 +79,10 @@ async def replay(log: DamagedLog) -> None:
         damage.note_unreplayed_ranges(replayer.unreplayed)
         if not damage.unreplayed:
             # The result must be durable before the next start relies on it.
-            await damage.in_thread(
-                partial(_save_transaction_indexes, log) if damage.is_opening else log.flush
-            )
+            if damage.is_opening:
+                await damage.in_thread(partial(_save_transaction_indexes, log))
+            else:
+                await log.flush_in_thread(in_thread=damage.in_thread)
             if not damage.unreplayed:
                 damage.replay_offset, damage.has_producers_from_snapshot = None, False
                 damage.refresh()

@@ -33,6 +33,7 @@ from storage.checkpoints.cache import Checkpoints
 from storage.checkpoints.lmdb_store import LmdbStore
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
+from storage.directories.journal import JournalState
 from storage.directories.marks import MarkState
 from storage.directories.startup import open_directories
 from storage.directories.unopened_tails import is_tail_confirmed
@@ -73,9 +74,6 @@ class Directories:
         """
         self.wants_manifests = self.wants_block_checksums = False
         """Whether the finalized `metadata.version` enables log manifests, and block checksums."""
-        self.wants_journals = False
-        """Whether the finalized `metadata.version` enables journals."""
-        self._with_journal: set[LogDirectory] = set()  # their marks name a journal
         self._unconfirmed_folders: set[str] = set()  # `mark_synced` does not read them again
         self._meta_lock = threading.Lock()
         # The number of unplanned copies that `choose_for_replica_copy` has placed in each
@@ -304,7 +302,7 @@ class Directories:
                 self._broker_epoch,
                 checkpoints_id,
                 is_synced=directory.is_marked_synced,
-                has_journal=directory in self._with_journal,
+                has_journal=directory.journal is not None and directory.journal.is_in_use,
             )
             if state is MarkState.RUNNING:
                 self._running_marks[directory] = mark
@@ -344,17 +342,19 @@ class Directories:
         if journal.is_open and not self._vfs.exists(journal.path):
             _log.error("somebody removed %s, which is created again", journal.path)
             self.close_journal(directory)
-        journal.is_wanted = False
-        if directory in self._with_journal or not directory.appendable:
+            if not journal.is_in_use:
+                journal.state = JournalState.WANTED
+        if not (journal.is_wanted and directory.appendable):
             return
         try:
-            if journal.create(self._broker_epoch, directory.free_space.reserve):
-                self._with_journal.add(directory)
+            journal.create(self._broker_epoch, directory.free_space.reserve)
+            if journal.is_in_use:
                 self._write_state_mark(directory, MarkState.RUNNING)
-                journal.is_open = True
+                journal.state = JournalState.OPEN
         except OSError as error:
-            self._with_journal.discard(directory)
-            if error.errno not in DISK_FULL_ERRNOS and not is_resource_shortage(error):
+            is_full = error.errno in DISK_FULL_ERRNOS
+            journal.state = JournalState.NO_SPACE if is_full else JournalState.WANTED
+            if not (is_full or is_resource_shortage(error)):
                 directory.fail(error)
 
     def close_journal(self, directory: LogDirectory) -> None:
@@ -363,13 +363,11 @@ class Directories:
         After a failure the journal stays, and the next start replays it.
         """
         journal = directory.journal
-        if journal is None or directory not in self._with_journal or directory.offline:
+        if journal is None or not journal.is_in_use or directory.offline:
             return
         try:
-            with journal.lock:
-                journal.is_open = False
-                journal.retire(journal.live_entries())
-            self._with_journal.discard(directory)
+            journal.pause()
+            journal.state = JournalState.UNUSED
             self._write_state_mark(directory, MarkState.RUNNING)
             journal.remove()
         except OSError as error:

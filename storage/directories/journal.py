@@ -7,12 +7,13 @@ syncs only that file. After a power cut, a start writes them to the segments aga
 The journal only repeats (SAFETY.md, rule 72):
 
 - Before a log's files change in another way than by an append, `void` syncs them and durably voids
-  their entries.
+  their entries. It also removes the log from a round that is planned and not written yet.
 - `retire` syncs the files of all entries, and only then lets the ring reuse their space. `erase`
   overwrites the retired entries, so that deleted records do not stay here.
 
 Each process creates its own journal when it first has appends for one. Without a journal, or while
-it is full, each log syncs its own file. Any thread may call the methods, and they block.
+it is full, each log syncs its own file. The event loop calls `request` and `plan_round`. Any thread
+may call the other methods, which block.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ import errno
 import os
 import secrets
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable
+from enum import Enum, auto
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -35,9 +37,9 @@ from storage.directories.journal_format import (
     encode_void,
 )
 from storage.errors import DISK_FULL_ERRNOS
-from storage.segments.write_queue import QueuedFile, sync_segment_files
+from storage.segments.write_queue import QueuedFile
 from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, pwrite_all
-from storage.vfs.syncing import in_groups
+from storage.vfs.syncing import in_groups, sync_together
 
 RING_BYTES_MAX: Final = 32 << 20
 RING_BYTES_MIN: Final = 16 * BLOCK_BYTES
@@ -47,10 +49,27 @@ ZEROS_BYTES: Final = 256 << 10
 """Zeros are written and synced in pieces of this size, so that a round waits for little of them."""
 
 
+class JournalState(Enum):
+    """The life of a journal. The event loop leaves the first two states, and threads the others."""
+
+    DISABLED = auto()
+    """The finalized `metadata.version` has no journals."""
+    UNUSED = auto()
+    WANTED = auto()
+    """There were appends that a journal could have taken. Housekeeping creates it."""
+    NO_SPACE = auto()
+    """The disk had too little space for the file. Housekeeping tries again."""
+    PAUSED = auto()
+    """The file exists and the directory's mark may name it, but it takes no appends."""
+    OPEN = auto()
+    FAILED = auto()
+    """A write or a sync has failed. The next start replays all entries (SAFETY.md, rule 18)."""
+
+
 class JournalAppend(NamedTuple):
     """The batches below `end_offset` that `file` has at `position`.
 
-    `identity` is the file's encoded `SegmentIdentity`.
+    `identity` is the file's encoded `SegmentIdentity`. `truncations` is the log's counter.
     """
 
     folder_name: str
@@ -59,6 +78,7 @@ class JournalAppend(NamedTuple):
     position: int
     data: bytes
     end_offset: int
+    truncations: int
 
 
 class _NewestEntry(NamedTuple):
@@ -80,16 +100,13 @@ class AppendJournal:
 
     def __init__(self, vfs: Vfs, directory_path: str, fail: Callable[[OSError], object]) -> None:
         self.path = os.path.join(directory_path, names.JOURNAL_FILE)
-        self.is_open = False
-        """Whether the journal takes appends. The directory's mark must name it first."""
-        self.is_wanted = False
-        """Whether there were appends that a journal could have taken."""
-        self.lock = threading.RLock()
-        """Keeps `void` from running between the choice of a round's appends and their entries."""
+        self.state = JournalState.DISABLED
+        self._lock = threading.RLock()
         self._vfs = vfs
         self._fail = fail
         self._file: VfsFile | None = None
-        self._has_failed = False
+        self._planned: dict[str, JournalAppend] = {}
+        """The appends of the next round, by the name of their folder."""
         self._header = JournalHeader(salt=0, broker_epoch=-1, ring_bytes=0)
         # These four are positions in the ring (journal_format.py), in ascending order.
         self._erased_below = 0
@@ -97,6 +114,29 @@ class AppendJournal:
         self._entries_end = 0
         self._head = 0
         self._files_by_folder: dict[str, dict[QueuedFile, _NewestEntry]] = {}
+
+    @property
+    def is_open(self) -> bool:
+        return self.state is JournalState.OPEN
+
+    @property
+    def is_wanted(self) -> bool:
+        return self.state in (JournalState.WANTED, JournalState.NO_SPACE)
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether the directory's mark has to name the journal."""
+        return self.state in (JournalState.PAUSED, JournalState.OPEN, JournalState.FAILED)
+
+    def enable(self) -> None:
+        if self.state is JournalState.DISABLED:
+            self.state = JournalState.UNUSED
+
+    def request(self) -> bool:
+        """Note that a log has small appends. Returns whether the journal takes them."""
+        if self.state is JournalState.UNUSED:
+            self.state = JournalState.WANTED
+        return self.state is JournalState.OPEN
 
     @property
     def has_entries(self) -> bool:
@@ -111,8 +151,8 @@ class AppendJournal:
     def is_half_full(self) -> bool:
         return self.is_open and 2 * (self._head - self._live_from) > self._header.ring_bytes
 
-    def create(self, broker_epoch: int, reserve_bytes: int) -> bool:
-        """Write an empty journal durably. Returns False if the disk has too little space.
+    def create(self, broker_epoch: int, reserve_bytes: int) -> None:
+        """Write an empty journal durably. The state becomes PAUSED, or else NO_SPACE.
 
         All blocks are written, so that a round changes no metadata of the file system. Raises
         OSError.
@@ -123,7 +163,8 @@ class AppendJournal:
             ring_bytes = min(ring_bytes, total_bytes // DISK_TO_RING_RATIO_MIN)
         ring_bytes -= ring_bytes % BLOCK_BYTES
         if ring_bytes < RING_BYTES_MIN or vfs.free_bytes(folder) < 2 * (reserve_bytes + ring_bytes):
-            return False
+            self.state = JournalState.NO_SPACE
+            return
         self.remove()
         header = JournalHeader(secrets.randbits(32), broker_epoch, ring_bytes)
         file = vfs.open(self.path, OpenMode.CREATE_NEW)
@@ -140,7 +181,7 @@ class AppendJournal:
             raise
         self._file, self._header, self._head = file, header, BLOCK_BYTES
         self._erased_below = self._live_from = self._entries_end = 0
-        return True
+        self.state = JournalState.PAUSED
 
     def remove(self) -> None:
         """Remove the file. It must have no live entries, and no mark may name it."""
@@ -148,42 +189,51 @@ class AppendJournal:
         if self._vfs.exists(self.path):
             self._vfs.unlink(self.path)
 
-    def append(self, appends: Sequence[JournalAppend]) -> bool:
-        """Make the appends durable with one round. Returns False if they do not fit."""
-        entries = [encode_entry(each.identity, each.position, each.data) for each in appends]
-        with self.lock:
-            position = self._head
+    def plan_round(self, appends: Iterable[JournalAppend]) -> None:
+        """Set the appends of the next round. The previous round must have ended."""
+        self._planned = {append.folder_name: append for append in appends}
+
+    def write_planned_round(self) -> Collection[str]:
+        """Make the planned appends durable. Returns the names of the folders that the round has."""
+        with self._lock:
+            appends, self._planned, position = self._planned, {}, self._head
+            entries = [encode_entry(a.identity, a.position, a.data) for a in appends.values()]
             try:
-                if not (self.is_open and self._try_round(entries)):
-                    return False
+                if not (entries and self.is_open and self._try_round(entries)):
+                    return ()
             except OSError:
-                return False
+                return ()
             self._entries_end = self._head
-            for folder_name, _, file, file_position, data, _ in appends:
-                size = file_position + len(data)
-                self._files_by_folder.setdefault(folder_name, {})[file] = _NewestEntry(
-                    position, size
-                )
-                file.note_durable(size)
-        return True
+            for name, append in appends.items():
+                newest = _NewestEntry(position, append.position + len(append.data))
+                self._files_by_folder.setdefault(name, {})[append.file] = newest
+        return appends
 
     def void(self, folder_name: str) -> None:
         """Sync the files of a log's folder that have entries, and then void those entries durably.
 
+        The event loop must plan no further append for that folder until its files have changed.
         Raises OSError. The files must not change then.
         """
-        with self.lock:
+        with self._lock:
+            self._planned.pop(folder_name, None)
             if not (files := [*self._files_by_folder.get(folder_name, {}).items()]):
                 return
-        self._sync(files)  # most of the work, while rounds continue
-        with self.lock:
-            self._sync(self._files_by_folder.get(folder_name, {}).items())
+        self._sync(files)  # rounds of other logs continue meanwhile
+        with self._lock:
             if not self._try_round([encode_void(folder_name)]):
                 self.retire(self.live_entries())
             self._files_by_folder.pop(folder_name, None)
 
+    def pause(self) -> None:
+        """Take no more appends, and retire all entries. Raises OSError."""
+        with self._lock:
+            if self.is_open:
+                self.state = JournalState.PAUSED
+            self.retire(self.live_entries())
+
     def live_entries(self) -> LiveEntries:
-        with self.lock:
+        with self._lock:
             files = [item for files in self._files_by_folder.values() for item in files.items()]
             return LiveEntries(self._head, files)
 
@@ -191,7 +241,7 @@ class AppendJournal:
         """Sync the files of these entries, and then free their space. Raises OSError."""
         position = entries.position
         self._sync(entries.files)
-        with self.lock:
+        with self._lock:
             # Such a round frees more than its own block, so the ring always keeps one block free.
             if position > self._live_from:
                 self._write_round(encode_round(self._header.salt, self._head, position, ()))
@@ -206,7 +256,7 @@ class AppendJournal:
         """Overwrite the retired rounds with zeros. Raises OSError."""
         end = self._live_from
         while self._erased_below < end:
-            with self.lock:
+            with self._lock:
                 # Newer rounds have overwritten all that is more than one ring behind the head.
                 start = min(max(self._erased_below, self._head - self._header.ring_bytes), end)
                 zeros = bytes(min(ZEROS_BYTES, end - start))
@@ -227,7 +277,7 @@ class AppendJournal:
 
     def _write_and_sync(self, position: int, data: bytes) -> None:
         """Raises OSError. Only a write that a full disk has refused may be repeated."""
-        if self._has_failed or (file := self._file) is None:
+        if self.state is JournalState.FAILED or (file := self._file) is None:
             raise OSError(errno.EIO, "the journal has failed", self.path)
         write = partial(write_ring, file, self._header, position, data)
         try:
@@ -243,17 +293,18 @@ class AppendJournal:
             raise
 
     def _sync(self, files: Iterable[tuple[QueuedFile, _NewestEntry]]) -> None:
-        unsynced = [file for file, newest in files if file.synced_size < newest.file_size]
+        sizes = {file: file.written for file, new in files if file.synced_size < new.file_size}
         try:
-            for group in in_groups(unsynced):
-                sync_segment_files(group)
+            for group in in_groups(sizes):
+                sync_together(self._vfs, group)
+                for file in group:
+                    file.note_synced(sizes[file])
         except OSError as error:
             self._note_failure(error)
             raise
 
     def _note_failure(self, error: OSError) -> None:
-        """Write nothing more, so that the next start replays all entries (SAFETY.md, rule 18)."""
-        self._has_failed, self.is_open = True, False
+        self.state = JournalState.FAILED
         self._fail(error)
 
 

@@ -64,7 +64,7 @@ def replay_journal(vfs: Vfs, directory: str, verdicts: LossVerdicts, timestamp_m
     restore = partial(_restore, vfs, directory, is_suspect=is_suspect)
     restorations = [] if content is None else [*_restorations(vfs, directory, content)]
     for group in in_groups(part for part in restorations if not part.follows_hole):
-        sync_together([restore(restoration) for restoration in group])
+        sync_together(vfs, [restore(restoration) for restoration in group])
     for restoration in restorations:
         if restoration.follows_hole:
             save = partial(_save_as_cut_file, vfs, restoration, timestamp_ms)

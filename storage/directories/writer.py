@@ -104,8 +104,15 @@ class WritableLog(Protocol):
     def note_written(self) -> None: ...
 
 
-SyncRound: TypeAlias = Callable[[Sequence[Any], Callable[[], object]], Sequence[WritableLog]]
-"""Syncs logs, and returns those that it could not sync (log/sync_round.py)."""
+class SyncRound(Protocol):
+    """The sync of some logs, as the event loop has planned it (log/sync_round.py)."""
+
+    def run(self, before_call: Callable[[], object]) -> None: ...
+    def finish(self) -> Sequence[object]:
+        """Apply the result on the event loop, and return the logs that were not synced."""
+
+
+_RoundPlanner: TypeAlias = Callable[[Sequence[Any]], SyncRound]
 
 
 class Worker(Protocol):
@@ -241,9 +248,9 @@ class DiskLatencyMeter:
 
 
 class _ThreadedBatchRunner[T]:
-    """Passes items to `work` in a thread, and afterwards to `done` on the event loop.
+    """Passes items to `prepare`, to `work` in a thread, and afterwards to `done` on the event loop.
 
-    An exception in either function is set on the future `crashed`, and ends the rounds.
+    An exception in any of these is set on the future `crashed`, and ends the rounds.
     """
 
     def __init__(
@@ -254,6 +261,7 @@ class _ThreadedBatchRunner[T]:
         done: Callable[[Sequence[T]], object],
         crashed: asyncio.Future[None],
         gather_turns: int = 0,
+        prepare: Callable[[Sequence[T]], object] | None = None,
     ) -> None:
         self.is_busy = False
         self.meter = DiskLatencyMeter()
@@ -262,6 +270,7 @@ class _ThreadedBatchRunner[T]:
         self._loop = crashed.get_loop()
         self._worker = worker
         self._clock = clock
+        self._prepare = prepare
         self._work = work
         self._done = done
         self._crashed = crashed
@@ -323,10 +332,17 @@ class _ThreadedBatchRunner[T]:
 
     def start(self) -> None:
         """Begin a round, even an empty one."""
-        if not self._crashed.done():
-            items, self.waiting, self.is_busy = [*self.waiting], {}, True
-            self.meter.begin(self._clock)
-            self._worker.start(partial(self._run, items), partial(self._finish, items))
+        if self._crashed.done():
+            return
+        items, self.waiting, self.is_busy = [*self.waiting], {}, True
+        if self._prepare is not None:
+            try:
+                self._prepare(items)
+            except Exception as error:
+                self._crashed.set_exception(error)
+                return
+        self.meter.begin(self._clock)
+        self._worker.start(partial(self._run, items), partial(self._finish, items))
 
     def _run(self, items: Sequence[T]) -> None:
         try:
@@ -412,21 +428,23 @@ class _SyncScheduler:
         self,
         worker: Worker,
         clock: Clock,
-        sync: SyncRound,
+        plan: _RoundPlanner,
         on_unsynced: Callable[[WritableLog], object],
         counts: WorkCounts,
         crashed: asyncio.Future[None],
     ) -> None:
-        self._rounds = _ThreadedBatchRunner(worker, clock, self._run, self._finish, crashed)
+        self._rounds = _ThreadedBatchRunner(
+            worker, clock, self._run, self._finish, crashed, prepare=self._begin
+        )
         self._clock = clock
-        self._sync = sync
+        self._plan = plan
         self._on_unsynced = on_unsynced
         self._counts = counts
         self._requested_ms: deque[int] = deque()
         """When the first log asked for the running round, and for the next one."""
         self._longest_wait_ms = 0
         self._ended_ms = self._took_ns = 0
-        self._unsynced: Sequence[WritableLog] = ()
+        self._round: SyncRound
 
     def add(self, log: WritableLog) -> None:
         if not self._rounds.waiting:
@@ -440,16 +458,20 @@ class _SyncScheduler:
             longest_ms = max(longest_ms, self._clock.now_ms() - self._requested_ms[0])
         return longest_ms, call_ms
 
+    def _begin(self, logs: Sequence[WritableLog]) -> None:
+        self._round = self._plan(logs)
+
     def _run(self, logs: Sequence[WritableLog]) -> None:
         began_ns = time.monotonic_ns()
-        self._unsynced = self._sync(logs, partial(self._rounds.meter.begin, self._clock))
+        self._round.run(partial(self._rounds.meter.begin, self._clock))
         self._ended_ms, self._took_ns = self._clock.now_ms(), time.monotonic_ns() - began_ns
 
     def _finish(self, logs: Sequence[WritableLog]) -> None:
         wait_ms = self._ended_ms - self._requested_ms.popleft()
         self._longest_wait_ms = max(self._longest_wait_ms, wait_ms)
         self._counts.note_flush(self._took_ns)
-        unsynced, self._unsynced = {*self._unsynced}, ()
+        unsynced = {*self._round.finish()}
+        del self._round  # it would keep the logs' files open
         for log in logs:
             if log in unsynced:
                 self._on_unsynced(log)
@@ -542,8 +564,8 @@ class DirectoryWriter:
         workers: Callable[[str], Worker],
         *,
         probe: Callable[[], object],
-        sync_files: SyncRound,
-        sync_through_journal: SyncRound,
+        file_round: _RoundPlanner,
+        journal_round: _RoundPlanner,
         counts: WorkCounts,
     ) -> None:
         """Write until cancelled. `probe` makes one small write, which measures an idle disk."""
@@ -562,10 +584,10 @@ class DirectoryWriter:
         )
         self._write_back = _WriteBackScheduler(threads[3], clock, crashed)
         self._file_syncs = _SyncScheduler(
-            threads[4], clock, sync_files, self._retry_sync_later, counts, crashed
+            threads[4], clock, file_round, self._retry_sync_later, counts, crashed
         )
         self._journal_syncs = _SyncScheduler(
-            threads[5], clock, sync_through_journal, self.submit_sync, counts, crashed
+            threads[5], clock, journal_round, self.submit_sync, counts, crashed
         )
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:

@@ -1,347 +1,264 @@
-"""Syncs a log, and raises the offsets that say which part of it is durable (offsets.py).
+"""Decides what a sync of one log covers, and what it has achieved (SAFETY.md, rule 76).
 
-- The *synced end*: the batches below it survive a power cut. A round of syncs raises it
-  (sync_round.py), and so does a flush.
-- The *recovery point*: everything below it is synced. A flush raises it. A truncation below the
-  recovery point first lowers the point. The lower value is written to the disk first if the
-  checkpoints may contain a higher value.
-- The *index point*: segments that end at or below it have their indexes saved and synced. The index
-  point lags behind the recovery point. If it lies within a segment, that segment's index entries
-  below it are saved.
+Only the thread that owns the log calls these methods: the event loop while the log serves. It makes
+an immutable *plan*, a thread executes the plan, and the owner then raises the log's offsets
+(offsets.py). A plan has bytes for the directory's journal, or files to sync (sync_plan.py).
 
-A flush syncs the files, then the folder, then the manifest, and then raises the points.
-
-`take_recovery_snapshot` runs in the event loop's thread. Flushes and the methods for a round run in
-worker threads.
-
-The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
-log's folder. The log's *manifest* is the file that lists its segments and its deliberate deletions.
+The log's *generation* rises with each change of its files other than an append (write_queue.py).
+The journal takes appends only while the last change is synced.
 """
 
 from __future__ import annotations
 
 import os
-import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
 
 from storage import names
 from storage.directories.journal import JournalAppend
 from storage.directories.journal_format import SegmentIdentity
-from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.log.offsets import LogOffsets
-from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
-from storage.segments.entries import ManifestSegmentEntry
-from storage.segments.segment import Segment
+from storage.log.sync_plan import FlushPlan, SyncPlan, SyncResult, SyncScope
+from storage.manifest.manifest import Manifest
+from storage.manifest.recorder import ManifestEdit
+from storage.segments.segment import SegmentPlan
 from storage.segments.write_queue import QueuedFile
-from storage.vfs import OpenMode, VfsFile
-
-
-class UnsyncedFiles(NamedTuple):
-    """The batches of a log below `end_offset` are durable once `files` and `folders` are synced."""
-
-    files: list[VfsFile]
-    folders: list[str]
-    end_offset: int
-    truncations: int
-    """The log's count of truncations before `end_offset` was read."""
-    folder_change: object
-    """The last change of the log's folder that the sync covers."""
-    is_flush: bool
-    """Whether nothing else is unsaved, so that the sync raises the recovery point too."""
 
 
 class LogFlusher:
-    """Flushes one log, and tracks which of its files and directory entries need a sync."""
+    """Makes the plans for the syncs of one log, and applies their results."""
 
-    def __init__(self, log: SharedLogState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
+    def __init__(self, log: SharedLogState, offsets: LogOffsets) -> None:
         self._log: SharedLogState = weakref.proxy(log)
         self._offsets: LogOffsets = weakref.proxy(offsets)
-        self._snapshots = snapshots
-        self._vfs = log.vfs
-        self._folder = log.folder
-        self._metadata_path = os.path.join(log.folder, names.PARTITION_METADATA)
-        self._recorder = log.recorder
-        self.flushed_ms = log.clock.now_ms()
-        self.names_dirty = True  # the folder's entries have changed since the last sync
-        self._is_metadata_file_dirty = (
-            True  # partition.metadata or the folder's own name is not synced
-        )
-        self._flush_lock = threading.Lock()  # one flush at a time
-        # Another folder whose entries must be synced before anything in this log counts as durable.
-        self.extra_folder_to_sync: str | None = None
-        # A token for the last change of the files other than an append, and for the last one that
-        # is synced. Unlike `names_dirty`, the second one changes only after the sync.
-        self._folder_change, self._synced_folder_change = object(), object()
-        self._is_folder_synced_at_start = False
-        self._journal_identity: tuple[object, bytes] = (None, b"")
-        """The encoded identity of the active segment, and the change of the folder before it."""
         self._folder_name = os.path.basename(log.folder)
+        self.flushed_ms = log.clock.now_ms()
+        is_synced = log.segment_list.active.size and log.recovery_point == log.log_end_offset
+        self._synced_generation = 0 if is_synced else -1
+        """The newest generation whose changes are on the disk."""
+        self._flushed_generation = -1
+        """The newest generation whose segments the manifest lists."""
+        self.unsynced_folders = {os.path.dirname(log.folder)}
+        """Other folders whose names must be synced before a new batch of this log counts."""
+        self._flush: SyncPlan | None = None
+        """The flush that a thread executes. A log has one at a time."""
+        self._flush_waiters: dict[Callable[[], object], None] = {}
+        self._journal_identity = (-1, b"")
+        """A generation, and the encoded identity of its active segment."""
 
     @property
     def has_unsynced_sealed_segments(self) -> bool:
-        """Whether `Log.flush_sealed_segments` has anything to sync."""
-        if self.names_dirty or self._recorder.is_dirty:
+        """Whether a flush of the sealed segments has anything to do."""
+        log = self._log
+        if self._flushed_generation != log.writes.generation or log.recorder.is_dirty:
             return True
-        return any(segment.dirty for segment in self._log.segment_list.rolled())
+        return any(segment.dirty for segment in log.segment_list.rolled())
 
-    def note_folder_changed(self) -> None:
-        """Note a change of the files other than an append. Any thread may call this."""
-        self.names_dirty, self._is_folder_synced_at_start = True, False
-        self._folder_change = object()
+    @property
+    def has_only_appends(self) -> bool:
+        """Whether all changes but appends are synced."""
+        return self._synced_generation == self._log.writes.generation and not self.unsynced_folders
 
-    def note_folder_synced(self) -> None:
-        """Note that an earlier process has synced all that is in the log's folder."""
-        self._is_folder_synced_at_start = True
+    # Plans. These methods change nothing that a sync depends on.
 
-    # Rounds of syncs (sync_round.py)
-
-    def journal_append(self, truncations: int) -> JournalAppend | None:
-        """Return the unsynced batches for the journal, if they are few and all else is synced.
-
-        The caller holds the journal's lock, and has read `truncations` from the log just before.
-        """
+    def plan_journal_append(self) -> JournalAppend | None:
+        """Return the unsynced batches for the journal, if they are few and all else is synced."""
         log = self._log
         active = log.segment_list.active
-        file = active.files.log
-        if not isinstance(file, QueuedFile) or (tail := file.unsynced_tail()) is None:
+        file, generation = active.files.log, self._synced_generation
+        if not (self.has_only_appends and log.health.usable and isinstance(file, QueuedFile)):
             return None
-        position, data, end_offset = tail
-        # Check after reading the batches, so that each change before them is noticed.
-        if (
-            not (log.health.usable and self._offsets.is_untruncated_since(truncations))
-            or (change := self._folder_change) is not self._synced_folder_change
-            or self._offsets.synced_end_offset < active.base_offset
-            or self._recorder.has_uncommitted_edits
-            or self.extra_folder_to_sync is not None
-            or active.damage
-        ):
+        # A replay recognizes the file by its first batch, which must be on the disk.
+        if active.damage or not file.durable_size or (tail := file.unsynced_tail()) is None:
             return None
-        if self._journal_identity[0] is not change:
-            if (first_batch := active.first_batch) is None or not position:
+        if self._journal_identity[0] != generation:
+            if (first_batch := active.first_batch) is None:
                 return None
             identity = SegmentIdentity(self._folder_name, log.key.topic_id, *first_batch)
-            self._journal_identity = change, identity.encode()
-        # The writer's thread may be ahead of the event loop (offsets.py).
-        end_offset = min(end_offset, log.log_end_offset)
-        return JournalAppend(
-            self._folder_name, self._journal_identity[1], file, position, data, end_offset
-        )
+            self._journal_identity = generation, identity.encode()
+        _, encoded = self._journal_identity
+        return JournalAppend(self._folder_name, encoded, file, *tail, log.truncations)
 
-    def unsynced_files(self) -> UnsyncedFiles | None:
-        """Return what has to be synced for the written batches. Returns None if that takes a flush.
+    def needs_flush(self, scope: SyncScope) -> bool:
+        """Whether the plan for `scope` is a flush.
 
-        Indexes and a first manifest can wait for the next flush, since recovery needs neither. A
-        roll cannot: only the manifest would show that somebody has removed the new segment.
+        The first manifest can wait, since recovery does not need it. A roll cannot: only the
+        manifest would show that somebody has removed the new segment.
         """
         log = self._log
-        truncations = log.truncations
-        # Read the end first, so that the checks below notice each roll and new file before it.
-        end_offset = min(self._offsets.written_end_offset, log.log_end_offset)
-        if log.writes.has_slow_steps or self._recorder.has_uncommitted_edits:
-            return None
-        change, active = self._folder_change, log.segment_list.active
-        synced_offset = self._offsets.synced_end_offset
-        if synced_offset <= active.base_offset < end_offset and len(log.segments) > 1:
-            return None
-        segments, folders = [active], []
-        if change is not self._synced_folder_change or synced_offset < active.base_offset:
-            # A segment that ends at the synced end may have been truncated.
-            segments = [segment for segment in log.segments if segment.next_offset >= synced_offset]
-            folders = [] if self._is_folder_synced_at_start else [self._folder]
-        files = [segment.files.log for segment in segments if segment.files.log is not None]
-        if len(files) < len(segments) or self.extra_folder_to_sync is not None:
-            return None
-        if self._is_metadata_file_dirty and change is not self._synced_folder_change:
-            folders.append(os.path.dirname(self._folder))
-            if not self._is_folder_synced_at_start:
-                try:
-                    files.append(self._vfs.open(self._metadata_path, OpenMode.WRITE))
-                except OSError:
-                    return None
-        is_flush = not (
-            self.names_dirty
-            or self._recorder.is_dirty
-            or log.recovery_point < active.base_offset
-            or active.transactions.unsaved
-            or self._flush_lock.locked()  # last: a flush resets the others before it has synced
+        if scope is not SyncScope.BATCHES:
+            return True
+        return self._synced_generation != log.writes.generation and (
+            len(log.segment_list) > 1
+            or log.writes.has_slow_steps
+            or log.recorder.has_uncommitted_edits
+            or not log.segment_list.active.files.is_created
         )
-        return UnsyncedFiles(files, folders, end_offset, truncations, change, is_flush)
 
-    def note_synced(self, synced: UnsyncedFiles) -> None:
-        """Raise the log's offsets after the result of `unsynced_files` was synced."""
-        self._synced_folder_change = synced.folder_change
-        end_offset, truncations = synced.end_offset, synced.truncations
-        if synced.is_flush:
-            self._offsets.raise_recovery_point(end_offset, index_point=0, truncations=truncations)
-            self.flushed_ms = self._log.clock.now_ms()
+    def plan(self, scope: SyncScope) -> SyncPlan:
+        """Return the plan that achieves `scope`."""
+        log = self._log
+        active, generation = log.segment_list.active, log.writes.generation
+        if self.needs_flush(scope):
+            end_offset = active.base_offset if scope is SyncScope.SEALED else log.log_end_offset
+            segments = self._plan_segments(scope)
+            flush = self._plan_flush(segments, with_indexes=scope is SyncScope.INDEXES)
         else:
-            self._offsets.raise_synced_end_offset(end_offset, truncations=truncations)
+            end_offset = self._offsets.written_end_offset
+            segments, flush = [active.plan_sync_of_batches()], None
+        folders = [*self.unsynced_folders]
+        if self._synced_generation != generation or (flush and self._flushed_generation < 0):
+            folders.append(log.folder)
+        is_first = self._synced_generation < 0
+        return SyncPlan(
+            scope,
+            end_offset,
+            generation,
+            log.truncations,
+            segments,
+            paths=[os.path.join(log.folder, names.PARTITION_METADATA)] if is_first else [],
+            folders=folders,
+            raises_recovery_point=flush is not None or self._lacks_only_batches,
+            flush=flush,
+        )
 
-    # Flushes
+    @property
+    def _lacks_only_batches(self) -> bool:
+        """Whether a sync of the active segment's batches achieves as much as a flush."""
+        log = self._log
+        active = log.segment_list.active
+        return (
+            self._flushed_generation == log.writes.generation
+            and log.recovery_point >= active.base_offset
+            and not (log.recorder.is_dirty or active.transactions.unsaved)
+        )
 
-    def take_recovery_snapshot(self, producers: bytes | None = None) -> Callable[[], None]:
-        """Snapshot the log, so that recovery can begin at the present log end (replay_limit.py).
+    def _plan_segments(self, scope: SyncScope) -> list[SegmentPlan]:
+        segments = self._log.segment_list
+        plans = [segment.plan_flush() for segment in segments.rolled() if segment.dirty]
+        if scope is SyncScope.INDEXES:
+            plans.append(segments.active.plan_flush(with_indexes=True))
+        elif segments.active.dirty and scope is not SyncScope.SEALED:
+            plans.append(segments.active.plan_flush())
+        return plans
 
-        `producers` is the encoded producer state. Returns a function with the work that blocks.
+    def _plan_flush(self, segments: list[SegmentPlan], *, with_indexes: bool) -> FlushPlan:
+        log = self._log
+        return FlushPlan(
+            log.writes,
+            log.recorder,
+            (log.key.topic_id, log.key.partition),
+            log.folder,
+            list_segments=self._plan_manifest(segments, with_indexes=with_indexes),
+            index_point=log.log_end_offset if with_indexes else log.segment_list.active.base_offset,
+        )
+
+    def _plan_manifest(
+        self, plans: list[SegmentPlan], *, with_indexes: bool
+    ) -> ManifestEdit | None:
+        """Return the change that lists the segments after these plans, or None if none is due."""
+        log = self._log
+        if not log.log_end_offset and not log.recorder.has_manifest:
+            return None  # writing manifests for thousands of empty logs would slow down a stop
+        has_indexes = with_indexes or any(plan.indexes for plan in plans)
+        if not (has_indexes or self.has_unsynced_sealed_segments):
+            return None
+        entries = {segment: segment.entry for segment in log.segments}
+        entries |= {plan.segment: plan.entry for plan in plans if plan.entry is not None}
+        *rolled, tail = entries.values()
+        if not log.segment_list.active.has_file:
+            return partial(Manifest.changed, segments=tuple(rolled))
+        if with_indexes:
+            return partial(Manifest.changed, segments=(*rolled, tail))
+        return partial(Manifest.with_growing_tail, rolled=rolled, tail=tail)
+
+    # The beginning and the result of a sync
+
+    @property
+    def is_flushing(self) -> bool:
+        return self._flush is not None
+
+    def call_after_flush(self, callback: Callable[[], object]) -> None:
+        """Call `callback` once, when the flush that is under way has ended."""
+        self._flush_waiters[callback] = None
+
+    def begin(self, scope: SyncScope) -> SyncPlan:
+        """Return a plan to execute. The caller must pass it to `finish` or `cancel` afterwards.
+
+        A flush must not begin while `is_flushing`.
+        """
+        if scope is SyncScope.INDEXES:
+            self._log.segment_list.active.add_max_timestamp_to_index()
+        plan = self.plan(scope)
+        if plan.flush is not None:
+            self._flush = plan
+        return plan
+
+    def finish_journal_append(self, append: JournalAppend) -> None:
+        """Raise the synced end, after the journal has made `append` durable."""
+        if append.truncations == self._offsets.truncations:
+            append.file.note_durable(append.position + len(append.data))
+            self._offsets.raise_synced_end_offset(append.end_offset)
+
+    def finish(self, plan: SyncPlan, result: SyncResult) -> bool:
+        """Apply the result of a plan, and return whether the plan has achieved its scope.
+
+        Raises KAFKA_STORAGE_ERROR if the disk or the log has failed.
         """
         log = self._log
-        active, end_offset = log.segment_list.active, log.log_end_offset
-        self._snapshots.take(producers)
-        # Recovery has nothing to read again below this snapshot.
-        log.replay.work = 0
-        if log.index_point >= end_offset:
-            return lambda: None
-        active.add_max_timestamp_to_index()
-        save = partial(self._save_indexes, active, active.entry, log.truncations)
-        return partial(self.flush, everything=True, then=save)
-
-    def flush(
-        self, *, everything: bool, closing: bool = False, then: Callable[[], None] | None = None
-    ) -> None:
-        """Sync the log, and then call `then`. Without `everything`, the active segment is left out.
-        With `closing`, the active segment's indexes are saved too.
-
-        Blocks. Raises KAFKA_STORAGE_ERROR if the disk fails.
-        """
-        log = self._log
-        log.health.check_usable()
+        if plan.flush is not None and plan is not self._flush:
+            return False  # it was cancelled
+        # A truncation may have replaced the synced batches. All other changes keep them.
+        counts = log.health.usable and plan.truncations == log.truncations
         try:
-            self._sync(everything=everything, closing=closing)
-            if then is not None:
-                then()
-        except OSError as error:
-            if isinstance(error, IndexesNotSaved) or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
-                log.health.raise_disk_error(error)
-            if isinstance(error, FileNotFoundError) and log.health.fault is not None:
-                return  # the log was deleted meanwhile
-            # Fail the directory even if the disk is only full: the kernel may have dropped pages
-            # that it could not write.
-            log.directory.fail(error)
+            if counts:
+                self._apply(plan, result)
+        finally:
+            if plan.flush is not None:
+                self._end_flush()
+        # A later step may have renamed a file of the plan.
+        is_renamed = plan.generation != log.writes.generation
+        if (error := result.error) and not (is_renamed and isinstance(error, FileNotFoundError)):
             log.health.raise_disk_error(error)
-        if everything:
-            self.flushed_ms = log.clock.now_ms()
-        log.note_changed()
+        log.health.check_usable()
+        return counts and result.is_complete
 
-    def _sync(self, *, everything: bool, closing: bool) -> None:
-        """Sync the whole log, or all but its active segment, and raise the points. Blocks.
+    def _apply(self, plan: SyncPlan, result: SyncResult) -> None:
+        for index in result.saved:
+            index.on_saved()
+        if not result.is_durable:
+            return
+        self._offsets.raise_synced_end_offset(plan.end_offset)
+        self.unsynced_folders.difference_update(plan.folders)
+        for segment in plan.segments:
+            segment.segment.note_synced(segment, is_saved=result.is_complete)
+        if not result.is_complete:
+            return
+        self._synced_generation = max(self._synced_generation, plan.generation)
+        if plan.raises_recovery_point:
+            index_point = 0 if plan.flush is None else plan.flush.index_point
+            self._offsets.raise_recovery_point(plan.end_offset, index_point=index_point)
+            if plan.scope is not SyncScope.SEALED:
+                self.flushed_ms = self._log.clock.now_ms()
+        if plan.flush is not None:
+            self._flushed_generation = plan.generation
 
-        Raises OSError if a sync fails. It is then unknown what is on disk, and the caller must not
-        retry the flush (SAFETY.md, rule 18).
-        """
-        log = self._log
-        with self._flush_lock:
-            truncations = log.truncations
-            # Read the log end before the list of segments. In the other order, the log end could
-            # include an append to a new segment that this flush does not sync.
-            log_end_offset = log.log_end_offset
-            segments = log.segments
-            log.write_queued()
-            folder_change = self._folder_change
-            active_base_offset = segments[-1].base_offset  # of the active segment
-            synced_offset = log_end_offset if everything else active_base_offset
-            try:
-                self._sync_segments(segments if everything else segments[:-1], closing=closing)
-                if self.names_dirty or closing or self._recorder.is_dirty:
-                    tail = (
-                        segments[-1].entry
-                        if closing
-                        else self._recorder.active_segment_entry(active_base_offset)
-                    )
-                    self._sync_and_update_manifest(segments, tail, truncations)
-                else:
-                    self._sync_folders()
-            except IndexesNotSaved:
-                # Recovery needs only the batches and their files' names, so a full disk does not
-                # keep them from counting. The next flush saves the rest.
-                self._sync_folders()
-                self.names_dirty = True
-                self._offsets.raise_synced_end_offset(synced_offset, truncations=truncations)
-                raise
-            if everything:
-                self._synced_folder_change = folder_change
-            self._offsets.raise_recovery_point(
-                synced_offset,
-                index_point=synced_offset if closing else active_base_offset,
-                truncations=truncations,
-            )
+    def cancel(self) -> None:
+        """Make the flush that is under way outdated, and ignore its result."""
+        self._log.writes.outdate_flush()
+        self._end_flush()
 
-    def _sync_segments(self, segments: list[Segment], *, closing: bool) -> None:
-        """Sync the changed segments. Raises IndexesNotSaved only after all batches are synced."""
-        unsaved: IndexesNotSaved | None = None
-        for segment in segments:
-            # Only the active segment can have unsaved indexes without being dirty.
-            if segment.dirty or (closing and segment is segments[-1]):
-                try:
-                    if segment.flush(closing=closing):
-                        self.names_dirty = True
-                except IndexesNotSaved as error:
-                    unsaved = error
-        if unsaved is not None:
-            raise unsaved
+    def take_over(self) -> None:
+        """End the event loop's flush, because this thread owns the log from now on. Blocks."""
+        if self.is_flushing:
+            self._flush_waiters.clear()  # only the event loop may call them
+            self.cancel()
+            self._log.writes.wait_for_flush()
 
-    def _save_indexes(
-        self, segment: Segment, entry: ManifestSegmentEntry, truncations: int
-    ) -> None:
-        """Raise the index point to the end of `entry` in a growing segment, after a flush. Blocks.
-
-        `truncations` is the number of truncations at the time when the log ended at
-        `entry.end_offset`.
-        """
-        log, end_offset = self._log, entry.end_offset
-        with self._flush_lock:
-            if segment.save_indexes():
-                self.names_dirty = True
-            segments = log.segments
-            log.write_queued()
-            if segment is segments[-1] and not any(rolled.dirty for rolled in segments[:-1]):
-                self._sync_and_update_manifest(segments, entry, truncations)
-            else:
-                self._sync_folders()
-            self._offsets.advance_index_point(end_offset, truncations=truncations)
-
-    def _sync_and_update_manifest(
-        self, segments: list[Segment], tail: ManifestSegmentEntry, truncations: int
-    ) -> None:
-        """Sync the folder, and record the synced segments in the manifest.
-
-        `tail` is the synced part of the last segment. The other segments are synced completely.
-        """
-        # Read before the folder's sync, so that the sync covers the file's name.
-        has_file = segments[-1].files.is_created
-        self.names_dirty = True
-        self._sync_folders()
-        if not segments[-1].next_offset and not self._recorder.has_manifest:
-            return  # writing manifests for thousands of empty logs would slow down a stop
-        is_current = partial(self._offsets.is_untruncated_since, truncations)
-        try:
-            self._recorder.note_synced(segments, tail if has_file else None, is_current)
-        except OSError as error:
-            if error.errno not in DISK_FULL_ERRNOS | OUT_OF_DESCRIPTORS_ERRNOS:
-                raise
-            raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
-
-    def _sync_folders(self) -> None:
-        """Sync the directory entries that have changed, and the file partition.metadata once."""
-        other_folder = self.extra_folder_to_sync
-        if other_folder is not None:
-            self._vfs.fsync_dir(other_folder)
-            self.extra_folder_to_sync = None
-        if self._is_metadata_file_dirty:
-            if self._vfs.exists(self._metadata_path):
-                self._vfs.open(self._metadata_path, OpenMode.WRITE).fsync()
-            self._vfs.fsync_dir(os.path.dirname(self._folder))
-        if self.names_dirty:
-            self.names_dirty = False  # before the sync: a segment created meanwhile sets it again
-            try:
-                self._vfs.fsync_dir(self._folder)
-            except OSError:
-                self.names_dirty = True
-                raise
-        self._is_metadata_file_dirty = False
-        # `used_logs` is the directory's record of which logs have had records.
-        if (used_logs := self._log.directory.used_logs) is not None:
-            used_logs.note_synced((self._log.key.topic_id, self._log.key.partition))
+    def _end_flush(self) -> None:
+        waiters, self._flush_waiters, self._flush = self._flush_waiters, {}, None
+        self._log.note_changed()
+        for callback in waiters:
+            callback()

@@ -174,7 +174,7 @@ def delete_old_segments(
             log_start_offset=log.log_start_offset,
         ),
     )
-    log.note_folder_changed()
+    log.note_changed()
     log.advance_log_start(log.segment_list.base_offsets[0])
     log.checkpointer.note()
     log.submit()

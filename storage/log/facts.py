@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import weakref
+from collections.abc import Callable
 from functools import partial
 
 from ottla.core.errors import ProtocolError
@@ -58,11 +59,15 @@ class ManifestUpdater:
 
         With `is_hint`, the write is not synced, and is skipped if the disk is full.
         """
-        log = self._log
+        recorder = self._log.recorder
         if is_hint:
-            log.queue_file_change(partial(log.recorder.try_change, edit, is_durable=False))
+            self._queue(partial(recorder.try_change, edit, is_durable=False))
         else:
-            log.queue_file_change(partial(log.recorder.change, edit))
+            self._queue(partial(recorder.change, edit))
+
+    def _queue(self, commit: Callable[[], object]) -> None:
+        self._log.writes.add(commit, may_repeat=True, keeps_segments=True)
+        self._log.submit()
 
     def record_log_start_offset(self) -> bool:
         """Queue a commit of the log start offset and `deleted_below`.
@@ -78,7 +83,7 @@ class ManifestUpdater:
             deleted_below=log.deleted_below,
         )
         with contextlib.suppress(ProtocolError):
-            log.queue_file_change(partial(log.recorder.try_change, edit))
+            self._queue(partial(log.recorder.try_change, edit))
         return True
 
     def _record_tombstone_removals(self, state: TombstoneState) -> None:
@@ -91,6 +96,7 @@ class ManifestUpdater:
         The next check of all its batches records new checksums.
         """
         segment.checksums.replace(None)
+        self._log.writes.outdate_flush()  # it would list the checksums again
         self.record(partial(Manifest.without_segment_digest, base_offset=segment.base_offset))
 
     def note_log_matches_leader(self) -> None:

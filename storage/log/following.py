@@ -103,7 +103,7 @@ def _append_replicated_batches(
 def _record_offset_gap(log: FollowerLog, gap_offset: int) -> None:
     """Queue a change of the manifest which records that a gap ends at `gap_offset`."""
     edit = partial(Manifest.with_gap_offset, gap_offset=gap_offset)
-    log.writes.add(partial(log.recorder.try_change, edit, is_durable=False))
+    log.writes.add(partial(log.recorder.try_change, edit, is_durable=False), keeps_segments=True)
 
 
 def append_verified_batch_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:

@@ -7,7 +7,7 @@
     damage         the damaged ranges                              damage/log_damage.py
     health         whether the log can be used                     health.py
     reader         look-ups by offset and time                     reader.py
-    durability     flushes, and what is synced                     durability.py
+    durability     plans of syncs, and results                     durability.py
     checkpointer   what the checkpoints hold                       checkpointer.py
     snapshots      snapshots and replays of the producers          snapshots.py
     facts          what the manifest records besides segments      facts.py
@@ -33,8 +33,8 @@ Invariants:
 - The batches below `synced_end_offset` survive a power cut.
 - The leader epochs and the producer state reflect all batches, including the queued batches.
 
-All methods run on the event loop's thread, except these, which block and run in worker threads:
-`write_queued`, `flush`, `flush_sealed_segments` and `close`.
+All methods run on the thread that owns the log: the event loop while the log serves. Only
+`write_queued` may run in any thread. `flush` and `close` block.
 
 Errors: ProtocolError KAFKA_STORAGE_ERROR when the disk is full or far behind with its writes (then
 nothing was changed), and when the directory or this log is offline.
@@ -45,6 +45,7 @@ nothing was changed), and when the directory or this log is offline.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import weakref
 from collections.abc import Callable, Sequence
@@ -70,7 +71,7 @@ from storage.damage import examining
 from storage.damage.log_damage import LogDamage
 from storage.directories.directory import LogDirectory
 from storage.errors import DISK_FULL_ERRNOS
-from storage.log import following
+from storage.log import following, sync_round
 from storage.log.checkpointer import Checkpointer
 from storage.log.durability import LogFlusher
 from storage.log.facts import ManifestUpdater
@@ -83,6 +84,7 @@ from storage.log.replay_limit import REPLAY_COST_BYTES_PER_BATCH, ReplayWork
 from storage.log.rewrites import SegmentRewrites
 from storage.log.skipped_offsets import load_marker_and_aborted_offsets
 from storage.log.snapshots import LogSnapshots
+from storage.log.sync_plan import SyncScope
 from storage.log.validation import (
     CheckedBatch,
     must_read_records,
@@ -93,6 +95,7 @@ from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import ManifestEdit
 from storage.process.buffers import retain_or_copy
 from storage.process.slicing import no_pauses
+from storage.process.threads import ThreadRunner
 from storage.producers.markers import Marker, is_abort, note_batch
 from storage.producers.snapshots import SNAPSHOT_INTERVAL_BYTES, ProducerSnapshots
 from storage.recovery.apply import recover_log
@@ -205,10 +208,10 @@ class Log(LogOffsets):
         )
         self.writes = WriteQueue(
             on_batches_written=self.advance_written_end_offset,
-            on_names_changed=self.note_folder_changed,
+            on_changed=self.note_changed,
             fail=self.health.on_write_failed,
         )
-        self.writes.before_change = self._void_journal_entries
+        self.writes.before_change = partial(directory.void_journal_entries, folder)
         self.writes.keeps_unsynced = config.flush_messages == 1
         self.segment_list = SegmentList(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
@@ -230,9 +233,7 @@ class Log(LogOffsets):
         """How much of this log recovery would have to read after a crash."""
         self.facts = ManifestUpdater(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
-        self.durability = LogFlusher(self, offsets=self, snapshots=self.snapshots)
-        if self.active_segment.size and self.recovery_point == self.log_end_offset:
-            self.durability.note_folder_synced()
+        self.durability: LogFlusher = LogFlusher(self, offsets=self)
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
         # Drop the producer snapshots above the saved recovery point, which recovery has ignored.
         # Otherwise a later recovery would use them, once the recovery point has passed their
@@ -283,17 +284,6 @@ class Log(LogOffsets):
     def note_changed(self) -> None:
         """Notify housekeeping that this log has changed."""
         self.on_change(self)
-
-    def note_folder_changed(self) -> None:
-        """Note that a file was created, renamed or removed, so that the next flush syncs the
-        folder.
-        """
-        self.durability.note_folder_changed()
-        self.on_change(self)
-
-    def _void_journal_entries(self) -> None:
-        self.durability.note_folder_changed()  # first, so that no round adds another entry
-        self.directory.void_journal_entries(self.folder)
 
     def note_high_watermark(self, offset: int) -> None:
         """Note the high watermark. Retention and compaction use it at once, and the next checkpoint
@@ -652,7 +642,7 @@ class Log(LogOffsets):
         """Record in the directory that this log has records, before its first batch is written."""
         if (used_logs := self.directory.used_logs) is not None and used_logs.is_enabled:
             note = partial(used_logs.note_first_batch, (self.topic_id, self.partition), offset)
-            self.writes.add(note, may_repeat=True)
+            self.writes.add(note, may_repeat=True, keeps_segments=True)
 
     def queue_validated_batches(
         self,
@@ -663,7 +653,6 @@ class Log(LogOffsets):
         timestamp_ms: int,
     ) -> None:
         """Queue batches for the active segment's `file`, and update the state in memory."""
-        # Queue first and raise the log end last: a flush in another thread relies on this order.
         self.writes.append(file, self.segment_list.active.size, data, end_offset)
         start, _, _ = batches[0]
         for position, header, marker in batches:
@@ -726,7 +715,7 @@ class Log(LogOffsets):
     def roll(self, timestamp_ms: int) -> None:
         """Seal the active segment and begin another. The next append creates its file."""
         sealed = self.segment_list.roll(timestamp_ms)
-        self.note_folder_changed()
+        self.note_changed()
         if sealed:
             self.replay.work = 0
             self.snapshots.take()
@@ -856,7 +845,7 @@ class Log(LogOffsets):
         self.segment_list.reset_to_empty_log(
             offset, self.clock.timestamp_ms(), self.earliest_unlink_ms, begin
         )
-        self.note_folder_changed()
+        self.note_changed()
         self.end_reset(offset, deleted_below=deleted_below)
         self.epochs.clear()
         self._truncate_parts()
@@ -889,7 +878,7 @@ class Log(LogOffsets):
         except OSError as error:
             self.health.stop(f"a truncation failed: {error}")
             self.health.raise_disk_error(error)
-        self.note_folder_changed()
+        self.note_changed()
         self.end_truncation(boundary)
         self._truncate_parts()
 
@@ -938,32 +927,63 @@ class Log(LogOffsets):
 
         Without a running writer, they are synced at once. `health` then reports a failure.
         """
-        writer, journal = self.directory.writer, self.directory.journal
+        writer = self.directory.writer
         if not writer.is_running:
             with contextlib.suppress(ProtocolError):
                 self.flush()
-        elif journal is None or not self.writes.is_last_write_kept:
-            writer.submit_sync(self)
-        elif journal.is_open:
+        elif self._may_use_journal():
             writer.submit_journal_sync(self)
-        else:
-            journal.is_wanted = True
+        elif not self.defer_sync():
             writer.submit_sync(self)
 
-    def flush(self) -> None:
-        """Sync everything up to the log end and move the recovery point there. Blocks."""
-        self.durability.flush(everything=True)
+    def defer_sync(self) -> bool:
+        """Return whether a sync has to wait for a flush. It is then requested after that flush."""
+        if self.durability.is_flushing and self.durability.needs_flush(SyncScope.BATCHES):
+            self.durability.call_after_flush(self.request_sync)
+            return True
+        return False
 
-    def flush_sealed_segments(self) -> None:
-        """Sync all but the active segment. Blocks."""
-        self.durability.flush(everything=False)
+    def _may_use_journal(self) -> bool:
+        if (journal := self.directory.journal) is None or not self.writes.is_last_write_kept:
+            return False
+        return journal.request() and self.durability.has_only_appends
+
+    def flush(self, *, sealed_only: bool = False) -> None:
+        """Sync everything up to the log end, and move the recovery point there. Blocks.
+
+        With `sealed_only`, the active segment is left out.
+        """
+        self.flush_scope(SyncScope.SEALED if sealed_only else SyncScope.ALL)
+
+    def flush_scope(self, scope: SyncScope) -> None:
+        self.health.check_usable()
+        if errors := sync_round.flush_now([self], scope):
+            raise errors[self]
+
+    async def flush_in_thread(
+        self, *, sealed_only: bool = False, in_thread: ThreadRunner = asyncio.to_thread
+    ) -> None:
+        """Like `flush`, but the event loop does not wait for the disk."""
+        scope = SyncScope.SEALED if sealed_only else SyncScope.ALL
+        if errors := await sync_round.flush_in_thread([self], scope, in_thread):
+            raise errors[self]
+        self.health.check_usable()
+
+    def take_recovery_snapshot(self, producers: bytes | None = None) -> None:
+        """Snapshot the producers, so that recovery can begin at the log end (replay_limit.py).
+
+        `producers` is their encoded state. A flush with `SyncScope.INDEXES` has to follow.
+        """
+        self.snapshots.take(producers)
+        self.replay.work = 0
 
     def close(self) -> None:
         """Flush the log, note its state in the checkpoints, and reject further requests. Blocks."""
         if self.health.fault is None:
             if self.log_start_offset and self.directory.has_manifests:
                 self.recorder.note_start(self.log_start_offset, self.deleted_below)
-            self.durability.flush(everything=True, closing=True)
+            self.flush_scope(SyncScope.INDEXES)
+            self.active_segment.save_arrival()
             self.snapshots.take()
             self.checkpointer.note()
             self.abandon("it is closed")

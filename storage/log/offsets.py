@@ -7,8 +7,6 @@
 The offsets only rise, except in a truncation or a reset. No other order holds:
 
 - A deletion of records may raise the log start offset above what is written or synced.
-- A flush may raise the recovery point above batches that a full disk has just refused. The
-  truncation that drops those batches lowers it again.
 - The checkpoints may hold the index point of a later flush than their recovery point.
 
 During an append, the writer's thread may raise `written_end_offset` before the event loop raises
@@ -22,8 +20,6 @@ offsets and leader epochs, outside the log's folder.
 
 from __future__ import annotations
 
-import threading
-
 from ottla.core.checks import check
 from ottla.core.errors import InvariantError
 
@@ -32,8 +28,8 @@ class LogOffsets:
     """The offsets of one log, and all the ways in which they change.
 
     `Log` inherits from this class, so that reading an offset of a log is a plain attribute read.
-    Any thread may read. A method runs on the event loop's thread unless it names another one, and
-    raises InvariantError if it would break the order.
+    Any thread may read. A method runs on the thread that owns the log unless it names another one,
+    and raises InvariantError if it would break the order.
     """
 
     def __init__(
@@ -69,10 +65,8 @@ class LogOffsets:
         self.truncations = 0
         """A counter that rises with every truncation.
 
-        A flush or a copy of the log is out of date if the counter has risen since it began.
+        A sync or a copy of the log is out of date if the counter has risen since it began.
         """
-        self._is_truncating = False
-        self._point_lock = threading.Lock()  # guards the two points and the state of truncations
         self._check_offset_invariants()
 
     # Appends and deletions
@@ -103,59 +97,28 @@ class LogOffsets:
         self.deleted_below = max(self.deleted_below, deleted_below)
         self._check_offset_invariants()
 
-    # Flushes. A flush reads the counter `truncations` before any offset, and passes that value to
-    # these methods.
+    # Syncs. The caller has checked that no truncation has overlapped them (durability.py).
 
-    def is_untruncated_since(self, truncations: int) -> bool:
-        """Whether no truncation is under way, and none has run since the counter had the value
-        `truncations`.
-        """
-        return truncations == self.truncations and not self._is_truncating
+    def raise_synced_end_offset(self, offset: int) -> None:
+        """Raise the synced end. A lower value changes nothing."""
+        if offset > self.log_end_offset:
+            raise InvariantError(f"a sync ends at {offset}, above {self.log_end_offset}")
+        if offset > self.synced_end_offset:
+            self.synced_end_offset = offset
 
-    def raise_synced_end_offset(self, offset: int, *, truncations: int) -> None:
-        """Raise the synced end in the thread of a sync, unless a truncation has overlapped it."""
-        with self._point_lock:
-            if offset > self.synced_end_offset and self.is_untruncated_since(truncations):
-                self.synced_end_offset = offset
+    def raise_recovery_point(self, offset: int, *, index_point: int) -> None:
+        """Raise the synced end and both points. A lower value changes nothing."""
+        check(index_point <= offset, "indexes lack their batches", index_point=index_point)
+        self.raise_synced_end_offset(offset)
+        self.recovery_point = max(self.recovery_point, offset)
+        self.index_point = max(self.index_point, index_point)
 
-    def raise_recovery_point(self, offset: int, *, index_point: int, truncations: int) -> None:
-        """Raise both points in the thread of a flush, unless a truncation has overlapped it.
-
-        An overlapping truncation may have removed or replaced the flushed records. Raising the
-        points would then mark unsynced records as synced.
-        """
-        with self._point_lock:
-            if self.is_untruncated_since(truncations):
-                check(
-                    max(offset, index_point) <= self.log_end_offset,
-                    "a flush ends above the log end",
-                    recovery_point=offset,
-                    index_point=index_point,
-                    log_end_offset=self.log_end_offset,
-                )
-                self.synced_end_offset = max(self.synced_end_offset, offset)
-                self.recovery_point = max(self.recovery_point, offset)
-                self.index_point = max(self.index_point, index_point)
-
-    def advance_index_point(self, offset: int, *, truncations: int) -> None:
-        """Raise the index point in the thread of a flush, if the batches below it are synced."""
-        with self._point_lock:
-            if truncations == self.truncations and offset <= self.recovery_point:
-                self.index_point = max(self.index_point, offset)
-
-    def lower_recovery_point(self, offset: int, *, is_truncating: bool = False) -> None:
-        """Lower both points to `offset`. A flush that is under way does not raise them again.
-
-        With `is_truncating`, the synced end is lowered too, and no later flush raises any of them
-        until the next call.
-        """
-        with self._point_lock:
-            self.truncations += 1
-            self._is_truncating = is_truncating
-            if is_truncating:
-                self.synced_end_offset = min(self.synced_end_offset, offset)
-            self.recovery_point = min(self.recovery_point, offset)
-            self.index_point = min(self.index_point, offset)
+    def lower_synced_offsets(self, synced_end_offset: int, *, recovery_point: int) -> None:
+        """Lower the synced end and both points. A sync that is under way does not raise them."""
+        self.truncations += 1
+        self.synced_end_offset = min(self.synced_end_offset, synced_end_offset)
+        self.recovery_point = min(self.recovery_point, recovery_point)
+        self.index_point = min(self.index_point, recovery_point)
 
     # Truncations and resets
 
@@ -164,7 +127,7 @@ class LogOffsets:
 
         `end_truncation` or `end_reset` follows. `Log.reset_to` describes `start_stays`.
         """
-        self.lower_recovery_point(offset, is_truncating=True)
+        self.lower_synced_offsets(offset, recovery_point=offset)
         if not start_stays:
             self._lower_log_start(offset)
         self._check_offset_invariants()
@@ -195,10 +158,8 @@ class LogOffsets:
         self.log_start_offset = min(self.log_start_offset, offset)
 
     def _set_log_end(self, offset: int) -> None:
-        check(self._is_truncating, "a truncation ends that has not begun", offset=offset)
-        # Set the end first. A flush that sees the truncation as ended must read the new end.
+        self.lower_synced_offsets(offset, recovery_point=offset)
         self.log_end_offset = self.written_end_offset = offset
-        self.lower_recovery_point(offset)
 
     def _check_offset_invariants(self) -> None:
         check(

@@ -102,7 +102,7 @@ class SegmentRewrites:
         if not log.segment_list.replace(sources, cleaned, log.earliest_unlink_ms, begin, finish):
             return False
         log.on_rewritten()
-        log.note_folder_changed()
+        log.note_changed()
         log.submit()
         log.damage.refresh()
         return True
@@ -116,7 +116,7 @@ class SegmentRewrites:
         begin = partial(log.recorder.begin_swap, copy.entry, is_one_file=True)
         finish = partial(log.recorder.finish_swap, copy.base_offset)
         log.segment_list.replace_file(segment, copy, begin, finish)
-        log.note_folder_changed()
+        log.note_changed()
         log.submit()
 
     def set_aside(self, segment: Segment, reason: str) -> None:
@@ -129,7 +129,7 @@ class SegmentRewrites:
         log.segment_list.set_aside(segment, reason, log.clock.timestamp_ms())
         self._repairs += 1
         log.on_rewritten()
-        log.note_folder_changed()
+        log.note_changed()
         log.submit()
         log.damage.refresh()
 

@@ -1,92 +1,142 @@
-"""Syncs the appends of many logs of one directory together (SAFETY.md, rule 67).
+"""Syncs the appends of many logs of one directory together (SAFETY.md, rules 67 and 76).
 
 A *round* raises the `synced_end_offset` of its logs. It copies small appends to the directory's
-journal, or else it syncs the logs' own files. Both functions block, and call `before_call` before
-each wait for the disk. A failed sync takes the directory offline.
+journal, or else it syncs the logs' own files. The event loop creates a round, which makes the
+plans. A thread calls `run`, and the event loop then calls `finish`.
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Protocol
 
 from ottla.core.errors import ProtocolError
-from storage.directories.journal import JournalAppend
-from storage.errors import is_resource_shortage
-from storage.log.durability import UnsyncedFiles
-from storage.log.log import Log
-from storage.segments.write_queue import sync_segment_files
-from storage.vfs.syncing import sync_folders_together
+from storage.log.durability import LogFlusher
+from storage.log.state import SharedLogState
+from storage.log.sync_plan import SyncResult, SyncScope, execute_plans
+from storage.process.threads import ThreadRunner
+from storage.vfs.syncing import in_groups
 
 logger = logging.getLogger(__name__)
 
 
-def sync_through_journal(logs: Sequence[Log], before_call: Callable[[], object]) -> list[Log]:
-    """Make the written batches durable in the journal. Returns the logs that need `sync_files`."""
-    journal = logs[0].directory.journal
-    assert journal is not None
-    appends: dict[Log, tuple[JournalAppend, int]] = {}
-    remaining = []
-    with journal.lock:
-        for log in logs:
-            truncations = log.truncations
-            if (append := log.durability.journal_append(truncations)) is not None:
-                appends[log] = append, truncations
+class SyncedLog(SharedLogState, Protocol):
+    """The part of a `Log` that a round needs."""
+
+    durability: LogFlusher
+    synced_end_offset: int
+    written_end_offset: int
+
+    def defer_sync(self) -> bool: ...
+
+
+class JournalRound:
+    """Makes the written batches of the logs durable in the journal."""
+
+    def __init__(self, logs: Sequence[SyncedLog]) -> None:
+        journal = logs[0].directory.journal
+        assert journal is not None
+        self._journal = journal
+        self._appends = {log: log.durability.plan_journal_append() for log in logs}
+        self._written_folders: Collection[str] = ()
+        journal.plan_round(filter(None, self._appends.values()))
+
+    def run(self, before_call: Callable[[], object]) -> None:
+        """Write and sync the round. Blocks."""
+        self._written_folders = self._journal.write_planned_round()
+
+    def finish(self) -> list[SyncedLog]:
+        """Raise the synced ends. Returns the logs that have to sync their own files."""
+        remaining = []
+        for log, append in self._appends.items():
+            if append is not None and append.folder_name in self._written_folders:
+                log.durability.finish_journal_append(append)
             elif log.synced_end_offset < log.written_end_offset:
                 remaining.append(log)
-        before_call()
-        if appends and not journal.append([append for append, _ in appends.values()]):
-            return [*logs]
-    for log, (append, truncations) in appends.items():
-        log.raise_synced_end_offset(append.end_offset, truncations=truncations)
-    return remaining
+        return remaining
 
 
-def sync_files(logs: Sequence[Log], before_call: Callable[[], object]) -> list[Log]:
-    """Sync the logs' own files and folders.
+class FileRound:
+    """Syncs the own files and folders of logs, none of which must wait for a flush."""
 
-    Returns the logs whose sync has to be repeated, because it lacked descriptors or space.
-    """
-    unsynced: dict[Log, UnsyncedFiles] = {}
-    to_flush = []
+    def __init__(self, logs: Sequence[SyncedLog], scope: SyncScope) -> None:
+        self.errors: dict[SyncedLog, ProtocolError] = {}
+        self.outdated: list[SyncedLog] = []
+        self._plans = {log: log.durability.begin(scope) for log in logs}
+        self._results: list[SyncResult] = []
+
+    @classmethod
+    def of_batches(cls, logs: Sequence[SyncedLog]) -> FileRound:
+        """Return the round that replicas wait for. It leaves out logs that have to wait."""
+        unsynced = [log for log in logs if log.synced_end_offset < log.written_end_offset]
+        ready = [log for log in unsynced if log.health.usable and not log.defer_sync()]
+        return cls(ready, SyncScope.BATCHES)
+
+    def run(self, before_call: Callable[[], object] = lambda: None) -> None:
+        """Execute the plans. Blocks, and calls `before_call` before each wait for the disk."""
+        if (log := next(iter(self._plans), None)) is not None:
+            plans = [*self._plans.values()]
+            self._results = execute_plans(log.vfs, log.directory, plans, before_call)
+
+    def finish(self) -> list[SyncedLog]:
+        """Apply the results. Returns the logs whose sync lacked descriptors or space."""
+        remaining = []
+        for (log, plan), result in zip(self._plans.items(), self._results, strict=True):
+            try:
+                if not log.durability.finish(plan, result):
+                    self.outdated.append(log)
+            except ProtocolError as error:
+                self.errors[log] = error
+                if log.health.usable and not result.is_durable:
+                    remaining.append(log)
+        return remaining
+
+
+def flush_now(logs: Sequence[SyncedLog], scope: SyncScope) -> dict[SyncedLog, ProtocolError]:
+    """Flush usable logs of one directory in this thread, and return their errors. Blocks."""
     for log in logs:
-        if log.health.usable and log.recovery_point < log.written_end_offset:
-            if (files := log.durability.unsynced_files()) is None:
-                to_flush.append(log)
-            else:
-                unsynced[log] = files
-    if unsynced and not _try_syncing_together(unsynced, before_call):
-        to_flush += unsynced
-    return [log for log in to_flush if not _try_flush(log, before_call)]
+        log.durability.take_over()
+    sync_round = FileRound(logs, scope)
+    sync_round.run()
+    sync_round.finish()
+    return sync_round.errors
 
 
-def _try_syncing_together(
-    unsynced: dict[Log, UnsyncedFiles], before_call: Callable[[], object]
-) -> bool:
-    """Sync the files, and then the folders. Returns False if a folder could not be opened."""
-    first_log = next(iter(unsynced))
-    try:
-        sync_segment_files([file for each in unsynced.values() for file in each.files], before_call)
-        folders = [path for each in unsynced.values() for path in each.folders]
-        sync_folders_together(first_log.vfs, folders, before_call)
-    except OSError as error:
-        if isinstance(error, FileNotFoundError) or is_resource_shortage(error):
-            return False
-        first_log.directory.fail(error)
-    else:
-        for log, files in unsynced.items():
-            log.durability.note_synced(files)
-    return True
+async def flush_in_thread(
+    logs: Iterable[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
+) -> dict[SyncedLog, ProtocolError]:
+    """Flush the usable logs of one directory, many together, and return their errors.
+
+    A log first waits for the flush that is under way. An outdated flush is repeated.
+    """
+    errors: dict[SyncedLog, ProtocolError] = {}
+    for group in in_groups(logs):
+        while group := [log for log in group if log.health.usable]:
+            busy = [log for log in group if log.durability.is_flushing]
+            if not (idle := [log for log in group if not log.durability.is_flushing]):
+                ended = asyncio.Event()
+                busy[0].durability.call_after_flush(ended.set)
+                await ended.wait()
+                continue
+            sync_round = FileRound(idle, scope)
+            try:
+                await in_thread(sync_round.run)
+            except BaseException:
+                for log in idle:
+                    log.durability.cancel()
+                raise
+            sync_round.finish()
+            errors |= sync_round.errors
+            group = busy + sync_round.outdated
+    return errors
 
 
-def _try_flush(log: Log, before_call: Callable[[], object]) -> bool:
-    """Flush a log. Returns False if that has to be repeated."""
-    before_call()
-    end_offset = log.written_end_offset
-    try:
-        log.flush()
-    except ProtocolError as error:
-        if log.health.usable and log.synced_end_offset < end_offset:
-            logger.debug("the sync of %s will be repeated: %s", log.name, error)
-            return False
-    return True
+async def flush_in_background(
+    logs: Iterable[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
+) -> None:
+    """Like `flush_in_thread`, but only log the errors."""
+    for log, error in (await flush_in_thread(logs, scope, in_thread)).items():
+        if log.health.usable:
+            logger.warning("flush: %s", error)

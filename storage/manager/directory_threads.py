@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from storage.directories.directory import LogDirectory
+from storage.process.threads import ThreadRunner
 
 
 class DirectoryThreads:
@@ -23,6 +25,10 @@ class DirectoryThreads:
         """Call `work` in the directory's thread, after the work that is queued there."""
         loop = asyncio.get_running_loop()
         return loop.run_in_executor(self._executors[directory], work, *arguments)
+
+    def of(self, directory: LogDirectory) -> ThreadRunner:
+        """Return `run` for one directory."""
+        return partial(self.run, directory)
 
     def stop(self) -> None:
         """Wait for the work that is under way. Blocks."""

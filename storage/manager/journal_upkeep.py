@@ -8,20 +8,16 @@ erases the journal's entries. A deleted record so leaves the journal within a mi
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import Sequence
 from typing import Final
 
-from ottla.core.errors import ProtocolError
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
-from storage.directories.journal import AppendJournal
-from storage.log.log import Log
-from storage.log.sync_round import sync_files
+from storage.directories.journal import AppendJournal, LiveEntries
+from storage.log.sync_plan import SyncScope
+from storage.log.sync_round import flush_in_background
 from storage.manager.directory_threads import DirectoryThreads
 from storage.manager.open_logs import OpenLogs
-from storage.vfs.syncing import in_groups
 
 logger = logging.getLogger(__name__)
 
@@ -44,31 +40,30 @@ class JournalUpkeep:
             return
         if now_ms >= self._due_ms[directory]:
             self._due_ms[directory] = now_ms + SETTLE_INTERVAL_MS
-            watched = self._logs.agenda(directory).watched
-            logs = [log for log in watched if log.recovery_point < log.synced_end_offset]
-            if logs or journal.has_entries:
-                await self._threads.run(directory, _settle, journal, logs)
+            await self._settle(directory, journal)
         # On a full disk, the journal must not keep deleted files open, or delay their removal.
         elif journal.is_half_full or (directory.free_space.full and journal.has_live_entries):
-            await self._threads.run(directory, _settle, journal, None)
-        if journal.has_live_entries or (journal.is_wanted and self._directories.wants_journals):
+            await self._threads.run(directory, _retire, journal, None)
+        if journal.is_wanted or journal.has_live_entries:
             await self._threads.run(directory, self._directories.provide_journal, directory)
 
+    async def _settle(self, directory: LogDirectory, journal: AppendJournal) -> None:
+        # The entries come first, so that the flushes sync their files.
+        has_entries = journal.has_entries
+        entries = await self._threads.run(directory, journal.live_entries) if has_entries else None
+        watched = self._logs.agenda(directory).watched
+        logs = [log for log in watched if log.recovery_point < log.synced_end_offset]
+        await flush_in_background(logs, SyncScope.ALL, self._threads.of(directory))
+        if entries is not None:
+            await self._threads.run(directory, _retire, journal, entries)
 
-def _settle(journal: AppendJournal, logs: Sequence[Log] | None) -> None:
-    """Settle a directory. Without `logs`, this only frees the journal's space. Blocks."""
-    entries = journal.live_entries()
-    for group in in_groups(logs or ()):
-        ends = [log.synced_end_offset for log in group]
-        sync_files(group, lambda: None)
-        for log, end_offset in zip(group, ends, strict=True):
-            if log.recovery_point < end_offset:  # for example, an abort is not indexed yet
-                with contextlib.suppress(ProtocolError):  # the next interval tries again
-                    log.flush()
+
+def _retire(journal: AppendJournal, settled: LiveEntries | None) -> None:
+    """Retire and erase the `settled` entries. With None, retire all and erase nothing. Blocks."""
     try:
         if journal.is_open:
-            journal.retire(entries)
-            if logs is not None:
+            journal.retire(settled or journal.live_entries())
+            if settled is not None:
                 journal.erase()
     except OSError as error:
         logger.warning("%s was not emptied: %s", journal.path, error)

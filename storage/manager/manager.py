@@ -39,7 +39,7 @@ from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
 from storage.log.retention import ArchiveRetentionConstraint
-from storage.log.sync_round import sync_files, sync_through_journal
+from storage.log.sync_round import FileRound, JournalRound
 from storage.manager.absent_logs import LostLogDetector
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
@@ -211,7 +211,9 @@ class LogManager:
 
     def enable_journals(self) -> None:
         """Let directories use a journal. Call this once `metadata.version` 32 is finalized."""
-        self._directories.wants_journals = True
+        for directory in self.directories:
+            if directory.journal is not None:
+                directory.journal.enable()
 
     async def run_writers(self, workers: Callable[[str], Worker] = WorkerThread) -> None:
         """Change the files of the logs in threads, until cancelled."""
@@ -221,8 +223,8 @@ class LogManager:
                     self._clock,
                     workers,
                     probe=partial(self._probe, directory),
-                    sync_files=sync_files,
-                    sync_through_journal=sync_through_journal,
+                    file_round=FileRound.of_batches,
+                    journal_round=JournalRound,
                     counts=self.housekeeping.counts,
                 )
                 group.create_task(writing)
@@ -453,6 +455,7 @@ class LogManager:
                 close_log(log)  # it may be the only copy of its records, so it must be on the disk
             log.abandon("it is set aside")
             log.writes.run()  # waits for a step that is under way
+            log.writes.wait_for_flush()
             if accepts_loss:  # the checkpoints lag behind an open log
                 self.checkpoints.note_high_watermark(log.key, log.log_end_offset)
         folder = self._folders.path(directory, topic, partition)

@@ -14,7 +14,7 @@ Records that arrive later are copied in the step to state 3.
 
 From state 3 on, the copy accepts appends. A power cut could still undo the rename of the old
 folder, and the next start would then use the old log (state 2). So the copy reports no new record
-as synced until that rename is synced (`LogFlusher.extra_folder_to_sync`). Only after that sync are
+as synced until that rename is synced (`LogFlusher.unsynced_folders`). Only after that sync are
 the old folder's files deleted, and `moving` is deleted last.
 
 If a start finds a complete copy while another log directory is offline, that directory may still
@@ -50,16 +50,16 @@ def prepare_copy_to_replace_log(copy: Log, log: Log) -> None:
     """Prepare `copy` to replace `log`. Both must start and end at the same offsets.
 
     The copy inherits the state that cannot be rebuilt from the batches: leader epochs without
-    records, and producers whose batches are deleted. Until `MovingLogs.finish`, its recovery point
-    is at most that of `log`.
+    records, and producers whose batches are deleted. Until its next sync, its synced end and its
+    recovery point are at most those of `log`.
     """
     copy.configure(log.config)
     copy.epochs.clear()
     for leader_epoch, start_offset in log.epochs.entries:
         copy.epochs.assign(leader_epoch, start_offset)
     copy.producers = log.producers
-    copy.durability.extra_folder_to_sync = log.directory.path
-    copy.lower_recovery_point(log.recovery_point)
+    copy.durability.unsynced_folders.add(log.directory.path)
+    copy.lower_synced_offsets(log.synced_end_offset, recovery_point=log.recovery_point)
     # Continue the generation numbers of the old log's manifest, so that a manifest from before the
     # move never looks newer than the copy's.
     if generation := log.recorder.manifest.generation:
@@ -238,7 +238,6 @@ class MovingLogs:
         except OSError as error:
             before.fail(error)
             return
-        copy.durability.extra_folder_to_sync = None
         before.remove_from_used_logs((copy.topic_id, copy.partition))
         try:
             self._remove_marker(copy.folder)

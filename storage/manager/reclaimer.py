@@ -140,7 +140,7 @@ class DiskSpaceReclaimer:
             # The rewrite leaves a gap at the start of the segment. First make the log start offset
             # and the recovery point durable, so that after a crash the gap lies below both and is
             # not taken for damage.
-            await self._threads.run(log.directory, log.flush_sealed_segments)
+            await log.flush_in_thread(sealed_only=True, in_thread=self._threads.of(log.directory))
             self._checkpoint_writer.note(log)
             if not await self._checkpoint_writer.commit_in_thread():
                 raise OSError("the checkpoints were not written")

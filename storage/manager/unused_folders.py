@@ -494,6 +494,7 @@ def _unreadable_problem(folders: Sequence[UnusedFolder]) -> Problem:
 def close_log(log: Log) -> bool:
     """Close a log. Returns whether all its records are synced. Blocks."""
     if not log.health.usable:  # its last appends may never have been synced
+        log.writes.wait_for_flush()  # the caller may rename the folder
         return False
     try:
         log.close()

@@ -28,7 +28,7 @@ below `metadata.version` 29; they are unrelated to transaction markers.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import pairwise
@@ -149,6 +149,16 @@ class Manifest:
     def with_gap_offset(self, gap_offset: int) -> Manifest:
         """Return the manifest after an append has skipped the offsets just below `gap_offset`."""
         return self.changed(gap_offset=max(self.gap_offset, gap_offset))
+
+    def with_growing_tail(
+        self, rolled: Sequence[ManifestSegmentEntry], tail: ManifestSegmentEntry
+    ) -> Manifest:
+        """Return the manifest with the synced segments `rolled`, followed by a growing one.
+
+        The growing segment keeps its recorded size, and gets the transaction index of `tail`.
+        """
+        recorded = self.entry_at(tail.base_offset) or empty_segment_entry(tail.base_offset)
+        return self.changed(segments=(*rolled, recorded._replace(transactions=tail.transactions)))
 
     def without_segments_below(self, offset: int) -> Manifest:
         """Return the manifest after retention has deleted the segments below `offset`."""

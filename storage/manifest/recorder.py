@@ -29,18 +29,17 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
 from storage.errors import DISK_FULL_ERRNOS
 from storage.manifest.file import ManifestFile
-from storage.manifest.manifest import Manifest, empty_segment_entry, encode
+from storage.manifest.manifest import Manifest, encode
 from storage.manifest.marker_files import MarkerFiles
 from storage.manifest.store import FileStore, ManifestEdit, ManifestStore
 from storage.manifest.trust import LogTrust
 from storage.segments.entries import ManifestSegmentEntry
-from storage.segments.segment import Segment
 from storage.vfs import Vfs
 
 __all__ = ["ManifestEdit", "ManifestRecorder"]
@@ -175,32 +174,6 @@ class ManifestRecorder:
         """
         with self._lock:
             self.manifest = self.manifest.started_at(start_offset, deleted_below)
-
-    def note_synced(
-        self,
-        segments: Sequence[Segment],
-        tail: ManifestSegmentEntry | None,
-        is_current: Callable[[], bool],
-    ) -> None:
-        """List the segments that a flush has synced in the manifest. Only the part `tail` of the
-        last segment is synced.
-
-        Without `tail`, that segment keeps its entry. If the log was truncated or lost a segment
-        during the flush, the manifest is left unchanged. Another flush follows such a change, and
-        lists the segments then.
-        """
-        with self._lock:
-            if not is_current() or any(segment.removed for segment in segments):
-                return
-            *rolled, active = segments
-            entries = [segment.entry for segment in rolled]
-            if tail is not None:
-                entries.append(tail._replace(transactions=active.transactions.checksum))
-            self.change(lambda manifest: manifest.changed(segments=tuple(entries)))
-
-    def active_segment_entry(self, base_offset: int) -> ManifestSegmentEntry:
-        """Return the recorded entry of the active segment."""
-        return self.manifest.entry_at(base_offset) or empty_segment_entry(base_offset)
 
     def remove_oldest(self, offset: int) -> None:
         """Record the removal of the segments below `offset`. Call this before they are removed."""

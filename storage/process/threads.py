@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from ottla.record.compression import (
@@ -25,6 +25,9 @@ from ottla.record.compression import (
 from storage.process.memory import MIB, BufferKind, budget
 from storage.process.slicing import PAUSING_PACE, Pace, wait
 from storage.vfs import NotCached, run_from_page_cache
+
+type ThreadRunner = Callable[[Callable[[], Any]], Awaitable[Any]]
+"""Runs a function away from the event loop, as `asyncio.to_thread` does."""
 
 INLINE_READ_BYTES_MAX: Final = 128 * 1024
 """A larger read is made by a thread, even from the page cache."""

@@ -260,7 +260,8 @@ class SegmentLoader:
         else:
             rebuild_indexes(segment, interval)
         # A segment that ends at the recovery point may have been truncated without a sync.
-        segment.dirty |= following == recovery_point and circumstances.stop is not StopState.CLEAN
+        if following == recovery_point and circumstances.stop is not StopState.CLEAN:
+            segment.mark_dirty()
         segment.size, _ = batch_boundary_at_offset(segment, following)
         truncate_and_save_tail(segment, size, self._keeper, names.TORN_SUFFIX)
         segment.transactions.load(segment.base_offset, recovery_point)

@@ -352,4 +352,4 @@ def truncate_and_save_tail(
             raise
         logger.warning("the disk has no room to keep the torn batch of %s.log", segment.path)
     segment.file.truncate(end)
-    segment.dirty = True
+    segment.mark_dirty()

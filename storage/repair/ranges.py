@@ -309,7 +309,6 @@ class _RepairAttempt:
                     written_bytes += file.pwrite(
                         memoryview(data)[written_bytes:], damage.position + written_bytes
                     )
-                segment.dirty = True
                 file.pread(len(data), damage.position)  # a bad sector may stay unreadable
                 outcomes.append(None)
             except OSError as error:
@@ -320,10 +319,10 @@ class _RepairAttempt:
             return False
         if not is_original:
             log.facts.forget_checksums(segment)
-        log.queue_file_change(
-            write
-        )  # queued, so that a later truncation cannot run before this write
-        await asyncio.to_thread(log.flush)
+        segment.mark_dirty()
+        # The write is queued, so that a later truncation cannot run before it.
+        log.queue_file_change(write)
+        await log.flush_in_thread()
         if outcomes and (error := outcomes[0]) is not None and error.errno != errno.EIO:
             raise error
         if outcomes != [None] or not self._is_current:
@@ -396,7 +395,7 @@ async def rewrite(
     if not is_current():
         return False
     log.seal(segment)
-    await asyncio.to_thread(log.flush_sealed_segments)
+    await log.flush_in_thread(sealed_only=True)
     path = segment.file_path(names.LOG_SUFFIX) + names.CLEANED_SUFFIX
 
     def create() -> Segment:
@@ -413,7 +412,7 @@ async def rewrite(
         if not is_replaced:
             with contextlib.suppress(OSError):
                 await asyncio.to_thread(log.vfs.unlink, path)
-    await asyncio.to_thread(log.flush_sealed_segments)
+    await log.flush_in_thread(sealed_only=True)
     return is_replaced
 
 

@@ -9,15 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple, cast
 
 from ottla.core.errors import ProtocolError
 from storage import names
 from storage.damage.examining import check_segment_range
 from storage.directories import marks
 from storage.log.log import Log
+from storage.process.threads import ThreadRunner
 from storage.repair.ranges import read_damaged_bytes, repair
 from storage.repair.removed_files import is_file_unlinked_or_replaced, restore_unlinked_file
 from storage.segments.segment import Segment
@@ -25,8 +26,6 @@ from storage.vfs import VfsFile, read_uncached
 
 PAGE_CACHE_REPAIR_BYTES_MAX: Final = 4 << 20
 """The largest damaged range that is repaired from the page cache."""
-
-ThreadRunner: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
 class ScrubbedPiece(NamedTuple):
@@ -55,7 +54,7 @@ async def scrub_piece(
     next_offset, size = await check_segment_range(log, offset, piece_bytes, reopen, in_thread)
     if log.directory.damage_count > damage_count:
         await _repair_from_page_cache(log, offset, next_offset)
-        await asyncio.to_thread(log.flush)  # saves a rebuilt index before the pass ends
+        await log.flush_in_thread()  # saves a rebuilt index before the pass ends
     return ScrubbedPiece(next_offset, size, sum(read_sizes))
 
 

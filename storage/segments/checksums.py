@@ -14,7 +14,6 @@ already verified and which are appended together.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -22,7 +21,6 @@ from crc32c import crc32c
 
 from ottla.record.batch import BatchHeader, iter_headers, read_header
 from storage import names
-from storage.errors import DISK_FULL_ERRNOS
 from storage.segments.blocks import CRC32C_KEEP_GIL_MODE, BlockBoundary, BlockChecksums, checksum
 from storage.segments.entries import (
     DIGEST_MASK,
@@ -30,6 +28,7 @@ from storage.segments.entries import (
     SegmentFingerprint,
     header_digest,
 )
+from storage.segments.indexes import IndexWrite
 from storage.segments.runs import BatchRun
 from storage.segments.scan import last_header, read_filling_bad_pages
 from storage.segments.segment_files import SegmentFiles
@@ -172,7 +171,7 @@ class _SavedBlocks(NamedTuple):
 
 
 class SegmentChecksums:
-    """The checksums of one segment. `save` runs in a worker thread, the rest on the event loop."""
+    """The checksums of one segment. Only the thread that owns the log changes them."""
 
     __slots__ = ("_base_offset", "_files", "_saved", "_stored", "_sums")
 
@@ -233,24 +232,25 @@ class SegmentChecksums:
         if self._sums is not None:
             self._sums.end_block()
 
-    def save(self) -> None:
-        """Write and sync the file if it lacks blocks. Raises OSError, unless the disk is full."""
+    def plan_save(self) -> list[IndexWrite]:
+        """Return the write of the file, if it lacks blocks."""
         sums = self._sums
         if sums is None or sums.blocks is None or self._is_saved(sums):
-            return
+            return []
         saved, data = _SavedBlocks(sums.blocks, len(sums.blocks)), sums.blocks.encode()
-        path = self._files.path_of(names.CHECKSUMS_SUFFIX)
-        try:
-            with contextlib.closing(self._files.vfs.open(path, OpenMode.CREATE)) as file:
-                file.truncate(0)
-                write_all(file, data)
-                file.fsync()
+        vfs, path = self._files.vfs, self._files.path_of(names.CHECKSUMS_SUFFIX)
+
+        def write() -> list[VfsFile]:
+            file = vfs.open(path, OpenMode.CREATE)
+            file.truncate(0)
+            write_all(file, data)
+            return [file]
+
+        def on_saved() -> None:
             self._saved = saved
-        except OSError as error:
-            if (
-                error.errno not in DISK_FULL_ERRNOS
-            ):  # a full disk must not fail a flush or a compaction
-                raise
+
+        # A full disk must not fail a flush or a compaction.
+        return [IndexWrite(write, on_saved, is_optional=True)]
 
     def is_file_intact(self, blocks: BlockChecksums, reopen: Callable[[VfsFile], VfsFile]) -> bool:
         """Whether the file has `blocks`, or no file is needed.
@@ -262,7 +262,7 @@ class SegmentChecksums:
         return is_one_block or _read_file(self._files.vfs, path, reopen) == blocks.encode()
 
     def mark_for_rewrite(self) -> None:
-        """Make the next `save` write the file, even if it was already saved."""
+        """Make the next flush write the file, even if it was already saved."""
         self._saved = None
 
     def release(self) -> None:

@@ -8,7 +8,7 @@ holds the largest timestamp so far, and the last offset of the batch that contai
 offsets count from the segment's base offset. Both fields increase strictly from one entry to the
 next.
 
-The active segment's indexes live in memory, and `flush` saves them. A segment that gets no more
+The active segment's indexes live in memory, and a flush saves them. A segment that gets no more
 appends is searched on disk, with a few small reads for each lookup, so that cold segments use no
 memory. A crash loses indexes that were not saved; recovery rebuilds them from the log.
 """
@@ -18,14 +18,17 @@ from __future__ import annotations
 import sys
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import batched
 from operator import lt
 from struct import Struct
 from typing import NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
+from storage.errors import DISK_FULL_ERRNOS
 from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
+from storage.vfs.syncing import Phases, run_in_phases
 
 OFFSET_ENTRY_SIZE = 8
 TIME_ENTRY_SIZE = 12
@@ -35,6 +38,7 @@ _OFFSET_ENTRY_STRUCT = Struct(">ii")
 _TIME_ENTRY_STRUCT = Struct(">qi")
 _RawEntry: TypeAlias = tuple[int, int]
 """The two fields of an entry as the file has them. The offset is relative."""
+_INDEXES_PER_PHASE_MAX = 4  # bounds the open files of a log with many unsaved segments
 _IS_LITTLE_ENDIAN = sys.byteorder == "little"
 
 
@@ -80,8 +84,7 @@ class OffsetIndex:
 
     def copy(self) -> OffsetIndex:
         copy = OffsetIndex(self.base_offset)
-        count = len(self._positions)  # read once: the event loop may append at the same time
-        copy._offsets, copy._positions = self._offsets[:count], self._positions[:count]
+        copy._offsets, copy._positions = self._offsets[:], self._positions[:]
         return copy
 
     def encode(self, first: int = 0) -> bytes:
@@ -164,8 +167,7 @@ class TimeIndex:
 
     def copy(self) -> TimeIndex:
         copy = TimeIndex(self.base_offset)
-        count = len(self._offsets)  # read once: the event loop may append at the same time
-        copy._timestamps, copy._offsets = self._timestamps[:count], self._offsets[:count]
+        copy._timestamps, copy._offsets = self._timestamps[:], self._offsets[:]
         return copy
 
     def encode(self, first: int = 0) -> bytes:
@@ -322,25 +324,59 @@ class OnDiskTimeIndex:
         return _read_entry(self._file, _TIME_ENTRY_STRUCT, number)
 
 
-def save_entries(
-    vfs: Vfs, path: str, encode: Callable[[int], bytes], entry_size: int, saved_count: int
-) -> int:
-    """Save the entries that `encode(0)` returns, of which the file already has `saved_count`.
+class IndexWrite(NamedTuple):
+    """The content that an index lacks on the disk, copied at one moment.
 
-    If the file has exactly `saved_count` entries, the others are appended and synced. Otherwise the
-    whole file is replaced, since a crash must not leave half of a synced index. Returns the number
-    of entries in the file.
+    A thread calls `write`, and syncs the files that it returns. The owner of the index then calls
+    `on_saved`. An index that `is_optional` is left out if the disk is full.
+    """
+
+    write: Callable[[], list[VfsFile]]
+    on_saved: Callable[[], object]
+    is_optional: bool = False
+
+
+def write_indexes(
+    indexes: Sequence[IndexWrite], folders: Sequence[str], saved: list[IndexWrite]
+) -> Phases[None]:
+    """Write and sync the indexes and `folders`, and add each synced index to `saved`."""
+    for group in batched(indexes, _INDEXES_PER_PHASE_MAX, strict=False):
+        files, written = [], []
+        for index in group:
+            try:
+                files += index.write()
+                written.append(index)
+            except OSError as error:
+                if not (index.is_optional and error.errno in DISK_FULL_ERRNOS):
+                    raise
+        yield [*files, *folders]
+        saved += written
+
+
+def save_indexes(vfs: Vfs, indexes: Sequence[IndexWrite]) -> None:
+    """Write and sync indexes that no other thread uses. Blocks. Raises OSError."""
+    saved: list[IndexWrite] = []
+    run_in_phases(vfs, [write_indexes(indexes, (), saved)])
+    for index in saved:
+        index.on_saved()
+
+
+def write_entries(
+    vfs: Vfs, path: str, encode: Callable[[int], bytes], entry_size: int, saved_count: int
+) -> list[VfsFile]:
+    """Write the entries that `encode(0)` returns, of which the file already has `saved_count`.
+
+    If the file has exactly `saved_count` entries, the others are appended, and the file is returned
+    for a sync. Otherwise the whole file is replaced durably, since a crash must not leave half of a
+    synced index.
     """
     file = vfs.open(path, OpenMode.CREATE)
     if file.size() != saved_count * entry_size:
-        data = encode(0)
-        replace_file(vfs, path, data)
-        return len(data) // entry_size
-    data = encode(saved_count)
-    if data:
+        replace_file(vfs, path, encode(0))
+        return []
+    if data := encode(saved_count):
         write_all(file, data)
-    file.fsync()
-    return saved_count + len(data) // entry_size
+    return [file]
 
 
 def _read_entry(file: VfsFile, entry: Struct, number: int) -> _RawEntry:

@@ -91,7 +91,7 @@ def install_indexes(segment: Segment, built: Segment) -> None:
     segment.damage, segment.has_unindexed_damage = built.damage, built.has_unindexed_damage
     segment.notify_repaired()
     segment.changes += 1
-    segment.dirty = True
+    segment.mark_dirty()
 
 
 def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) -> None:

@@ -3,7 +3,7 @@
 A segment grows only at its end. It is *sealed* when the log rolls to a new segment, or when a
 truncation shortens it. A sealed segment never gets another append. New bytes therefore never share
 a file with the bytes that they replace; a power cut could otherwise leave a mixture of both.
-`flush` saves and syncs the segment, and removes the indexes of a sealed segment from memory.
+A flush saves and syncs the segment, and removes the indexes of a sealed segment from memory.
 
 Offsets ascend. Compaction leaves gaps between batches, but the last batch always ends exactly where
 the next segment begins.
@@ -30,7 +30,6 @@ from typing import NamedTuple, cast
 from ottla.record.batch import BatchHeader, read_header
 from storage import names
 from storage.config import LogConfig
-from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.segments.arrivals import Arrivals
 from storage.segments.checked_batches import (
     BatchWalker,
@@ -47,8 +46,10 @@ from storage.segments.entries import (
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
+    IndexWrite,
     OffsetEntry,
     TimeEntry,
+    save_indexes,
 )
 from storage.segments.runs import BatchRun
 from storage.segments.scan import LARGE_READ_BYTES
@@ -124,6 +125,22 @@ class LastReadEnd(NamedTuple):
 _NO_SLICE_END = LastReadEnd(offset=-1, position=0, changes=0)
 
 
+class SegmentPlan(NamedTuple):
+    """What a thread syncs and saves of one segment. Only the event loop uses `segment`."""
+
+    segment: Segment
+    file: VfsFile | None
+    """The .log file, or None if it is closed."""
+    path: str
+    size: int
+    may_be_missing: bool
+    edits: int | None = None
+    """The segment's `edits` that the plan saves. None if it syncs only batches."""
+    indexes: Sequence[IndexWrite] = ()
+    entry: ManifestSegmentEntry | None = None
+    """The segment's entry for the manifest, once `indexes` are saved."""
+
+
 class Segment:
     """The offsets from `base_offset` (inclusive) to `next_offset` (exclusive), in `size` bytes."""
 
@@ -135,7 +152,7 @@ class Segment:
         "checksums",
         "created_ms",
         "damage",
-        "dirty",
+        "edits",
         "expected",
         "files",
         "first_timestamp",
@@ -152,6 +169,7 @@ class Segment:
         "on_repaired",
         "path",
         "removed",
+        "saved_edits",
         "scrubbed",
         "sealed",
         "size",
@@ -180,7 +198,8 @@ class Segment:
         self.limits: LimitsBeforeRoll | None = None  # if None, the next append computes them
         self.scrubbed: ScrubProgress | None = None
         self.sealed = False
-        self.dirty = False  # part of the segment is not synced
+        self.edits = 0  # rises with each change that a flush has to save
+        self.saved_edits = 0
         self.removed = False  # the files have been renamed for deletion
         # Called in any thread when the .log file is opened.
         self.on_open: Callable[[Segment], object] | None = None
@@ -228,8 +247,23 @@ class Segment:
         segment.checksums.expect(EMPTY_SEGMENT_FINGERPRINT, base_offset)
         segment.reset_indexes()
         segment.transactions.begin(is_new=True)
-        segment.dirty = True
+        segment.mark_dirty()
         return segment
+
+    @property
+    def dirty(self) -> bool:
+        """Whether a flush has something to sync or save."""
+        return self.edits != self.saved_edits
+
+    def mark_dirty(self) -> None:
+        self.edits += 1
+
+    @property
+    def has_file(self) -> bool:
+        """Whether the .log file exists once the write queue has run."""
+        file = self.files.log
+        is_queued = isinstance(file, QueuedFile) and file.is_creation_queued
+        return self.size > 0 or is_queued or self.files.is_created
 
     @property
     def content(self) -> SegmentFingerprint | None:
@@ -261,9 +295,7 @@ class Segment:
 
     @property
     def entry(self) -> ManifestSegmentEntry:
-        """The segment's entry for the manifest. Another thread may read it only while the segment
-        does not grow.
-        """
+        """The segment's entry for the manifest."""
         checksum = self.transactions.checksum
         return ManifestSegmentEntry(self.base_offset, self.next_offset, self.content, checksum)
 
@@ -315,7 +347,7 @@ class Segment:
             self._index_batch()
         self.indexes.unindexed_bytes += header.size
         self.size += header.size
-        self.dirty = True
+        self.edits += 1
         if self.boundaries is not None:
             self.boundaries.extend((self.next_offset, self.size))
             if len(self.boundaries) > 2 * _CACHED_BOUNDARIES_MAX:
@@ -343,7 +375,8 @@ class Segment:
                 indexed_position = position
         indexes.unindexed_bytes = len(run.batches) - indexed_position
         self.size, self.next_offset = start + len(run.batches), run.last.next_offset
-        self.dirty, self.limits = True, None
+        self.limits = None
+        self.mark_dirty()
         if self.boundaries is not None:
             self.boundaries[:] = array("q", (self.next_offset, self.size))
 
@@ -368,7 +401,8 @@ class Segment:
         self.size, self.next_offset = damage.position + damage.size, damage.end_offset
         self.indexes.unindexed_bytes += damage.size
         self.checksums.replace(None)
-        self.has_unindexed_damage = self.dirty = True
+        self.has_unindexed_damage = True
+        self.mark_dirty()
         self.add_damage([damage])
 
     def reset_indexes(self) -> None:
@@ -389,7 +423,7 @@ class Segment:
         self.checksums.end_block()
         self.sealed = True
         self.limits = None
-        self.dirty = True
+        self.mark_dirty()
 
     # Damage
 
@@ -466,7 +500,7 @@ class Segment:
         self.transactions.replace(offset, end_offset, aborted, is_all=offset == self.base_offset)
         self.transactions.cut(self.next_offset)
         if self.transactions.unsaved:
-            self.dirty = True
+            self.mark_dirty()
 
     # Reading
 
@@ -515,31 +549,56 @@ class Segment:
 
     # Saving
 
-    def flush(self, *, closing: bool = False) -> bool:
-        """Sync the batches. Returns whether files were created.
+    def plan_sync_of_batches(self) -> SegmentPlan:
+        """Return what makes the written batches durable."""
+        file, path = self.files.log, self.file_path(names.LOG_SUFFIX)
+        size = file.written if isinstance(file, QueuedFile) else self.size
+        return SegmentPlan(self, file, path, size, may_be_missing=bool(self.damage))
 
-        This runs in a worker thread, and only once at a time for each segment. It also saves and
-        syncs the sparse indexes of a sealed segment, or of any segment if `closing` is set. It
-        leaves out the indexes of a segment that still grows: a crash makes recovery rebuild them
-        anyway, and they would turn one sync into three.
+    def plan_flush(self, *, with_indexes: bool = False) -> SegmentPlan:
+        """Return what makes the segment durable, once the write queue has run.
+
+        The sparse indexes and checksums of a segment that still grows are saved only
+        `with_indexes`. A crash makes recovery rebuild them anyway.
         """
-        try:
-            # Opening it may fail if no file descriptor is left.
-            file = self.files.log or self.files.open_log()
-            self.dirty = False  # before the sync: an append meanwhile sets it again
-            if self.files.is_behind:
-                self.dirty = True
-            elif self.sealed or closing:
-                self.save_arrival()
-            file.fsync()
-            if self.removed or not self.files.is_created:
-                return False
-            return self._save_index_files(closing=closing)
-        except FileNotFoundError:
-            # A truncation may remove the files while they are being saved.
-            if not (self.removed or self.damage):
-                raise
-        return False
+        plan = self.plan_sync_of_batches()._replace(size=self.size, edits=self.edits)
+        if not self.has_file:
+            return plan
+        indexes, checksum = self.transactions.plan_save()
+        if self.sealed or with_indexes:
+            indexes += self.indexes.plan_save(is_done=self.sealed) + self.checksums.plan_save()
+        if self.sealed and self.arrivals.last_ms != self.arrivals.saved_ms:
+            indexes.append(self._plan_saving_arrival())
+        return plan._replace(indexes=indexes, entry=self.entry._replace(transactions=checksum))
+
+    def _plan_saving_arrival(self) -> IndexWrite:
+        vfs, path, arrivals = self.files.vfs, self.file_path(names.LOG_SUFFIX), self.arrivals
+        last_ms, changes = arrivals.last_ms, self.changes
+
+        def write() -> list[VfsFile]:
+            with contextlib.suppress(OSError):  # the time of the last write is not earlier
+                vfs.set_modified_ms(path, last_ms)
+            return []
+
+        def on_saved() -> None:
+            if self.changes == changes:  # a repair writes the file again
+                arrivals.saved_ms = last_ms
+
+        return IndexWrite(write, on_saved)
+
+    def note_synced(self, plan: SegmentPlan, *, is_saved: bool) -> None:
+        """Note that the batches of `plan` are durable. If it `is_saved`, so is all the rest."""
+        if isinstance(plan.file, QueuedFile):
+            plan.file.note_durable(plan.size)
+        if is_saved and plan.edits is not None:
+            self.saved_edits = plan.edits
+
+    def flush(self) -> None:
+        """Sync and save a segment that belongs to no log yet. Blocks. Raises OSError."""
+        plan = self.plan_flush()
+        self.file.fsync()
+        save_indexes(self.files.vfs, plan.indexes)
+        self.note_synced(plan, is_saved=True)
 
     def save_arrival(self) -> None:
         """Store the last arrival as the file's modification time. No write may be queued. Blocks.
@@ -557,39 +616,6 @@ class Segment:
         self.indexes.finish(self.newest)
         self.checksums.end_block()
         self.limits = None
-
-    def save_indexes(self) -> bool:
-        """Save the indexes of a segment that may still grow. Returns whether files were created.
-
-        Like `flush`, this runs in a worker thread, and only once at a time for each segment.
-        """
-        try:
-            return (
-                not self.removed
-                and self.files.is_created
-                and self._save_index_files(is_growing=True)
-            )
-        except FileNotFoundError:
-            if not self.removed:
-                raise
-        return False
-
-    def _save_index_files(self, *, closing: bool = False, is_growing: bool = False) -> bool:
-        try:
-            has_created_files = self.transactions.save()
-            if self.sealed or closing or is_growing:
-                is_done = self.sealed
-                self.indexes.save(self.newest if closing else None, is_done=is_done)
-                if closing:
-                    self.checksums.end_block()
-                self.checksums.save()
-                has_created_files = True
-            return has_created_files
-        except OSError as error:
-            if error.errno not in DISK_FULL_ERRNOS | OUT_OF_DESCRIPTORS_ERRNOS:
-                raise
-            self.dirty = True  # the next flush tries again
-            raise IndexesNotSaved(error.errno, error.strerror, self.path) from error
 
     @property
     def _is_only_in_open_file(self) -> bool:

@@ -144,7 +144,9 @@ class SegmentList:
         if was_empty:
             old.removed = True
             self._segments[-1] = new
+            self._writes.outdate_flush()  # the new file takes the old one's path
         else:
+            self._writes.generation += 1
             old.seal()
             self._segments.append(new)
             self._bases.append(new.base_offset)
@@ -155,7 +157,7 @@ class SegmentList:
             self._on_open(old)
             self._open.trim()
             if self._open.is_over_limit:  # segments roll faster than they are flushed
-                self._writes.add(old.sync_and_close)
+                self._writes.add(old.sync_and_close, keeps_segments=True)
         return not was_empty
 
     def close_files(self, base_offset: int) -> bool:
@@ -200,7 +202,7 @@ class SegmentList:
 
     def queue_active_file_creation(self) -> None:
         """Queue the creation of the active segment's file."""
-        self._writes.add(self.active.queued(self._writes).created, may_repeat=True, is_slow=False)
+        self.active.queued(self._writes).queue_creation()
 
     # Finding
 
@@ -313,7 +315,7 @@ class SegmentList:
             self._mark_deleted(segment, unlink_ms)
         self._sync_folder()
         self._writes.add(record, may_repeat=True)
-        # Replace the list in one step: a flush in another thread must never find an empty one.
+        # Replace the list in one step: another thread must never find an empty one.
         self._segments = [
             Segment.create_with_deferred_file(
                 self._vfs, self._folder, offset, timestamp_ms, self._writes
@@ -331,9 +333,6 @@ class SegmentList:
 
         The active segment must not be among them.
         """
-        for segment in self._segments[:count]:
-            # Set this before `record` runs, or a concurrent flush could list the segment again.
-            segment.removed = True
         self._writes.add(record, may_repeat=True)
         for _ in range(count):
             segment = self._segments.pop(0)
@@ -360,9 +359,6 @@ class SegmentList:
         if end >= len(self._segments) or self._segments[first:end] != list(sources):
             return False
         self._open.trim()
-        for source in sources:
-            # Set this before `begin` runs, or a concurrent flush could list the segment again.
-            source.removed = True
         self._writes.add(begin, may_repeat=True)
         for source in sources:
             self._mark_deleted(source, unlink_ms)
@@ -407,7 +403,7 @@ class SegmentList:
 
         segment.removed = True
         self._writes.add(move, may_repeat=True)
-        self._writes.add(empty.queued(self._writes).created, may_repeat=True)
+        empty.queued(self._writes).queue_creation(is_slow=True)
         self._insert_cleaned_segment(bisect_left(self._bases, base_offset), [segment], empty)
 
     def _insert_cleaned_segment(
@@ -432,8 +428,8 @@ class SegmentList:
         while it is open.
         """
         for segment in self._segments:
-            segment.removed = True  # a running flush must not fail if it finds the files renamed
-            segment.sealed, segment.dirty = True, False
+            segment.removed = segment.sealed = True
+            segment.saved_edits = segment.edits
             segment.limits = None
             segment.close_files_until_needed()
 

@@ -1,9 +1,8 @@
 """The offset index and the time index of one segment: in memory while they grow, then on disk.
 
-The event loop appends, truncates and looks up. `save` runs in a worker thread. It writes a copy
-that it makes under the lock, since a truncation may shorten the indexes meanwhile. Indexes that are
-saved and do not grow any further are removed from memory. Look-ups then search the files. The lock
-guards the switch between the indexes in memory and the indexes on disk.
+The event loop appends and truncates. A worker thread saves a copy (`plan_save`). Indexes that are
+saved and do not grow any further are removed from memory. Look-ups then search the files. They may
+run in any thread, so a lock guards the switch between the indexes in memory and those on disk.
 """
 
 from __future__ import annotations
@@ -16,12 +15,13 @@ from storage import names
 from storage.segments.indexes import (
     OFFSET_ENTRY_SIZE,
     TIME_ENTRY_SIZE,
+    IndexWrite,
     OffsetIndex,
     OnDiskOffsetIndex,
     OnDiskTimeIndex,
     TimeEntry,
     TimeIndex,
-    save_entries,
+    write_entries,
 )
 from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -36,7 +36,6 @@ class SparseIndexes:
 
     __slots__ = (
         "_base_offset",
-        "_cuts",
         "_ending",
         "_lock",
         "_offsets",
@@ -62,8 +61,6 @@ class SparseIndexes:
         self._stored_times: OnDiskTimeIndex | None = None
         self._saved_offsets = 0
         self._saved_times = 0
-        # Counts the truncations, so that a save notices one that has overlapped it.
-        self._cuts = 0
         self._lock = threading.Lock()
 
     @property
@@ -112,9 +109,8 @@ class SparseIndexes:
 
     def finish(self, newest: TimeEntry) -> None:
         """End the appends. The last time entry then holds the segment's largest timestamp."""
-        with self._lock:
-            if self._times is not None:
-                self._times.maybe_append(*newest)
+        if self._times is not None:
+            self._times.maybe_append(*newest)
 
     def is_full(self, bytes_max: int) -> bool:
         """Whether there is no room for another entry, or the indexes are only on disk."""
@@ -135,7 +131,6 @@ class SparseIndexes:
         if offsets is None or times is None:
             offsets, times = self.load()
         with self._lock:
-            self._cuts += 1
             offsets.cut(size)
             times.cut(next_offset)
             self._offsets, self._times = offsets, times
@@ -198,43 +193,31 @@ class SparseIndexes:
         self._offsets, self._times = offsets, times
         self._saved_offsets, self._saved_times = offsets.count, times.count
 
-    def save(self, newest: TimeEntry | None, *, is_done: bool) -> None:
-        """Write and sync the entries that the files lack. Runs in a worker thread.
+    def plan_save(self, *, is_done: bool) -> list[IndexWrite]:
+        """Return the write of the entries that the files lack, if the indexes are in memory.
 
-        `newest` is the segment's largest timestamp, which becomes the last time entry. It is set
-        only if the log is closed while this segment is still active. `is_done` means that the
-        indexes do not grow any further, so they are removed from memory. Raises OSError if the disk
-        fails.
+        `is_done` means that the indexes do not grow any further, so they are removed from memory
+        once they are saved. After a truncation, the caller must not call `on_saved`.
         """
-        with self._lock:
-            cuts, offsets, times = self._cuts, self._offsets, self._times
-            saved_offsets, saved_times = self._saved_offsets, self._saved_times
-            if offsets is None or times is None:
-                return
-            if newest is not None:
-                times.maybe_append(*newest)
-            offsets_copy, times_copy = offsets.copy(), times.copy()
-        saved_offsets = save_entries(
-            self._vfs,
-            self._file_path(names.INDEX_SUFFIX),
-            offsets_copy.encode,
-            OFFSET_ENTRY_SIZE,
-            saved_offsets,
-        )
-        saved_times = save_entries(
-            self._vfs,
-            self._file_path(names.TIME_INDEX_SUFFIX),
-            times_copy.encode,
-            TIME_ENTRY_SIZE,
-            saved_times,
-        )
-        with self._lock:
-            if self._offsets is not offsets or self._cuts != cuts:
-                # A truncation or rebuild overlapped; the next save replaces the outdated files.
-                return
-            self._saved_offsets, self._saved_times = saved_offsets, saved_times
-            if is_done:
-                self._offsets = self._times = None
+        if (offsets := self._offsets) is None or self._times is None:
+            return []
+        vfs, offsets_copy, times_copy = self._vfs, offsets.copy(), self._times.copy()
+        offsets_path, saved_offsets = self._file_path(names.INDEX_SUFFIX), self._saved_offsets
+        times_path, saved_times = self._file_path(names.TIME_INDEX_SUFFIX), self._saved_times
+
+        def write() -> list[VfsFile]:
+            return write_entries(
+                vfs, offsets_path, offsets_copy.encode, OFFSET_ENTRY_SIZE, saved_offsets
+            ) + write_entries(vfs, times_path, times_copy.encode, TIME_ENTRY_SIZE, saved_times)
+
+        def on_saved() -> None:
+            with self._lock:
+                if self._offsets is offsets:  # otherwise they were rebuilt meanwhile
+                    self._saved_offsets, self._saved_times = offsets_copy.count, times_copy.count
+                    if is_done:
+                        self._offsets = self._times = None
+
+        return [IndexWrite(write, on_saved)]
 
     def note_renamed(self) -> None:
         """Use the names without an ending from now on. Files that are open stay open."""

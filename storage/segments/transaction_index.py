@@ -24,7 +24,6 @@ closed.
 
 from __future__ import annotations
 
-import threading
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -39,14 +38,13 @@ from storage.segments.entries import (
     EMPTY_TXN_INDEX_CHECKSUM,
     TransactionIndexChecksum,
 )
-from storage.segments.indexes import save_entries
+from storage.segments.indexes import IndexWrite, save_indexes, write_entries
 from storage.segments.scan import read_filling_bad_pages
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _ENTRY_STRUCT = Struct(">hqqqq")
 _VERSION = 0
 _REPLACE_FILE_SENTINEL = -1  # instead of a count of saved entries: the file must be replaced
-_lock = threading.Lock()  # for all indexes: protects the result of a save from a truncation
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +58,7 @@ class AbortedTransaction:
 
 
 class TransactionIndex:
-    """The entries of one segment. `save` runs in a worker thread, the rest in the log's thread."""
+    """The entries of one segment. Only the thread that owns the log changes them."""
 
     __slots__ = (
         "_data",
@@ -214,41 +212,34 @@ class TransactionIndex:
         self._set_data(bytearray(data), _REPLACE_FILE_SENTINEL)
         return self.is_checked
 
-    def save(self) -> bool:
-        """Write and sync the entries that the file lacks. Returns whether anything was written.
+    def plan_save(self) -> tuple[list[IndexWrite], TransactionIndexChecksum | None]:
+        """Return the write of the entries that the file lacks, and the checksum afterwards."""
+        if (data := self._data) is None or not self.unsaved:
+            return [], self.checksum
+        vfs, path, entries, saved_count = self._vfs, self._path, bytes(data), self._saved_count
+        is_damaged, checksum = self.is_damaged, self.checksum if entries else None
+        if is_damaged:
+            checksum = DAMAGED_INDEX_CHECKSUM
+        elif self.is_checked:
+            checksum = TransactionIndexChecksum(len(entries), crc32c(entries))
 
-        Raises OSError if the disk fails.
-        """
-        # Read these flags before the entries.
-        is_checked, is_damaged = self.is_checked, self.is_damaged
-        with _lock:
-            data, saved_count = self._data, self._saved_count
-        if data is None or len(data) == saved_count * _ENTRY_STRUCT.size:
-            return False
-        entries = bytes(data)
-        if is_damaged or self.is_damaged:
-            self.checksum, saved_count = DAMAGED_INDEX_CHECKSUM, len(entries) // _ENTRY_STRUCT.size
-        else:
-            saved_count = self._write(entries, saved_count)
-            if is_checked:
-                self.checksum = TransactionIndexChecksum(len(entries), crc32c(entries))
-            elif not entries:
-                self.checksum = None
-        with _lock:
+        def write() -> list[VfsFile]:
+            if is_damaged or not (entries or vfs.exists(path)):
+                return []
+            size = _ENTRY_STRUCT.size
+            return write_entries(vfs, path, lambda n: entries[n * size :], size, saved_count)
+
+        def on_saved() -> None:
+            self.checksum = checksum
             if self._data is data:
-                self._saved_count = saved_count
-        return True
+                self._saved_count = len(entries) // _ENTRY_STRUCT.size
 
-    def _write(self, entries: bytes, saved_count: int) -> int:
-        if not entries and not self._vfs.exists(self._path):
-            return 0
-        return save_entries(
-            self._vfs,
-            self._path,
-            lambda first: entries[first * _ENTRY_STRUCT.size :],
-            _ENTRY_STRUCT.size,
-            saved_count,
-        )
+        return [IndexWrite(write, on_saved)], checksum
+
+    def save(self) -> None:
+        """Write and sync the entries that the file lacks. Blocks. Raises OSError."""
+        writes, _ = self.plan_save()
+        save_indexes(self._vfs, writes)
 
     def release(self) -> None:
         """Free the memory if the file holds all entries. An empty index stays in memory."""
@@ -268,8 +259,7 @@ class TransactionIndex:
         return self._data
 
     def _set_data(self, data: bytearray, saved_count: int) -> None:
-        with _lock:
-            self._data, self._saved_count = data, saved_count
+        self._data, self._saved_count = data, saved_count
         self._report_change()
 
 

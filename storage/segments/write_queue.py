@@ -14,6 +14,9 @@ After a crash, the files therefore match a state that the log had in memory at s
 A full disk that rejects an append is a *refusal*. A lack of resources after which the step is
 repeated is a *shortage*. A *write-back* asks the kernel to write a part of a file from the page
 cache to the disk, ahead of the sync.
+
+The queue's *generation* rises with each change other than an append. A flush writes indexes and the
+manifest outside the queue. It holds the log's folder meanwhile, and slow steps wait for it.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ import io
 import threading
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final, TypeAlias
@@ -31,7 +34,6 @@ from typing import Final, TypeAlias
 from ottla.core.system.operating_system import write_back
 from storage.errors import DISK_FULL_ERRNOS, is_resource_shortage
 from storage.vfs import Buffer, VfsFile, write_all
-from storage.vfs.syncing import sync_together
 
 COALESCED_WRITE_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
@@ -73,11 +75,11 @@ class QueuedFile:
         "_queue",
         "_sync_error",
         "_sync_lock",
-        "_unsynced_lock",
         "_write_back_error",
         "_write_back_lock",
         "durable_size",
         "file",
+        "is_creation_queued",
         "path",
         "synced_size",
         "unsynced",
@@ -96,16 +98,22 @@ class QueuedFile:
         self.path = path
         self.file: VfsFile | None = None if callable(file) else file
         self._create: Callable[[], VfsFile] | None = file if callable(file) else None
+        self.is_creation_queued = False
         self.written = size
         """The number of bytes that the file has."""
         self.unwritten: deque[_UnwrittenChunk] = deque()
         self.synced_size = 0
         """The number of bytes that the file is known to have on the disk."""
         self.durable_size = 0
-        """The number of bytes that survive a power cut, in the file or in the journal."""
+        """The number of bytes that survive a power cut, in the file or in the journal.
+
+        Only the event loop raises it.
+        """
         self.unsynced: list[_UnsyncedChunk] = []
-        """Written batches above `durable_size`. Large ones are left out."""
-        self._unsynced_lock = threading.Lock()
+        """Written batches above `durable_size`. Large ones are left out.
+
+        The writing thread appends, and the event loop removes.
+        """
         self._sync_lock = threading.Lock()
         self._sync_error: OSError | None = None
         self._queue = queue
@@ -129,8 +137,12 @@ class QueuedFile:
         if self.file is None:
             assert self._create is not None
             self.file, self._create = self._create(), None
-            self._queue.on_names_changed()
         return self.file
+
+    def queue_creation(self, *, is_slow: bool = False) -> None:
+        """Queue the creation of the file, which would otherwise wait for the first batch."""
+        self.is_creation_queued = True
+        self._queue.add(self.created, may_repeat=True, is_slow=is_slow, keeps_segments=True)
 
     def pread(self, size: int, position: int) -> bytes:
         # Copy the queue before reading the file. The writer removes bytes from the queue only after
@@ -206,13 +218,11 @@ class QueuedFile:
     def note_synced(self, size: int) -> None:
         """Note that the first `size` bytes of the file are on the disk."""
         self.synced_size = max(self.synced_size, size)
-        self.note_durable(size)
 
     def note_durable(self, size: int) -> None:
         """Note that the first `size` bytes survive a power cut, and forget their copies."""
-        with self._unsynced_lock:
-            self.durable_size = max(self.durable_size, size)
-            del self.unsynced[: bisect_left(self.unsynced, size, key=itemgetter(0))]
+        self.durable_size = max(self.durable_size, size)
+        del self.unsynced[: bisect_left(self.unsynced, size, key=itemgetter(0))]
 
     def unsynced_tail(self) -> tuple[int, bytes, int] | None:
         """Return the position and the bytes that continue the durable ones, and the offset after
@@ -242,16 +252,6 @@ class QueuedFile:
             self.file.close()
 
 
-def sync_segment_files(
-    files: Sequence[VfsFile], before_call: Callable[[], object] = lambda: None
-) -> None:
-    """Call `sync_together`, and note the synced size of each queued file. Raises OSError."""
-    sizes = {file: file.written for file in files if isinstance(file, QueuedFile)}
-    sync_together(files, before_call)
-    for file, size in sizes.items():
-        file.note_synced(size)
-
-
 @dataclass(frozen=True, slots=True)
 class _Step:
     """A queued change other than an append. `WriteQueue.add` describes the fields."""
@@ -273,6 +273,8 @@ class WriteQueue:
     """
 
     __slots__ = (
+        "_flush_generation_min",
+        "_folder_lock",
         "_is_skipping",
         "_lock",
         "_on_batches_written",
@@ -281,10 +283,11 @@ class WriteQueue:
         "counted_bytes",
         "done_bytes",
         "fail",
+        "generation",
         "is_last_write_kept",
         "is_stopped",
         "keeps_unsynced",
-        "on_names_changed",
+        "on_changed",
         "refusal",
         "shortage",
         "steps",
@@ -295,7 +298,7 @@ class WriteQueue:
         self,
         *,
         on_batches_written: Callable[[int], object],
-        on_names_changed: Callable[[], object],
+        on_changed: Callable[[], object],
         fail: Callable[[OSError], object],
     ) -> None:
         self._on_batches_written = on_batches_written
@@ -321,12 +324,18 @@ class WriteQueue:
 
         It is reset when the writer has taken it.
         """
-        self.on_names_changed: Callable[[], object] = on_names_changed
+        self.on_changed: Callable[[], object] = on_changed
+        """Runs after each step other than an append, in its thread."""
         self.fail: Callable[[OSError], object] = fail
         self.steps: deque[_Append | _Step] = deque()
         """The queued steps. A step is removed after it has run, and after its failure is noted."""
+        self.generation = 0
+        """Rises with each step other than an append, each roll, and each file's first batch."""
+        self._flush_generation_min = 0
+        """A flush that was planned in an earlier generation is outdated."""
         self._is_skipping = False
         self._lock = threading.Lock()
+        self._folder_lock = threading.Lock()
 
     def __len__(self) -> int:
         return len(self.steps)
@@ -352,6 +361,8 @@ class WriteQueue:
 
     def append(self, file: QueuedFile, position: int, data: Buffer, end_offset: int) -> None:
         """Queue batches for the end of `file`. `data` must not change any more."""
+        if not position:
+            self.generation += 1
         file.unwritten.append((position, data))
         self.appended_bytes += len(data)
         self.steps.append((file, data, end_offset))
@@ -363,14 +374,37 @@ class WriteQueue:
         may_repeat: bool = False,
         is_slow: bool = True,
         is_last: bool = False,
+        keeps_segments: bool = False,
     ) -> None:
         """Queue a change other than an append. A step that `may_repeat` is retried if the disk is
         full.
 
         A step that `is_slow` does not run in the thread that appends. A step that `is_last` runs
-        even if the queue is stopped.
+        even if the queue is stopped. A step outdates the flush that is under way, unless it
+        `keeps_segments` and their content as they are.
         """
+        if keeps_segments:
+            self.generation += 1
+        else:
+            self.outdate_flush()
         self.steps.append(_Step(work, may_repeat, is_slow, is_last))
+
+    def outdate_flush(self) -> None:
+        """Keep each flush that is planned so far from writing, unless it holds the folder."""
+        self.generation += 1
+        self._flush_generation_min = self.generation
+
+    @contextlib.contextmanager
+    def holding_folder(self, generation: int) -> Iterator[bool]:
+        """Keep slow steps from starting. Yields whether a flush of `generation` is up to date."""
+        with self._folder_lock:
+            lacks_batches = self.is_stopped or self._is_skipping
+            yield generation >= self._flush_generation_min and not lacks_batches
+
+    def wait_for_flush(self) -> None:
+        """Wait until no flush holds the folder. Blocks."""
+        with self._folder_lock:
+            pass
 
     def resume(self) -> None:
         """Write later batches again, after the log has dropped the batches that were skipped."""
@@ -385,7 +419,7 @@ class WriteQueue:
         """Skip all steps from now on, and drop the references to the log."""
         self.is_stopped, self.write_back_file = True, None
         self._on_batches_written = lambda _: None
-        self.before_change = self.on_names_changed = lambda: None
+        self.before_change = self.on_changed = lambda: None
         self.fail = lambda _: None
 
     def run(self, bytes_max: int | None = None) -> None:
@@ -430,6 +464,8 @@ class WriteQueue:
                 return
 
     def _run_step(self, step: _Step) -> None:
+        if step.is_slow:
+            self.wait_for_flush()
         try:
             if step.is_last:
                 step.work()
@@ -437,7 +473,7 @@ class WriteQueue:
                 if step.is_slow and not self._try_before_change():
                     return
                 step.work()
-                self.on_names_changed()
+                self.on_changed()
         except OSError as error:
             if is_resource_shortage(error) or (step.may_repeat and error.errno in DISK_FULL_ERRNOS):
                 self.shortage = error

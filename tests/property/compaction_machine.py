@@ -130,7 +130,7 @@ class CompactionMachine(RuleBasedStateMachine):
 
     @rule(everything=st.booleans(), commit=st.booleans())
     def flush(self, everything: bool, commit: bool) -> None:
-        (self.log.flush if everything else self.log.flush_sealed_segments)()
+        self.log.flush(sealed_only=not everything)
         self.flushed = max(self.flushed, self.log.recovery_point)
         if commit:
             self.disk.commit(self.log)
@@ -234,7 +234,7 @@ class CompactionMachine(RuleBasedStateMachine):
             one = compactor(self.disk)
             self.seen = self.log.segments[-1].base_offset
             for _ in range(3):
-                self.log.flush_sealed_segments()
+                self.log.flush(sealed_only=True)
                 asyncio.run(one.compact_most_urgent_log())
             assert not asyncio.run(one.compact_most_urgent_log())
             self.agrees_with_the_model()

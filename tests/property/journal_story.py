@@ -18,11 +18,11 @@ from storage.config import LogConfig
 from storage.directories import journal
 from storage.directories.directory import StopState
 from storage.log.expiry import delete_old_segments
-from storage.log.sync_round import sync_files, sync_through_journal
+from storage.log.sync_round import FileRound, JournalRound
 from storage.manager.journal_upkeep import SETTLE_INTERVAL_MS
 from storage.manager.manager import LogManager
 from tests.support.storage.compaction import compactor, keyed, records_of
-from tests.support.storage.disk import TOPIC_ID, append
+from tests.support.storage.disk import TOPIC_ID, append, run_round
 from tests.support.storage.housekeeping import do_round
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -106,6 +106,7 @@ class Story:
         self.logs = [open_log(self.manager, index) for index in (0, 1)]
         self.directory = self.manager.directories[0]
         self.manager._directories.enable_manifests(self.directory)
+        self.directory.journal.request()
         self.manager._directories.provide_journal(self.directory)
 
     def check_a_copy(self):
@@ -151,9 +152,9 @@ class Story:
         for each in indexes:
             self.write_without_sync(each)
         logs = [self.logs[each] for each in indexes]
-        remaining = sync_through_journal(logs, lambda: None)
+        remaining = run_round(JournalRound, logs)
         self.journaled_count += len(logs) - len(remaining)
-        assert sync_files(remaining, lambda: None) == []
+        assert run_round(FileRound.of_batches, remaining) == []
         for each in indexes:
             assert self.logs[each].synced_end_offset == len(self.models[each].records)
             self.models[each].counted_end = len(self.models[each].records)

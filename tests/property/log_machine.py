@@ -12,6 +12,7 @@ import asyncio
 import errno
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 from hypothesis import strategies as st
@@ -31,6 +32,7 @@ from storage.manager.manager import LogManager, StopState
 from storage.producers.markers import note_batch, read_marker
 from storage.producers.state import ProducerState
 from storage.segments.epochs import LeaderEpochCache
+from tests.support.storage.disk import take_recovery_snapshot
 from tests.support.storage.housekeeping import do_round
 from tests.support.storage.manifests import check_recorded
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
@@ -369,7 +371,7 @@ class LogMachine(RuleBasedStateMachine):
     @precondition(lambda self: not self.failed)
     @rule(everything=st.booleans(), crash_in=st.none() | st.integers(0, 24))
     def flush(self, everything: bool, crash_in: int | None) -> None:
-        flush = self.log.flush if everything else self.log.flush_sealed_segments
+        flush = partial(self.log.flush, sealed_only=not everything)
         if self._run(flush, self.model, crash_in):
             self.flushed = max(self.flushed, self.log.recovery_point)
             self.may_be_empty = False
@@ -379,7 +381,7 @@ class LogMachine(RuleBasedStateMachine):
     @precondition(lambda self: not self.failed)
     @rule(crash_in=st.none() | st.integers(0, 30))
     def take_recovery_snapshot(self, crash_in: int | None) -> None:
-        if self._run(self.log.durability.take_recovery_snapshot(), self.model, crash_in):
+        if self._run(lambda: take_recovery_snapshot(self.log), self.model, crash_in):
             self.flushed = max(self.flushed, self.log.recovery_point)
             self.checkpoint(commit=True)
 

@@ -1,12 +1,14 @@
 """The journal only repeats, whenever the power fails (SAFETY.md, rule 72)."""
 
+import sys
+
 import pytest
 
 from ottla.core.errors import ProtocolError
 from storage.directories import journal_format, journal_replay
 from storage.directories.directory import LogDirectory
 from storage.directories.journal import AppendJournal
-from storage.log.log import Log
+from storage.segments.write_queue import WriteQueue
 from tests.property.journal_story import run_story
 from tests.support.examples import examples
 
@@ -14,9 +16,9 @@ _void = LogDirectory.void_journal_entries
 _write_round = AppendJournal._write_round
 
 
-def _void_only_for_an_open_log(log):
-    log.durability.note_folder_changed()
-    _void(log.directory, log.folder)
+def _void_only_before_a_step(directory, folder):
+    if sys._getframe(1).f_code.co_name == "_try_before_change":
+        _void(directory, folder)
 
 
 def _overwrite_live_rounds(journal, entries):
@@ -32,11 +34,8 @@ def _write_without_a_sync(journal, position, data):
 
 
 PLANTED = {
-    "a change voids nothing": [(Log, "_void_journal_entries", Log.note_folder_changed)],
-    "a new log voids nothing": [
-        (LogDirectory, "void_journal_entries", lambda *_: None),
-        (Log, "_void_journal_entries", _void_only_for_an_open_log),
-    ],
+    "a change voids nothing": [(WriteQueue, "_try_before_change", lambda _: True)],
+    "a new log voids nothing": [(LogDirectory, "void_journal_entries", _void_only_before_a_step)],
     "entries end before their files are synced": [(AppendJournal, "_sync", lambda *_: None)],
     "the ring overwrites live rounds": [(AppendJournal, "_try_round", _overwrite_live_rounds)],
     "a round is not synced": [(AppendJournal, "_write_and_sync", _write_without_a_sync)],

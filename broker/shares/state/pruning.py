@@ -59,7 +59,7 @@ async def prune(
             await runtime.submit(index, rewrite)
             await asyncio.sleep(0)  # a single replica commits without a wait
         try:
-            await asyncio.to_thread(partition.usable_log.flush)
+            await partition.usable_log.flush_in_thread()
         except ProtocolError as error:
             partition.note_failure(error)
             raise

@@ -12,7 +12,7 @@ from controller.partitions import elections
 from controller.partitions.longest_log import highest_epoch_and_end
 from ottla.core.levels import Level
 from storage.directories import marks, startup
-from storage.log import sync_round
+from storage.log import sync_plan
 from storage.segments.epochs import LeaderEpochCache
 from tests.simulation.blackouts.settings import (
     AFTER_DELETION,
@@ -64,7 +64,7 @@ BLACKOUT_PLANTED = (
     _planted(
         "a round syncs nothing",
         "67: what counts is synced",
-        lambda: [(sync_round, "sync_segment_files", lambda *_: None)],
+        lambda: [(sync_plan, "_open_targets", lambda *_: ())],
         Blackout(CALM),
     ),
     _planted(

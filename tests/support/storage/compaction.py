@@ -68,7 +68,7 @@ def compactor(disk: Disk, *, dedupe_buffer_bytes: int = 1 << 20) -> Compactor:
 
 def compact(disk: Disk, log: Log) -> bool:
     """Seal and flush what is there, and run one pass; whether one was due."""
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     return asyncio.run(compactor(disk).compact_most_urgent_log())
 
 

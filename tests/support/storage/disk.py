@@ -12,6 +12,7 @@ from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.directories.writer import DirectoryWriter
 from storage.log.log import AppendResult, Log
+from storage.log.sync_plan import SyncScope
 from storage.manager.manager import LogManager
 from storage.vfs import OpenMode
 from tests.support.storage.housekeeping import do_round
@@ -213,3 +214,19 @@ def fill(log: Log, count: int, size: int = 100, leader_epoch: int = 0) -> None:
     """Append that many batches of one record each, a millisecond apart."""
     for _ in range(count):
         append(log, batch(1, size, 1_000 + log.log_end_offset), leader_epoch)
+
+
+def run_round(kind, logs: list[Log]) -> list[Log]:
+    """Run `JournalRound` or `FileRound.of_batches`, and return the logs that it has not synced."""
+    if not logs:
+        return []
+    sync_round = kind(logs)
+    sync_round.run(lambda: None)
+    return sync_round.finish()
+
+
+def take_recovery_snapshot(log: Log) -> None:
+    """Do what housekeeping does to move both points to the log end."""
+    log.take_recovery_snapshot()
+    if log.index_point < log.log_end_offset:
+        log.flush_scope(SyncScope.INDEXES)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from storage.log.log import Log
-from storage.log.sync_round import sync_files, sync_through_journal
-from tests.support.storage.disk import SMALL, Disk, fill
+from storage.log.sync_round import FileRound, JournalRound
+from tests.support.storage.disk import SMALL, Disk, fill, run_round
 
 CONFIG = replace(SMALL, segment_bytes=1 << 20, flush_messages=1)
 DISK_BYTES = 4 << 20  # a small disk has a small journal
@@ -14,8 +14,8 @@ DISK_BYTES = 4 << 20  # a small disk has a small journal
 
 def sync(log: Log) -> bool:
     """Run a round of syncs. Returns whether the journal has taken the log."""
-    remaining = sync_through_journal([log], lambda: None)
-    sync_files(remaining, lambda: None)
+    remaining = run_round(JournalRound, [log])
+    run_round(FileRound.of_batches, remaining)
     return not remaining
 
 
@@ -24,7 +24,7 @@ def disk_with_journal(seed: int = 0) -> Disk:
     disk.vfs.capacity = DISK_BYTES
     disk.manager.enable_journals()
     disk.manager.start_recording_used_logs()
-    disk.manager.directories[0].journal.is_wanted = True
+    disk.manager.directories[0].journal.request()
     disk.keep_house()
     return disk
 

@@ -76,7 +76,7 @@ def test_a_compaction_whose_process_keeps_dying_is_reported(end):
     log = disk.open()
     for _ in range(60):
         append(log, keyed((b"k", b"v")))
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
 
     def run_job(job):
         if errors:

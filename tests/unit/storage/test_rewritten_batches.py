@@ -93,7 +93,7 @@ def test_compaction_passes_a_cut_batch_and_keeps_all_that_it_may_concern(keys_ma
     for pair in ((b"key-1", None), (b"other", b"old"), (b"other", b"new")):  # offsets 203 to 205
         append(log, keyed(pair))
     log.seal(log.active_segment)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     cleaner = compactor(disk, dedupe_buffer_bytes=keys_max * MEMORY_BYTES_PER_KEY)
     for is_due in (True, True, False):
         assert asyncio.run(cleaner.compact_most_urgent_log()) == is_due

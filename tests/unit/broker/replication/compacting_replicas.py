@@ -124,7 +124,7 @@ class Replicas:
         log = partition.log
         if seals and log.active_segment.size:
             log.seal(log.active_segment)
-        log.flush_sealed_segments()
+        log.flush(sealed_only=True)
         host.logs.note_high_watermark(TOPIC_ID, 0, partition.high_watermark)
         limits, run_job = partition.compaction.exchange, runs_here(host.vfs)
         compactor = Compactor(host.logs, host.vfs, host.clock, run_job=run_job, limits=limits)

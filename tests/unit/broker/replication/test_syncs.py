@@ -137,7 +137,6 @@ async def test_synced_batches_count_although_a_full_disk_refuses_their_indexes()
         (partition,) = await synced_partitions(host, syncs, 1)
         await write(partition)
         partition.log.roll(host.clock.timestamp_ms())
-        partition.log.durability.extra_folder_to_sync = "/logs"  # so that the round takes a flush
         host.vfs.capacity = host.vfs.used_bytes()
         await syncs.run_round()
         assert (partition.high_watermark, partition.log.recovery_point) == (2, 0)

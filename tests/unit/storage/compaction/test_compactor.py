@@ -100,7 +100,7 @@ def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes
     disk = Disk(COMPACTED)
     log = filled(disk, keys=20)
     expected = last_of_each(records_of(log))
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     log.directory.free_space.free = log.directory.free_space.reserve + free_bytes
     one = compactor(disk, dedupe_buffer_bytes=16 * MEMORY_BYTES_PER_KEY)
     passes = 0
@@ -115,7 +115,7 @@ def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes
 def test_a_batch_that_does_not_fit_the_memory_is_said(caplog: pytest.LogCaptureFixture) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     log.directory.free_space.free = 0
     one = compactor(disk, dedupe_buffer_bytes=1)
     assert asyncio.run(one.compact_most_urgent_log())
@@ -192,7 +192,7 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
         for moment in count():
             disk = Disk(COMPACTED, seed=moment)
             log = filled(disk, 40)
-            log.flush_sealed_segments()
+            log.flush(sealed_only=True)
             disk.commit(log)
             before = records_of(log)
             end = log.recovery_point
@@ -223,7 +223,7 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
 def test_a_full_disk_leaves_the_log_as_it_was_and_no_strays() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     before = records_of(log)
     disk.vfs.capacity = disk.vfs.used_bytes() + 300
     one = compactor(disk)
@@ -242,7 +242,7 @@ def test_a_full_disk_leaves_the_log_as_it_was_and_no_strays() -> None:
 def test_a_pass_that_dies_is_repeated_after_a_second_and_then_twice_as_late_each_time() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     deaths = 3
 
     async def dies(job: CompactionJob) -> AsyncGenerator[Outcome]:
@@ -271,7 +271,7 @@ def test_damage_is_reported_and_compaction_continues_after_the_repair(
 ) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     before = records_of(log)
     found = log.read(offset, 1, end_offset=120)
     intact = found.read()
@@ -309,7 +309,7 @@ def test_a_damaged_index_lets_no_aborted_record_replace_a_committed_one(byte: in
 def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
 
     async def hangs(job: CompactionJob) -> AsyncGenerator[Outcome]:
         if job.folder == log.folder:
@@ -398,7 +398,7 @@ def test_no_further_pass_starts_once_memory_is_short(monkeypatch) -> None:
 def test_a_log_that_was_emptied_meanwhile_keeps_what_it_has_now() -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
 
     async def empties(job: CompactionJob) -> AsyncGenerator[Outcome]:
         async for outcome in runs_here(disk.vfs)(job):
@@ -427,7 +427,7 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
     log = manager.open_log("t", 0, TOPIC_ID, COMPACTED)
     for number in range(60):
         append(log, keyed((b"k%d" % (number % 7), b"%d" % number)))
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     before = records_of(log)
 
     class Committed:

@@ -21,7 +21,14 @@ from storage.inspection.compare import compare_replicas, group_all_together
 from storage.log.log import Log
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import CommittedLogs, compactor, keyed, records_of, runs_here
-from tests.support.storage.disk import FOLDER, TOPIC_ID, Disk, append, marker
+from tests.support.storage.disk import (
+    FOLDER,
+    TOPIC_ID,
+    Disk,
+    append,
+    marker,
+    take_recovery_snapshot,
+)
 from tests.support.storage.inspection import change, check, directory_of, messages
 from tests.support.storage.memory_vfs import SimulatedCrash
 
@@ -266,7 +273,7 @@ def test_a_replay_of_an_erased_log_finds_the_same_transactions_and_sequences(see
             batch = partial(keyed, producer_id=producer_id, transactional=producer_id > 0)
             append(log, batch((None, b"a"), (b"k", b"b"), sequence=sequence), leader_epoch)
         if chance.random() < 0.05:
-            log.durability.take_recovery_snapshot(None)()
+            take_recovery_snapshot(log)
     start, end = chance.randrange(log.segments[0].next_offset), log.log_end_offset
     cut = chance.randint(start + 1, end)
     log.advance_log_start(start)

@@ -11,11 +11,11 @@ from storage.directories.directory import StopState
 from storage.directories.journal_format import BLOCK_BYTES
 from storage.directories.journal_view import with_journals
 from storage.errors import NewerFormat
-from storage.log.sync_round import sync_files, sync_through_journal
+from storage.log.sync_round import FileRound, JournalRound
 from storage.manager.journal_upkeep import SETTLE_INTERVAL_MS
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.compaction import keyed
-from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, append, batch, fill
+from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, append, batch, fill, run_round
 from tests.support.storage.memory_vfs import _Inode
 
 JOURNAL = "/data/appends.journal"
@@ -34,8 +34,8 @@ def _lose_all_unsynced_bytes(inode, chance):
 
 def sync(*logs):
     """Run a round of syncs, and return the logs that the journal has not taken."""
-    remaining = sync_through_journal(logs, lambda: None)
-    sync_files(remaining, lambda: None)
+    remaining = run_round(JournalRound, logs)
+    run_round(FileRound.of_batches, remaining)
     return remaining
 
 
@@ -45,7 +45,7 @@ def journaled(count=3):
     disk.manager.enable_journals()
     log = disk.open()
     fill(log, 1)
-    log.directory.journal.is_wanted = True
+    log.directory.journal.request()
     disk.keep_house()
     log.flush()
     for _ in range(count):
@@ -252,7 +252,7 @@ def test_if_a_full_disk_refuses_a_round_the_log_syncs_its_own_file():
 
 def test_no_journal_is_created_below_level_32():
     disk = Disk(CONFIG)
-    disk.open().directory.journal.is_wanted = True
+    disk.open().directory.journal.request()
     disk.keep_house()
     assert not disk.vfs.exists(JOURNAL)
 

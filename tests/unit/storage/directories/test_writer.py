@@ -224,7 +224,7 @@ def test_files_take_turns_at_write_back(written_back) -> None:
 
 
 def test_a_sync_passes_a_backlog_to_the_disk_in_aligned_parts(written_back, tmp_path) -> None:
-    queue = write_queue.WriteQueue(on_batches_written=int, on_names_changed=int, fail=print)
+    queue = write_queue.WriteQueue(on_batches_written=int, on_changed=int, fail=print)
     opened = OsVfs().open(str(tmp_path / "file"), OpenMode.CREATE)
     file = write_queue.QueuedFile(queue, "file", opened, opened.write(bytes(123_456)))
     queue.append(file, 123_456, bytes(400_000), 1)
@@ -234,7 +234,7 @@ def test_a_sync_passes_a_backlog_to_the_disk_in_aligned_parts(written_back, tmp_
 
 
 def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tmp_path) -> None:
-    queue = write_queue.WriteQueue(on_batches_written=int, on_names_changed=int, fail=print)
+    queue = write_queue.WriteQueue(on_batches_written=int, on_changed=int, fail=print)
     path = str(tmp_path / "file")
     file = write_queue.QueuedFile(queue, path, OsVfs().open(path, OpenMode.CREATE))
     monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 4096)

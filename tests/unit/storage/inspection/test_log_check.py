@@ -71,7 +71,7 @@ def test_a_log_that_went_on_after_a_clean_stop_is_sound(more: int) -> None:
     log = disk.open()
     fill(log, more)
     assert not check(disk).findings.kept
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     disk.commit(log)
     assert not check(disk).findings.kept
     disk.vfs.process_crash()

@@ -1,119 +1,169 @@
-from __future__ import annotations
+"""The plans of a log's syncs, and their results (SAFETY.md, rule 76)."""
 
-import threading
-from types import SimpleNamespace
+import asyncio
+import errno
+from dataclasses import replace
 
-from storage.checkpoints.cache import LogKey
-from storage.log.durability import LogFlusher
-from storage.log.offsets import LogOffsets
-from storage.manifest.file import ManifestFile
-from storage.manifest.manifest import Manifest
-from storage.manifest.recorder import ManifestRecorder
-from storage.segments.segment import Segment
-from storage.vfs import OpenMode
-from tests.support.storage.disk import Disk, fill
-from tests.support.storage.memory_vfs import MemoryVfs
-from tests.support.waiting import SECONDS_MAX
+import pytest
 
-KEY = LogKey(b"d" * 16, b"t" * 16, 0)
+from ottla.core.errors import ProtocolError
+from storage.log.expiry import delete_old_segments
+from storage.log.sync_plan import SyncScope, execute_plans
+from tests.support.in_loop import in_loop
+from tests.support.storage.disk import SMALL, Disk, append, batch, fill, marker
 
 
-class FakeLog(LogOffsets):
-    """A log of which something changes while it is being flushed."""
-
-    def __init__(self, vfs: MemoryVfs, recorder: ManifestRecorder) -> None:
-        super().__init__(
-            deleted_below=0, log_start_offset=0, log_end_offset=10, recovery_point=0, index_point=0
-        )
-        self.vfs, self.folder, self.clock = vfs, "/d/t-0", Disk().clock
-        self.recorder = recorder
-        self.health = SimpleNamespace(check_usable=lambda: None)
-        self.directory = SimpleNamespace(used_logs=None)
-        self.listed = [
-            Segment.create(vfs, "/d/t-0", 0, created_ms=0),
-            Segment.create(vfs, "/d/t-0", 4, created_ms=0),
-        ]
-        self.listed[0].next_offset = 4
-        self.listed[0].seal()
-
-    @property
-    def segments(self) -> list[Segment]:
-        self.log_end_offset = 99  # an append between reading the end and listing the segments
-        return list(self.listed)
-
-    def write_queued(self) -> None:
-        pass
-
-    def note_changed(self) -> None:
-        pass
+def execute(log, plan):
+    (result,) = execute_plans(log.vfs, log.directory, [plan])
+    return result
 
 
-def made() -> tuple[LogFlusher, FakeLog, MemoryVfs]:
-    vfs = MemoryVfs()
-    vfs.mkdirs("/d/t-0")
-    vfs.open("/d/t-0/partition.metadata", OpenMode.CREATE)
-    recorder = ManifestRecorder(
-        vfs,
-        "/d/t-0",
-        Manifest(KEY.topic_id, 0),
-        written=None,
-        file=ManifestFile(vfs, "/d/t-0"),
-        markers=None,
-        may_import=lambda: True,
-    )
-    log = FakeLog(vfs, recorder)
-    return LogFlusher(log, offsets=log, snapshots=None), log, vfs
+def points(log):
+    return log.synced_end_offset, log.recovery_point, log.index_point
 
 
-def test_the_points_after_each_kind_of_flush() -> None:
-    durability, log, _ = made()
-    durability.flush(everything=False)
-    assert (log.recovery_point, log.index_point) == (4, 4)
-    log.log_end_offset = 10
-    durability.flush(everything=True)
-    assert (log.recovery_point, log.index_point) == (10, 4)
-    log.log_end_offset = 12
-    durability.flush(everything=True, closing=True)
-    assert (log.recovery_point, log.index_point) == (12, 12)
+def filled(count=7):
+    """Return a disk and its log, whose second segment begins at offset 5."""
+    disk = Disk()
+    log = disk.open()
+    fill(log, count)
+    return disk, log
 
 
-def test_the_end_is_read_before_the_segments() -> None:
-    durability, log, _ = made()
-    durability.flush(everything=True)
-    assert log.recovery_point == 10
+@pytest.mark.parametrize(
+    ("scope", "expected"),
+    [
+        (SyncScope.BATCHES, (7, 7, 5)),
+        (SyncScope.SEALED, (5, 5, 5)),
+        (SyncScope.ALL, (7, 7, 5)),
+        (SyncScope.INDEXES, (7, 7, 7)),
+    ],
+)
+def test_only_the_result_of_a_plan_raises_the_points(scope, expected):
+    _, log = filled()
+    plan = log.durability.begin(scope)
+    fill(log, 1)
+    result = execute(log, plan)
+    assert points(log) == (0, 0, 0)
+    log.durability.finish(plan, result)
+    assert points(log) == expected
+    assert log.active_segment.dirty
 
 
-def test_a_flush_during_a_truncation_keeps_the_points_down() -> None:
-    durability, log, _ = made()
-    durability.flush(everything=True)
-    log.lower_recovery_point(3, is_truncating=True)
-    durability.flush(everything=True)
-    assert (log.recovery_point, log.index_point) == (3, 3)
-    log.lower_recovery_point(3)
-    log.log_end_offset = 10
-    durability.flush(everything=True)
-    assert log.recovery_point == 10
+def test_making_a_plan_changes_nothing_and_needs_no_disk():
+    disk, log = filled()
+    disk.vfs.fail("any", errno.EIO)
+    first, second = (log.durability.plan(SyncScope.ALL) for _ in range(2))
+    assert (first.end_offset, first.folders) == (second.end_offset, second.folders)
+    assert log.durability.has_unsynced_sealed_segments
+    assert not log.durability.is_flushing
 
 
-def test_a_truncation_during_a_flush_keeps_the_points_down() -> None:
-    durability, log, vfs = made()
-    durability.flush(everything=True)
-    inside, go_on = threading.Event(), threading.Event()
+@pytest.mark.parametrize("is_executed_first", [True, False])
+def test_a_truncation_during_a_flush_keeps_the_points_down(is_executed_first):
+    disk, log = filled()
+    plan = log.durability.begin(SyncScope.INDEXES)
+    result = execute(log, plan) if is_executed_first else None
+    log.truncate_to(3)
+    fill(log, 5, leader_epoch=1)
+    log.durability.finish(plan, result or execute(log, plan))
+    assert points(log) == (0, 0, 0)
+    log.flush()
+    assert disk.power_cut().log_end_offset == 8
 
-    class SlowSegment(Segment):
-        def flush(self, *, closing: bool = False) -> bool:
-            inside.set()
-            assert go_on.wait(SECONDS_MAX)
-            return super().flush(closing=closing)
 
-    log.listed.append(SlowSegment.create(vfs, "/d/t-0", 9, created_ms=0))
-    thread = threading.Thread(target=lambda: durability.flush(everything=True))
-    thread.start()
-    assert inside.wait(SECONDS_MAX)
-    log.lower_recovery_point(3)
-    go_on.set()
-    thread.join()
-    assert (log.recovery_point, log.index_point) == (3, 3)
+def test_retention_during_a_flush_keeps_the_synced_end_and_leaves_no_index():
+    disk, log = filled()
+    plan = log.durability.begin(SyncScope.ALL)
+    log.advance_log_start(5)
+    delete_old_segments(log, 0, 7)
+    log.durability.finish(plan, execute(log, plan))
+    assert points(log) == (7, 0, 0)
+    assert "0.index" not in disk.files()
+
+
+def test_an_abort_keeps_the_recovery_point_down_until_its_index_is_saved():
+    log = Disk(replace(SMALL, segment_bytes=10_000)).open()
+    append(log, batch(producer_id=1, sequence=0, transactional=True))
+    log.flush()
+    append(log, marker(1, commit=False), internal=True)
+    plan = log.durability.begin(SyncScope.BATCHES)
+    log.durability.finish(plan, execute(log, plan))
+    assert points(log) == (2, 1, 0)
+
+
+def test_a_failed_sync_takes_the_directory_offline_although_its_plan_is_outdated():
+    disk, log = filled()
+    plan = log.durability.begin(SyncScope.ALL)
+    log.durability.cancel()
+    disk.vfs.fail("fsync", errno.EIO)
+    execute(log, plan)
+    assert log.directory.offline
+
+
+def test_closing_takes_over_from_a_flush_that_has_not_run():
+    disk, log = filled()
+    plan = log.durability.begin(SyncScope.ALL)
+    fill(log, 5)
+    log.close()
+    files = disk.files()
+    log.durability.finish(plan, execute(log, plan))
+    assert (disk.files(), disk.restart().log_end_offset) == (files, 12)
+
+
+@in_loop
+async def test_flushes_take_turns_and_a_cancelled_one_makes_way():
+    _, log = filled()
+    never = asyncio.Event()
+    first = asyncio.create_task(log.flush_in_thread(in_thread=lambda _: never.wait()))
+    second = asyncio.create_task(log.flush_in_thread())
+    await asyncio.sleep(0)
+    fill(log, 1)
+    first.cancel()
+    await second
+    assert points(log) == (8, 8, 5)
+
+
+@in_loop
+async def test_an_outdated_flush_is_repeated():
+    _, log = filled()
+    truncations = [6]
+
+    async def in_thread(work):
+        if truncations:
+            log.truncate_to(truncations.pop())
+        return work()
+
+    await log.flush_in_thread(in_thread=in_thread)
+    assert points(log) == (6, 6, 5)
+
+
+@in_loop
+async def test_a_flush_that_a_truncation_follows_is_repeated():
+    _, log = filled()
+    truncations = [6]
+
+    async def in_thread(work):
+        results = work()
+        if truncations:
+            log.truncate_to(truncations.pop())
+        return results
+
+    await log.flush_in_thread(in_thread=in_thread)
+    assert points(log) == (6, 6, 5)
+
+
+@in_loop
+async def test_a_flush_of_a_deleted_log_fails_no_directory():
+    disk, log = filled()
+
+    async def in_thread(work):
+        disk.manager.delete_log(log.topic_id, 0)
+        return work()
+
+    with pytest.raises(ProtocolError, match="it is deleted"):
+        await log.flush_in_thread(in_thread=in_thread)
+    assert not log.directory.offline
 
 
 def test_noting() -> None:
@@ -141,34 +191,10 @@ def test_noting() -> None:
     assert not checkpointer.may_hold_offset_above(6)
 
 
-def test_names_are_synced_once() -> None:
-    durability, _log, vfs = made()
-    durability.flush(everything=True)
-    assert not durability.names_dirty
-    vfs.fail("fsync_dir", 5)
-    durability.flush(everything=True)
-    vfs.heal()
-
-
-def test_an_append_while_flushing_is_not_lost() -> None:
-    disk = Disk()
-    log = disk.open()
-    fill(log, 7)
-    stop = threading.Event()
-
-    def flush() -> None:
-        while not stop.is_set():
-            log.flush()
-
-    thread = threading.Thread(target=flush)
-    thread.start()
-    try:
-        fill(log, 300)
-        log.truncate_to(150)
-        fill(log, 300, leader_epoch=1)
-    finally:
-        stop.set()
-        thread.join()
+def test_names_are_synced_once():
+    disk, log = filled()
     log.flush()
-    disk.commit(log)
-    assert disk.power_cut().log_end_offset == 450
+    disk.vfs.fail("fsync_dir", errno.EIO)
+    fill(log, 1)
+    log.flush()
+    assert log.recovery_point == 8

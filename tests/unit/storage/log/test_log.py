@@ -174,7 +174,7 @@ def test_rolling_by_a_full_index() -> None:
     log = Disk(LogConfig(index_interval_bytes=0, segment_index_bytes=60)).open()
     fill(log, 12)
     assert len(log.segments) > 2
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     for segment in log.segments[:-1]:
         assert segment.indexes.offsets.count * 8 <= 60
         assert segment.indexes.times.count * 12 <= 60

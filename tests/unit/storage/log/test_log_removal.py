@@ -202,7 +202,7 @@ def test_removed_files_go_after_the_delay() -> None:
     disk = Disk(LogConfig(segment_bytes=1000, file_delete_delay_ms=500))
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     log.advance_log_start(11)
     assert delete_old_segments(log, 0, high_watermark=12) == 2
     assert {n for n in disk.files() if n.endswith(".deleted")} == {

@@ -20,7 +20,7 @@ def test_flushing_moves_the_recovery_point() -> None:
     fill(log, 7)
     assert log.recovery_point == 0
     assert log.durability.has_unsynced_sealed_segments
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     assert log.recovery_point == 5
     assert not log.durability.has_unsynced_sealed_segments
     log.flush()
@@ -59,10 +59,10 @@ def test_no_room_for_an_index_is_no_failure_of_the_directory() -> None:
     fill(log, 7)
     disk.vfs.fail("write", errno.ENOSPC, path=".index")
     with pytest.raises(ProtocolError, match="disk is full"):
-        log.flush_sealed_segments()
+        log.flush(sealed_only=True)
     assert not log.directory.offline
     assert log.durability.has_unsynced_sealed_segments
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     assert not log.durability.has_unsynced_sealed_segments
     assert {"0.index", "0.timeindex"} <= disk.files().keys()
     assert log.recovery_point == 5
@@ -108,7 +108,7 @@ def test_closing_syncs_what_is_not_synced_and_nothing_else() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     disk.vfs.fail("fsync", errno.EIO, path="/" + "0" * 20)  # the first segment's files
     log.close()
     assert not log.directory.offline
@@ -119,7 +119,7 @@ def test_cold_files_are_closed_and_opened_again() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     for _ in range(2):
         for segments in log.directory.open_segments.pop_release_candidates():
             segments.release_cold()

@@ -101,11 +101,10 @@ def test_a_log_opens_with_points_that_older_checkpoints_hold(legal: dict[str, in
         lambda offsets: offsets.advance_written_end_offset(9),
         lambda offsets: offsets.raise_log_start(11, deleted_below=2),
         lambda offsets: offsets.raise_log_start(5, deleted_below=6),
-        lambda offsets: offsets.raise_recovery_point(11, index_point=6, truncations=0),
-        lambda offsets: offsets.raise_recovery_point(10, index_point=11, truncations=0),
+        lambda offsets: offsets.raise_recovery_point(11, index_point=6),
+        lambda offsets: offsets.raise_recovery_point(10, index_point=11),
         lambda offsets: offsets.end_truncation(11),
-        lambda offsets: offsets.end_truncation(5),
-        lambda offsets: offsets.end_reset(20, deleted_below=2),
+        lambda offsets: offsets.raise_synced_end_offset(11),
     ],
 )
 def test_a_change_out_of_order_is_refused(
@@ -118,7 +117,7 @@ def test_a_change_out_of_order_is_refused(
 
 def test_the_writer_may_finish_before_the_append_does(offsets: LogOffsets) -> None:
     offsets.advance_written_end_offset(12)
-    offsets.raise_recovery_point(10, index_point=6, truncations=0)
+    offsets.raise_recovery_point(10, index_point=6)
     offsets.advance_log_end_offset(12)
     assert (points(offsets), ends(offsets)) == ((6, 10), (12, 12))
 
@@ -135,24 +134,6 @@ def test_a_truncation_lowers_every_offset_above_it(offsets: LogOffsets) -> None:
     assert (starts(offsets), points(offsets), ends(offsets)) == ((1, 1), (1, 1), (10, 10))
     offsets.end_truncation(1)
     assert ends(offsets) == (1, 1)
-
-
-def test_a_flush_that_overlaps_a_truncation_raises_nothing(offsets: LogOffsets) -> None:
-    before = offsets.truncations
-    offsets.begin_truncation(5)
-    during = offsets.truncations
-    offsets.raise_recovery_point(10, index_point=10, truncations=during)
-    offsets.end_truncation(5)
-    for truncations in (before, during):
-        offsets.raise_recovery_point(10, index_point=10, truncations=truncations)
-    assert points(offsets) == (5, 5)
-
-
-def test_the_index_point_does_not_rise_above_the_recovery_point(offsets: LogOffsets) -> None:
-    offsets.advance_index_point(9, truncations=0)
-    assert points(offsets) == (6, 8)
-    offsets.advance_index_point(8, truncations=0)
-    assert points(offsets) == (8, 8)
 
 
 @pytest.mark.parametrize("start_stays", [False, True])

@@ -13,7 +13,15 @@ from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from tests.support.examples import examples
 from tests.support.storage.blocks import small_blocks  # noqa: F401
 from tests.support.storage.damage import scrub, served
-from tests.support.storage.disk import SMALL, Disk, append, batch, marker, replicated
+from tests.support.storage.disk import (
+    SMALL,
+    Disk,
+    append,
+    batch,
+    marker,
+    replicated,
+    take_recovery_snapshot,
+)
 from tests.support.storage.manifests import check_recorded
 from tests.support.storage.memory_vfs import SimulatedCrash
 
@@ -143,7 +151,7 @@ def test_a_crash_at_each_operation_of_a_copy_leaves_a_prefix_from_which_it_resum
         with contextlib.suppress(SimulatedCrash):
             for count in (30, 60, 90):
                 copy(log, batches[:count], chance)
-                log.durability.take_recovery_snapshot()()
+                take_recovery_snapshot(log)
                 disk.commit(log)
             is_done = True
         log = crash(disk)

@@ -112,7 +112,7 @@ def test_a_planted_fault_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_synced_folder_is_missed_after_a_power_cut_before_any_checkpoint() -> None:
     broker = Broker()
-    broker.write().flush_sealed_segments()
+    broker.write().flush(sealed_only=True)
     broker.restart("power", removes_folder=True)
     assert broker.waits()
 
@@ -120,7 +120,7 @@ def test_a_synced_folder_is_missed_after_a_power_cut_before_any_checkpoint() -> 
 @pytest.mark.parametrize("stop", ["clean", "kill", "power"])
 def test_below_level_31_the_checkpoints_reveal_the_loss(stop: str) -> None:
     broker = Broker(level=30)
-    broker.write().flush_sealed_segments()
+    broker.write().flush(sealed_only=True)
     broker.save_checkpoints()
     broker.restart(stop, removes_folder=True)
     assert broker.waits()
@@ -132,7 +132,7 @@ def test_a_lost_unsynced_tail_never_waits(is_folder_synced: bool) -> None:
     broker = Broker()
     log = broker.write()
     if is_folder_synced:
-        log.flush_sealed_segments()
+        log.flush(sealed_only=True)
     broker.vfs.open(USED_LOGS, OpenMode.WRITE).fsync()  # as another log's entry would
     broker.vfs.fsync_dir("/logs")
     broker.save_checkpoints()

@@ -35,7 +35,7 @@ def test_the_recovery_point_follows_the_synced_end_after_an_interval() -> None:
     fill(log, 1)
     log.flush()
     fill(log, 2)
-    log.raise_synced_end_offset(3, truncations=log.truncations)
+    log.raise_synced_end_offset(3)
     disk.keep_house(SETTLE_INTERVAL_MS - 1)
     assert (log.recovery_point, log.synced_end_offset) == (1, 3)
     disk.keep_house(1)
@@ -86,7 +86,7 @@ def test_files_that_nobody_reads_are_closed() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     disk.keep_house(IDLE_FILE_CLOSE_MS - 1)
     assert log.segments[0].files.log is not None
     disk.keep_house(1)

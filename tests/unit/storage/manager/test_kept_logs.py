@@ -132,7 +132,7 @@ def test_a_deleted_topic_that_lacks_its_synced_end_is_left_as_it_is():
     disk = Disk()
     log = disk.open()
     fill(log, 3)
-    log.durability.flush(everything=True)
+    log.flush()
     log.checkpointer.note()
     log.checkpointer.commit()
     disk.vfs.process_crash()

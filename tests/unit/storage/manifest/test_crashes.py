@@ -51,7 +51,7 @@ def committed(log):
 
 def roll(disk, log):
     write(log, 8)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
 
 
 def retain(disk, log):

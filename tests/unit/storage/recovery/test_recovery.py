@@ -28,6 +28,7 @@ from tests.support.storage.disk import (
     marker,
     read_all,
     replicated,
+    take_recovery_snapshot,
 )
 
 pytestmark = pytest.mark.usefixtures("both_levels")
@@ -41,7 +42,7 @@ def synced(disk: Disk, count: int = 25) -> Log:
     """A log whose sealed segments are synced and checkpointed."""
     log = disk.open()
     fill(log, count)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     disk.commit(log)
     return log
 
@@ -402,7 +403,7 @@ def test_a_missing_index_is_made_again(suffix: str, clean: bool) -> None:
     for offset in range(25):
         assert log.offset_for_timestamp(1_000 + offset, 25) == (1_000 + offset, offset, 0)
         assert log.read(offset, 1, end_offset=25) is not None
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     assert disk.vfs.exists(disk.path(0, suffix))
 
 
@@ -412,7 +413,7 @@ def test_an_index_that_was_not_synced_is_not_believed() -> None:
     fill(log, 3)
     log = disk.restart()  # saved while it was the last segment
     fill(log, 20)
-    log.flush()  # not its index: that is saved by flush_sealed
+    log.flush()  # not its index: that is saved once it is sealed
     disk.commit(log)
     log = disk.process_crash()
     assert log.offset_for_timestamp(1_005, 23) == (1_005, 5, 0)
@@ -430,7 +431,7 @@ def test_epochs_and_producers_follow_from_the_log_when_the_checkpoint_is_lost() 
     fill(log, 10, leader_epoch=3)
     append(log, batch(producer_id=1, sequence=1), leader_epoch=4)
     append(log, batch(producer_id=2, sequence=1, transactional=True), leader_epoch=4)
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     expected = (log.epochs.entries, log.producers.summary())
     disk.store.values.clear()
     log = disk.process_crash()
@@ -483,7 +484,7 @@ def test_the_recovery_point_is_not_raised_to_the_first_segment() -> None:
     assert first > 0
     log = disk.process_crash()
     assert log.recovery_point == 0
-    log.flush_sealed_segments()
+    log.flush(sealed_only=True)
     assert log.recovery_point == log.segments[-1].base_offset
 
 
@@ -606,7 +607,7 @@ def test_the_checks_of_a_start_share_their_walks_over_a_small_log(
     log = disk.open()
     fill(log, 1)
     if has_snapshot:
-        log.durability.take_recovery_snapshot()()
+        take_recovery_snapshot(log)
         disk.commit(log)
     with mock.patch.object(
         BatchWalker, "walk", autospec=True, side_effect=BatchWalker.walk
@@ -621,7 +622,7 @@ def test_the_saved_time_index_of_an_active_segment_cannot_make_it_older(is_clean
     disk = Disk()
     log = disk.open()
     fill(log, 1)
-    log.durability.take_recovery_snapshot()()
+    take_recovery_snapshot(log)
     disk.commit(log)
     if is_clean:
         disk.manager.close()

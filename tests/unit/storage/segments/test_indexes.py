@@ -12,7 +12,7 @@ from storage.segments.indexes import (
     OnDiskOffsetIndex,
     OnDiskTimeIndex,
     TimeIndex,
-    save_entries,
+    write_entries,
 )
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
@@ -148,11 +148,10 @@ def test_cutting() -> None:
 def test_saving_appends_what_is_new() -> None:
     vfs = MemoryVfs()
     index = offset_index()
-    assert save_entries(vfs, "/i", index.encode, OFFSET_ENTRY_SIZE, 0) == 5
+    assert write_entries(vfs, "/i", index.encode, OFFSET_ENTRY_SIZE, 0)
     index.append(BASE + 60, 4096 * 6)
-    assert save_entries(vfs, "/i", index.encode, OFFSET_ENTRY_SIZE, 5) == 6
+    assert write_entries(vfs, "/i", index.encode, OFFSET_ENTRY_SIZE, 5)
     assert read_file(vfs, "/i") == index.encode()
-    assert save_entries(vfs, "/i", index.encode, OFFSET_ENTRY_SIZE, 6) == 6
 
 
 def test_saving_over_something_else_never_leaves_half_of_it() -> None:
@@ -167,7 +166,7 @@ def test_saving_over_something_else_never_leaves_half_of_it() -> None:
             vfs.fsync_dir("/")
             vfs.crash_after(operations)
             with contextlib.suppress(SimulatedCrash):
-                save_entries(vfs, "/i", offset_index().encode, OFFSET_ENTRY_SIZE, 0)
+                write_entries(vfs, "/i", offset_index().encode, OFFSET_ENTRY_SIZE, 0)
             vfs.power_cut()
             seen.add(read_file(vfs, "/i"))
     assert seen == {old, offset_index().encode()}

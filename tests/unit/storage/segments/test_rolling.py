@@ -9,7 +9,7 @@ import pytest
 
 from ottla.core.checks import InvariantError
 from storage.config import LogConfig
-from tests.support.storage.disk import Disk, append, batch, fill, replicated
+from tests.support.storage.disk import Disk, append, batch, fill, replicated, take_recovery_snapshot
 
 CONFIGS = (
     LogConfig(segment_bytes=1_500),
@@ -31,7 +31,7 @@ def segment_starts(seed: int) -> list[int]:
         elif roll < 0.9:
             log.configure(chance.choice(CONFIGS))
         elif roll < 0.97:
-            log.durability.take_recovery_snapshot()()
+            take_recovery_snapshot(log)
         else:
             log.truncate_to(max(log.log_end_offset - 1, 0))
     return [segment.base_offset for segment in log.segments]

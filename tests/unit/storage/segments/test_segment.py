@@ -7,6 +7,7 @@ import pytest
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.segments.checked_batches import SuspectedDamage
+from storage.segments.indexes import save_indexes
 from storage.segments.indexing import load_indexes_for_append, rebuild_indexes, use_saved_indexes
 from storage.segments.locating import (
     batch_boundary_at_offset,
@@ -46,7 +47,7 @@ def stored(vfs: MemoryVfs, count: int = 20) -> Segment:
     """A sealed one whose indexes are on disk only."""
     segment = made(vfs, count)
     segment.seal()
-    assert segment.flush()
+    segment.flush()
     return segment
 
 
@@ -103,10 +104,11 @@ def test_sealing_adds_the_last_time_entry_once() -> None:
 def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     vfs = disk()
     segment = made(vfs)
-    assert not segment.flush()
+    segment.flush()
     assert not segment.dirty
     assert not vfs.exists(segment.path + ".index")
-    assert segment.flush(closing=True)
+    segment.add_max_timestamp_to_index()
+    save_indexes(vfs, segment.plan_flush(with_indexes=True).indexes)
     again = Segment(vfs, "/s", 100, size=segment.size, next_offset=100)
     load_indexes_for_append(again)
     assert again.next_offset == 140
@@ -115,8 +117,8 @@ def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     put(segment)
     again.seal()
     segment.seal()
-    assert again.flush()
-    assert segment.flush()
+    again.flush()
+    segment.flush()
     assert locate_batch(again, 141)[0] == locate_batch(segment, 141)[0]
 
 
@@ -193,7 +195,7 @@ def test_cutting_seals_and_cuts_the_indexes(on_disk: bool) -> None:
     assert segment.file.size() == position
     assert (segment.max_timestamp, segment.max_timestamp_offset) == (1_091, 119)
     assert locate_batch(segment, 119)[1].base_offset == 118
-    assert segment.flush()
+    segment.flush()
     again = Segment(vfs, "/s", 100, size=position, next_offset=120)
     use_saved_indexes(again, INTERVAL)
     assert again.max_timestamp == 1_091
@@ -232,22 +234,6 @@ def test_creating_replaces_a_leftover() -> None:
     assert segment.file.size() == 0
 
 
-def test_a_flush_of_a_removed_segment_makes_no_files() -> None:
-    vfs = disk()
-    segment = made(vfs)
-    segment.seal()
-    for path in segment.files.existing():
-        vfs.rename(path, path + ".deleted")
-    segment.removed = True
-    assert not segment.flush()
-    gone = Segment(vfs, "/s", 500, size=1, next_offset=501)
-    gone.removed = True
-    assert not gone.flush()
-    gone.removed = False
-    with pytest.raises(FileNotFoundError):
-        gone.flush()
-
-
 def test_releasing_closes_what_was_not_read_meanwhile() -> None:
     segment = stored(disk())
     locate_batch(segment, 100)
@@ -262,7 +248,7 @@ def test_what_could_not_be_opened_is_not_synced() -> None:
     vfs = disk()
     segment = stored(vfs)
     segment.close_files_until_needed()
-    segment.dirty = True
+    segment.mark_dirty()
     vfs.fail("open", errno.EMFILE)
     with pytest.raises(OSError, match="open files"):
         segment.flush()
@@ -271,7 +257,7 @@ def test_what_could_not_be_opened_is_not_synced() -> None:
 
 def test_files_stay_open_until_all_is_synced() -> None:
     segment = stored(disk())
-    segment.dirty = True
+    segment.mark_dirty()
     segment.close_files_until_needed()
     assert segment.files.log is not None
     segment.flush()

@@ -46,7 +46,7 @@ def test_reads_do_not_depend_on_which_boundaries_are_remembered() -> None:
 def test_an_empty_segment_is_replaced_by_the_next() -> None:
     vfs = MemoryVfs()
     vfs.mkdirs("/t-0")
-    writes = WriteQueue(on_batches_written=int, on_names_changed=int, fail=print)
+    writes = WriteQueue(on_batches_written=int, on_changed=int, fail=print)
     segments = SegmentList(vfs, "/t-0", [Segment.create(vfs, "/t-0", 5, created_ms=0)], writes)
     before = segments.active
     assert not segments.roll(1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ottla.core.errors import DecodeError
-from storage.segments.indexes import OnDiskOffsetIndex
+from storage.segments.indexes import OnDiskOffsetIndex, save_indexes
 from storage.segments.sparse_indexes import SparseIndexes
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -33,10 +33,10 @@ def entries(vfs: MemoryVfs) -> list[tuple[int, int]]:
 def test_saved_and_done_they_are_searched_in_their_files() -> None:
     vfs = MemoryVfs(0)
     indexes = grown(vfs)
-    indexes.save(None, is_done=False)
+    save_indexes(vfs, indexes.plan_save(is_done=False))
     assert not indexes.is_full(1_000)
     indexes.finish((9_000, 145))
-    indexes.save(None, is_done=True)
+    save_indexes(vfs, indexes.plan_save(is_done=True))
     assert indexes.is_full(1_000)  # it grows no more
     assert isinstance(indexes.offsets, OnDiskOffsetIndex)
     assert indexes.offsets.floor(125) == (120, 2_000)
@@ -47,11 +47,11 @@ def test_saved_and_done_they_are_searched_in_their_files() -> None:
 
 def test_loaded_they_grow_on() -> None:
     vfs = MemoryVfs(0)
-    grown(vfs).save((5_004, 140), is_done=False)
+    save_indexes(vfs, grown(vfs).plan_save(is_done=False))
     indexes = made(vfs)
     indexes.resume_appends(*indexes.load())
     indexes.append(150, 5_000, 6_000, 150)
-    indexes.save(None, is_done=True)
+    save_indexes(vfs, indexes.plan_save(is_done=True))
     assert entries(vfs)[-2:] == [(140, 4_000), (150, 5_000)]
 
 
@@ -59,31 +59,22 @@ def test_loaded_they_grow_on() -> None:
 def test_cut_they_leave_nothing_of_what_was_cut_in_the_files(in_memory: bool) -> None:
     vfs = MemoryVfs(0)
     indexes = grown(vfs)
-    indexes.save(None, is_done=not in_memory)
+    save_indexes(vfs, indexes.plan_save(is_done=not in_memory))
     indexes.cut(3_000, 125)
     assert indexes.offsets.last() == (120, 2_000)
-    indexes.save(None, is_done=True)
+    save_indexes(vfs, indexes.plan_save(is_done=True))
     assert entries(vfs) == [(110, 1_000), (120, 2_000)]
 
 
-@pytest.mark.parametrize("suffix", [".index", ".timeindex"])
-def test_cut_while_they_are_saved_they_stay_in_memory_until_the_next_save(suffix: str) -> None:
-    """What is saved is a copy: encoding entries that are cut meanwhile would fail."""
+def test_a_planned_save_writes_a_copy_and_the_next_one_replaces_what_was_cut() -> None:
     vfs = MemoryVfs(0)
     indexes = grown(vfs)
-    original = vfs.open
-
-    def open_and_cut(path: str, mode: OpenMode) -> object:
-        if path.endswith(suffix):
-            vfs.open = original  # type: ignore[method-assign]
-            indexes.cut(3_000, 125)
-        return original(path, mode)
-
-    vfs.open = open_and_cut  # type: ignore[assignment, method-assign]
-    indexes.save(None, is_done=True)
+    (planned,) = indexes.plan_save(is_done=True)
+    indexes.cut(3_000, 125)
+    planned.write()
     assert len(entries(vfs)) == 4
     assert indexes.offsets.last() == (120, 2_000)
-    indexes.save(None, is_done=True)
+    save_indexes(vfs, indexes.plan_save(is_done=True))
     assert entries(vfs) == [(110, 1_000), (120, 2_000)]
 
 
@@ -92,7 +83,7 @@ def test_missing_or_torn_files_are_noticed_and_nothing_has_changed() -> None:
     indexes = made(vfs)
     with pytest.raises(DecodeError, match="missing"):
         indexes.cut(0, 100)
-    grown(vfs).save(None, is_done=True)
+    save_indexes(vfs, grown(vfs).plan_save(is_done=True))
     vfs.open(PATH + ".timeindex", OpenMode.WRITE).write(b"x")
     for attempt in (indexes.check_files, indexes.load, lambda: indexes.cut(0, 100)):
         with pytest.raises(DecodeError, match=r"within an entry|a time index of 49 bytes"):

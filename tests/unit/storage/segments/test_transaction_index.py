@@ -43,7 +43,8 @@ def test_layout() -> None:
     vfs = MemoryVfs(0)
     index = index_of(vfs, 0)
     index.append(AbortedTransaction(1, 2, 3, 4))
-    assert index.save()
+    assert index.unsaved
+    index.save()
     assert vfs.open(PATH, OpenMode.READ).pread(100, 0) == b"\0\0" + b"".join(
         n.to_bytes(8, "big") for n in (1, 2, 3, 4)
     )
@@ -52,7 +53,7 @@ def test_layout() -> None:
 def test_without_entries_there_is_no_file() -> None:
     vfs = MemoryVfs(0)
     index = index_of(vfs, 0)
-    assert not index.save()
+    assert not index.unsaved
     assert not vfs.exists(PATH)
     assert reopened(vfs, index).entries() == []
 
@@ -60,15 +61,18 @@ def test_without_entries_there_is_no_file() -> None:
 def test_it_is_appended_to_and_read_back() -> None:
     vfs = MemoryVfs(0)
     index = index_of(vfs, 2)
-    assert index.save()
-    assert not index.save()
+    assert index.unsaved
+    index.save()
+    assert not index.unsaved
     index.append(entry(2))
     index.release()  # not saved: stays
-    assert index.save()
+    assert index.unsaved
+    index.save()
     index.release()
     assert index.entries() == [entry(0), entry(1), entry(2)]
     index.append(entry(3))
-    assert index.save()
+    assert index.unsaved
+    index.save()
     again = reopened(vfs, index)
     again.load(0, 1000)
     assert again.entries() == [entry(number) for number in range(4)]
@@ -82,13 +86,15 @@ def test_what_is_cut_or_not_believed_leaves_the_file_with_the_next_save() -> Non
     index.cut(15)
     index.append(AbortedTransaction(9, 11, 16, 17))
     index.append(AbortedTransaction(9, 17, 18, 19))  # as many as before
-    assert index.save()
+    assert index.unsaved
+    index.save()
     assert [e.producer_id for e in reopened(vfs, index).entries()] == [7, 9, 9]
     index.load(0, 18)
     assert index.unsaved
     index.release()
     assert [e.last_offset for e in index.entries()] == [5, 16]
-    assert index.save()
+    assert index.unsaved
+    index.save()
     assert [e.last_offset for e in reopened(vfs, index).entries()] == [5, 16]
 
 

@@ -62,13 +62,6 @@ def test_a_flush_writes_first() -> None:
     assert offsets(disk.power_cut()) == [*range(12)]
 
 
-def test_a_segment_stays_dirty_while_a_batch_is_queued_for_it() -> None:
-    log = hold_writes(Disk().open())
-    fill(log, 1)
-    log.active_segment.flush()
-    assert log.active_segment.dirty
-
-
 def test_batches_that_the_disk_refuses_are_dropped_with_their_producers_state() -> None:
     disk = Disk()
     log = disk.open()

@@ -9,7 +9,7 @@ import pytest
 from ottla.core.system import operating_system
 from ottla.core.system.private_files import replace_file
 from storage.vfs import OsVfs
-from storage.vfs.syncing import sync_folders_together
+from storage.vfs.syncing import sync_together
 
 
 def fail_folder_syncs(monkeypatch, code):
@@ -26,7 +26,7 @@ def test_a_file_system_without_folder_syncs_causes_one_warning(tmp_path, monkeyp
     monkeypatch.setattr(OsVfs, "mount_point", lambda self, path: str(tmp_path))
     (tmp_path / "log").mkdir()
     OsVfs().fsync_dir(str(tmp_path))
-    sync_folders_together(OsVfs(), [str(tmp_path / "log")], lambda: None)
+    sync_together(OsVfs(), [str(tmp_path / "log")])
     (warning,) = caplog.messages
     assert f"{tmp_path} cannot sync folders, so a power cut" in warning
 

@@ -7,7 +7,7 @@ import pytest
 
 from ottla.core.system import operating_system
 from storage.vfs import OpenMode, OsVfs
-from storage.vfs.syncing import sync_folders_together, sync_together
+from storage.vfs.syncing import sync_together
 
 
 @pytest.fixture
@@ -26,12 +26,12 @@ def macos_calls(monkeypatch):
 
 def one_full_sync_after_all(paths):
     inodes = [path.stat().st_ino for path in paths]
-    return [*(("fsync", inode) for inode in inodes), ("full", inodes[-1])]
+    return [*(("fsync", inode) for inode in inodes), ("full", inodes[0])]
 
 
 def test_macos_empties_the_drives_cache_once_for_all_files(tmp_path, macos_calls):
     paths = [tmp_path / name for name in "abc"]
-    sync_together([OsVfs().open(str(path), OpenMode.CREATE_NEW) for path in paths])
+    sync_together(OsVfs(), [OsVfs().open(str(path), OpenMode.CREATE_NEW) for path in paths])
     assert macos_calls == one_full_sync_after_all(paths)
 
 
@@ -39,5 +39,5 @@ def test_macos_empties_the_drives_cache_once_for_all_folders(tmp_path, macos_cal
     paths = [tmp_path / name for name in "abc"]
     for path in paths:
         path.mkdir()
-    sync_folders_together(OsVfs(), map(str, paths * 2), lambda: None)
+    sync_together(OsVfs(), map(str, paths * 2))
     assert macos_calls == one_full_sync_after_all(paths)

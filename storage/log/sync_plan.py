@@ -1,0 +1,155 @@
+"""The plan of a sync of one log's own files, and its execution in a thread (SAFETY.md, rule 76).
+
+The event loop makes a plan from the log's state, and later applies its result (durability.py). A
+thread only executes the plan. Many plans run together, and each *phase* ends with one sync of all
+their files:
+
+1. The segments, and the names in the log's folder. The batches are then durable.
+2. The indexes.
+3. The manifest, which lists the synced segments.
+
+Only a *flush* has the last two phases. It writes files by their paths, so it never overlaps a step
+of the write queue that changes the folder. If such a step was queued after the plan was made, the
+flush is *outdated*, and skips the indexes and the list of segments.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from itertools import batched
+from typing import Final, NamedTuple
+
+from ottla.core.identifiers import Uuid
+from storage.directories.directory import LogDirectory
+from storage.errors import DISK_FULL_ERRNOS
+from storage.manifest.recorder import ManifestEdit, ManifestRecorder
+from storage.segments.indexes import IndexWrite, write_indexes
+from storage.segments.segment import SegmentPlan
+from storage.segments.write_queue import QueuedFile, WriteQueue
+from storage.vfs import OpenMode, Vfs
+from storage.vfs.syncing import Phases, SyncTarget, is_before_sync, run_in_phases
+
+_TARGETS_PER_PHASE_MAX: Final = 8
+"""A log with more files to sync takes more phases. That bounds its open files."""
+
+
+class SyncScope(Enum):
+    """What a sync has to achieve. All but the first are flushes."""
+
+    BATCHES = 0
+    """The written batches survive a power cut."""
+    SEALED = 1
+    """The recovery point and the index point reach the active segment."""
+    ALL = 2
+    """The recovery point also reaches the log end."""
+    INDEXES = 3
+    """The index point also reaches the log end."""
+
+
+class FlushPlan(NamedTuple):
+    """What a flush does besides the sync of the batches."""
+
+    writes: WriteQueue
+    recorder: ManifestRecorder
+    partition_key: tuple[Uuid, int]
+    folder: str
+    list_segments: ManifestEdit | None
+    """Lists the synced segments in the manifest. None if the manifest has them already."""
+    index_point: int
+
+
+class SyncPlan(NamedTuple):
+    """The batches below `end_offset` are durable once `segments`, `paths` and `folders` are synced.
+
+    `generation` and `truncations` are the log's counters at the time of the plan.
+    """
+
+    scope: SyncScope
+    end_offset: int
+    generation: int
+    truncations: int
+    segments: Sequence[SegmentPlan]
+    paths: Sequence[str]
+    folders: Sequence[str]
+    raises_recovery_point: bool
+    flush: FlushPlan | None = None
+
+
+@dataclass(slots=True)
+class SyncResult:
+    """How far a thread has executed a plan."""
+
+    is_durable: bool = False
+    """Whether the batches survive a power cut."""
+    is_complete: bool = False
+    saved: list[IndexWrite] = field(default_factory=list)
+    error: OSError | None = None
+
+
+def execute_plans(
+    vfs: Vfs,
+    directory: LogDirectory,
+    plans: Sequence[SyncPlan],
+    before_call: Callable[[], object] = lambda: None,
+) -> list[SyncResult]:
+    """Execute the plans of logs in `directory`. Blocks.
+
+    A failed sync takes the directory offline, even if nobody applies the results (rule 18).
+    `before_call` runs before each call that may wait for the disk.
+    """
+    return run_in_phases(vfs, [_execute(vfs, directory, plan) for plan in plans], before_call)
+
+
+def _execute(vfs: Vfs, directory: LogDirectory, plan: SyncPlan) -> Phases[SyncResult]:
+    result, flush = SyncResult(), plan.flush
+    if flush is not None:
+        flush.writes.run()  # the plan covers the queued batches too
+        if (error := flush.writes.refusal or flush.writes.shortage) is not None:
+            return SyncResult(error=error)
+        yield ()  # no flush holds its folder while another one runs its queue
+    try:
+        yield from batched(_open_targets(vfs, plan), _TARGETS_PER_PHASE_MAX, strict=False)
+        for segment in plan.segments:
+            if isinstance(segment.file, QueuedFile):
+                segment.file.note_synced(segment.size)
+        result.is_durable = True
+        result.is_complete = flush is None or (
+            yield from _save(directory, plan, flush, result.saved)
+        )
+    except OSError as error:
+        result.error = error
+        # The next flush writes indexes and the manifest again. Batches are written only once, so
+        # their failed sync counts even if the disk is only full.
+        lacks_space = result.is_durable and error.errno in DISK_FULL_ERRNOS
+        if not (lacks_space or is_before_sync(error)):
+            directory.fail(error)
+    return result
+
+
+def _open_targets(vfs: Vfs, plan: SyncPlan) -> Iterator[SyncTarget]:
+    for segment in plan.segments:
+        if segment.file is not None:
+            yield segment.file
+        elif not segment.may_be_missing or vfs.exists(segment.path):
+            yield vfs.open(segment.path, OpenMode.WRITE)
+    yield from (vfs.open(path, OpenMode.WRITE) for path in plan.paths if vfs.exists(path))
+    yield from plan.folders
+
+
+def _save(
+    directory: LogDirectory, plan: SyncPlan, flush: FlushPlan, saved: list[IndexWrite]
+) -> Phases[bool]:
+    """Save the indexes and the manifest. Returns False if the flush is outdated."""
+    with flush.writes.holding_folder(plan.generation) as is_current:
+        if not is_current:
+            flush.recorder.commit()  # the batches may rely on a change that an earlier step made
+            return False
+        if directory.used_logs is not None:
+            directory.used_logs.note_synced(flush.partition_key)
+        indexes = [index for segment in plan.segments for index in segment.indexes]
+        yield from write_indexes(indexes, [flush.folder], saved)
+        if flush.list_segments is not None:
+            flush.recorder.change(flush.list_segments)
+    return True
