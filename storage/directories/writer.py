@@ -49,7 +49,7 @@ from storage.segments.write_queue import (
     QueuedFile,
     WriteQueue,
 )
-from storage.work_counts import WorkCounts
+from storage.work_counts import SyncCounts, WorkCounts
 
 logger = logging.getLogger(__name__)
 
@@ -106,6 +106,10 @@ class WritableLog(Protocol):
 
 class SyncRound(Protocol):
     """The sync of some logs, as the event loop has planned it (log/sync_round.py)."""
+
+    synced_log_count: int
+    journaled_bytes: int
+    """`finish` sets both."""
 
     def run(self, before_call: Callable[[], object]) -> None: ...
     def finish(self) -> Sequence[object]:
@@ -431,6 +435,7 @@ class _SyncScheduler:
         plan: _RoundPlanner,
         on_unsynced: Callable[[WritableLog], object],
         counts: WorkCounts,
+        round_counts: SyncCounts,
         crashed: asyncio.Future[None],
     ) -> None:
         self._rounds = _ThreadedBatchRunner(
@@ -440,6 +445,7 @@ class _SyncScheduler:
         self._plan = plan
         self._on_unsynced = on_unsynced
         self._counts = counts
+        self._round_counts = round_counts
         self._requested_ms: deque[int] = deque()
         """When the first log asked for the running round, and for the next one."""
         self._longest_wait_ms = 0
@@ -471,6 +477,11 @@ class _SyncScheduler:
         self._longest_wait_ms = max(self._longest_wait_ms, wait_ms)
         self._counts.note_flush(self._took_ns)
         unsynced = {*self._round.finish()}
+        self._round_counts.note_round(
+            self._took_ns,
+            log_count=self._round.synced_log_count,
+            journaled_bytes=self._round.journaled_bytes,
+        )
         del self._round  # it would keep the logs' files open
         for log in logs:
             if log in unsynced:
@@ -488,6 +499,7 @@ class DirectoryWriter:
         self.unwritten_bytes = 0
         self.is_behind = False
         self.is_overloaded = False
+        self.journal_counts, self.file_counts = SyncCounts(), SyncCounts()
         # Each directory has its own share of the memory budget, so that a disk that hangs does not
         # stop the others.
         share_bytes = budget.byte_limit_for(BufferKind.UNWRITTEN) // budget.log_directories
@@ -584,10 +596,10 @@ class DirectoryWriter:
         )
         self._write_back = _WriteBackScheduler(threads[3], clock, crashed)
         self._file_syncs = _SyncScheduler(
-            threads[4], clock, file_round, self._retry_sync_later, counts, crashed
+            threads[4], clock, file_round, self._retry_sync_later, counts, self.file_counts, crashed
         )
         self._journal_syncs = _SyncScheduler(
-            threads[5], clock, journal_round, self.submit_sync, counts, crashed
+            threads[5], clock, journal_round, self.submit_sync, counts, self.journal_counts, crashed
         )
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:

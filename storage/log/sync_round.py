@@ -38,6 +38,7 @@ class JournalRound:
     def __init__(self, logs: Sequence[SyncedLog]) -> None:
         journal = logs[0].directory.journal
         assert journal is not None
+        self.synced_log_count = self.journaled_bytes = 0
         self._journal = journal
         self._appends = {log: log.durability.plan_journal_append() for log in logs}
         self._written_folders: Collection[str] = ()
@@ -53,6 +54,8 @@ class JournalRound:
         for log, append in self._appends.items():
             if append is not None and append.folder_name in self._written_folders:
                 log.durability.finish_journal_append(append)
+                self.synced_log_count += 1
+                self.journaled_bytes += len(append.data)
             elif log.synced_end_offset < log.written_end_offset:
                 remaining.append(log)
         return remaining
@@ -64,6 +67,7 @@ class FileRound:
     def __init__(self, logs: Sequence[SyncedLog], scope: SyncScope) -> None:
         self.errors: dict[SyncedLog, ProtocolError] = {}
         self.outdated: list[SyncedLog] = []
+        self.synced_log_count = self.journaled_bytes = 0
         self._plans = {log: log.durability.begin(scope) for log in logs}
         self._results: list[SyncResult] = []
 
@@ -84,6 +88,7 @@ class FileRound:
         """Apply the results. Returns the logs whose sync lacked descriptors or space."""
         remaining = []
         for (log, plan), result in zip(self._plans.items(), self._results, strict=True):
+            self.synced_log_count += result.is_durable
             try:
                 if not log.durability.finish(plan, result):
                     self.outdated.append(log)

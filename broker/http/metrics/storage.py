@@ -1,12 +1,13 @@
-"""Metrics of log directories and of background work: flushes, retention and compaction."""
+"""Metrics of log directories and of their work: syncs, flushes, retention and compaction."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
-from broker.http.metrics.families import Family, add_samples
+from broker.http.metrics.families import Family, add_duration_histograms, add_samples
+from storage.directories.directory import LogDirectory
 from storage.manager.manager import LogManager
 from storage.vfs import UNLIMITED_FREE_BYTES
 from storage.work_counts import WorkCounts
@@ -57,6 +58,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         ),
         [([directory.path], directory.writer.unwritten_bytes) for directory in logs.directories],
     )
+    yield from sync_families(logs.directories)
     yield GaugeMetricFamily("ottla_logs", "Open logs.", len(logs.logs()))
     counts = logs.housekeeping.counts
     yield CounterMetricFamily("ottla_log_flushes", "Syncs of logs.", counts.flushes)
@@ -93,4 +95,43 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         "ottla_compaction_written_bytes",
         "Bytes after compaction.",
         compaction.compaction_bytes_written,
+    )
+
+
+def sync_families(directories: Sequence[LogDirectory]) -> Iterator[Family]:
+    """Yield the metrics of the rounds of syncs that replicas wait for."""
+    rounds = [
+        ([directory.path, target], counts)
+        for directory in directories
+        for target, counts in (
+            ("journal", directory.writer.journal_counts),
+            ("files", directory.writer.file_counts),
+        )
+    ]
+    yield add_duration_histograms(
+        HistogramMetricFamily(
+            "ottla_sync_round_duration_seconds",
+            "Time of a round of syncs, in the journal or of the logs' own files.",
+            labels=["directory", "target"],
+        ),
+        [(labels, counts.durations) for labels, counts in rounds],
+    )
+    yield add_samples(
+        CounterMetricFamily(
+            "ottla_sync_round_logs",
+            "Logs that rounds have synced, in the journal or in their own files.",
+            labels=["directory", "target"],
+        ),
+        [(labels, counts.log_count) for labels, counts in rounds],
+    )
+    yield add_samples(
+        CounterMetricFamily(
+            "ottla_journal_appended_bytes",
+            "Bytes of batches that rounds have copied to the journal of a log directory.",
+            labels=["directory"],
+        ),
+        [
+            ([directory.path], directory.writer.journal_counts.journaled_bytes)
+            for directory in directories
+        ],
     )

@@ -21,6 +21,9 @@ from deploy.grafana.panels import (
 _CHOSEN: Final = 'instance=~"$instance"'
 _NODE: Final = "{{instance}}"
 _DIRECTORY: Final = "{{instance}} {{directory}}"
+_SYNC_TARGET: Final = _DIRECTORY + " {{target}}"
+_ROUND_COUNT: Final = "ottla_sync_round_duration_seconds_count"
+_NO_SYNCS: Final = "No replica waited for a sync in this time"
 _NO_REQUESTS: Final = "No client sent a request to these brokers"
 
 
@@ -224,9 +227,53 @@ _STORAGE: Final = (
     ),
 )
 
+_SYNCS: Final = (
+    Panel(
+        "Time of a round of syncs, 99th percentile",
+        [percentile_99("ottla_sync_round_duration_seconds", _SYNC_TARGET, _CHOSEN)],
+        "A round syncs the journal, or the files of its logs. Normal: a few milliseconds for the "
+        "journal on an SSD. If it rises, examine the disk with 'iostat -x 1'.",
+        "s",
+        _NO_SYNCS,
+        width=6,
+    ),
+    Panel(
+        "Synced logs, by journal or own files",
+        [rate("ottla_sync_round_logs_total", _SYNC_TARGET, _CHOSEN)],
+        "Normal: small appends use the journal, and large ones their own files. If the journal "
+        "stays at 0 under small appends, run 'ottla doctor'.",
+        "cps",
+        width=6,
+    ),
+    Panel(
+        "Logs in a round of syncs, mean",
+        [mean("ottla_sync_round_logs_total", _ROUND_COUNT, _SYNC_TARGET, _CHOSEN)],
+        "Normal: grows with the number of busy partitions. If rounds of files have many logs and "
+        "are slow, use a faster disk or add disks.",
+        if_empty=_NO_SYNCS,
+        width=6,
+    ),
+    Panel(
+        "Bytes in a round of the journal, mean",
+        [
+            mean(
+                "ottla_journal_appended_bytes_total",
+                _ROUND_COUNT,
+                _DIRECTORY,
+                _CHOSEN + ', target!="files"',
+            )
+        ],
+        "Normal: follows the load, with at most 64 KiB for each log. If it grows under a steady "
+        "load, check the time of a round.",
+        "bytes",
+        "No log used the journal in this time",
+        width=6,
+    ),
+)
+
 BROKER: Final = Dashboard(
     "broker",
     "Ottla / Broker",
-    [*_LOAD, *_PROCESS, *_STORAGE],
+    [*_LOAD, *_PROCESS, *_SYNCS, *_STORAGE],
     [Variable("instance", "ottla_broker_unfenced", "instance")],
 )

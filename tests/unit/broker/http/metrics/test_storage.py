@@ -6,7 +6,7 @@ from typing import Any, cast
 from broker.http.metrics.storage import storage_families
 from storage.directories.free_space import FreeSpace
 from storage.vfs import UNLIMITED_FREE_BYTES
-from storage.work_counts import WorkCounts
+from storage.work_counts import SyncCounts, WorkCounts
 from tests.support.broker.metrics_page import values
 
 
@@ -15,7 +15,9 @@ def directory(
 ) -> Any:
     free_space = FreeSpace(path, measure=lambda: free, reserve=reserve)
     free_space.note(free)
-    writer = SimpleNamespace(unwritten_bytes=11)
+    writer = SimpleNamespace(
+        unwritten_bytes=11, journal_counts=SyncCounts(), file_counts=SyncCounts()
+    )
     return SimpleNamespace(
         path=path, offline=offline, free_space=free_space, delay_ms=400, writer=writer
     )
