@@ -249,6 +249,15 @@ groups:
           remedy: "Look for its fault or its load with 'dmesg' and 'iostat -x 1'; 'ottla doctor' names the directory."
           procedure: "docs/operate/recovery.md#a-disk-is-slow"
 
+      - alert: OttlaNoSpaceForJournal
+        expr: ottla_node_problem{kind="no_space_for_journal"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a disk without space for a journal, which slows writes"
+          remedy: "Enlarge the disk or remove other files from it. 'ottla doctor' names the directory, and the space that it needs."
+          procedure: "docs/operate/recovery.md#a-disk-has-no-space-for-a-journal"
+
       - alert: OttlaRecordsDamaged
         expr: ottla_node_problem{kind="records_damaged"} == 1
         for: 5m

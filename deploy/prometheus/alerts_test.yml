@@ -618,6 +618,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="broker_unreachable"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="broker_isolated"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="disk_slow"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="no_space_for_journal"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="records_damaged"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="disk_damages_data"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="scrub_overdue"}', values: "0x8 1x30 0x8"}
@@ -661,6 +662,7 @@ tests:
           - {labels: '{alertname="OttlaBrokerUnreachable", kind="broker_unreachable"}', value: 1}
           - {labels: '{alertname="OttlaBrokerIsolated", kind="broker_isolated"}', value: 1}
           - {labels: '{alertname="OttlaDiskSlow", kind="disk_slow"}', value: 1}
+          - {labels: '{alertname="OttlaNoSpaceForJournal", kind="no_space_for_journal"}', value: 1}
           - {labels: '{alertname="OttlaRecordsDamaged", kind="records_damaged"}', value: 1}
           - {labels: '{alertname="OttlaDiskDamagesData", kind="disk_damages_data"}', value: 1}
           - {labels: '{alertname="OttlaScrubOverdue", kind="scrub_overdue"}', value: 1}

@@ -158,11 +158,10 @@ class AppendJournal:
         OSError.
         """
         vfs, folder = self._vfs, os.path.dirname(self.path)
-        ring_bytes = RING_BYTES_MAX
-        if total_bytes := vfs.total_bytes(folder):
-            ring_bytes = min(ring_bytes, total_bytes // DISK_TO_RING_RATIO_MIN)
-        ring_bytes -= ring_bytes % BLOCK_BYTES
-        if ring_bytes < RING_BYTES_MIN or vfs.free_bytes(folder) < 2 * (reserve_bytes + ring_bytes):
+        disk_bytes = vfs.total_bytes(folder)
+        ring_bytes = _ring_bytes(disk_bytes)
+        needed_bytes = free_bytes_for_journal(disk_bytes=disk_bytes, reserve_bytes=reserve_bytes)
+        if needed_bytes is None or vfs.free_bytes(folder) < needed_bytes:
             self.state = JournalState.NO_SPACE
             return
         self.remove()
@@ -306,6 +305,21 @@ class AppendJournal:
     def _note_failure(self, error: OSError) -> None:
         self.state = JournalState.FAILED
         self._fail(error)
+
+
+def free_bytes_for_journal(*, disk_bytes: int, reserve_bytes: int) -> int | None:
+    """Return how many bytes must be free before a journal is created.
+
+    Returns None if even the empty disk is too small. `disk_bytes` is 0 if the size is unknown.
+    """
+    ring_bytes = _ring_bytes(disk_bytes)
+    needed_bytes = 2 * (reserve_bytes + ring_bytes)
+    return None if ring_bytes < RING_BYTES_MIN or 0 < disk_bytes < needed_bytes else needed_bytes
+
+
+def _ring_bytes(disk_bytes: int) -> int:
+    share_bytes = disk_bytes // DISK_TO_RING_RATIO_MIN if disk_bytes else RING_BYTES_MAX
+    return min(share_bytes, RING_BYTES_MAX) // BLOCK_BYTES * BLOCK_BYTES
 
 
 def write_ring(file: VfsFile, header: JournalHeader, position: int, data: bytes) -> None:

@@ -32,6 +32,7 @@ from ottla.core.health.remedies import PARTITIONS_MAX
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import bytes_text
 from storage import ballast
+from storage.directories.journal import JournalState, free_bytes_for_journal
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
@@ -53,7 +54,7 @@ _WAIT_FOR_MOVES: Final = "wait for the moves to the broker's other disks ('ottla
 def space_problems(
     logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
 ) -> Iterator[Problem]:
-    """Yield `disk_full` or `disk_low` if an online log directory has that problem."""
+    """Yield the gravest problem that an online log directory has with its space, if any."""
     headroom = headroom_of(logs, directory, state, broker_id)
     below_limit = DiskSpace(headroom.lacking_bytes, headroom.lacking_inodes)
     if directory.free_space.full:
@@ -62,6 +63,37 @@ def space_problems(
         yield _DiskSpaceAdvisor(logs, directory, state, broker_id).disk_low_problem(
             headroom.describe(), below_limit
         )
+    elif directory.journal is not None and directory.journal.state is JournalState.NO_SPACE:
+        yield from _journal_problems(directory, broker_id)
+
+
+def _journal_problems(directory: LogDirectory, broker_id: int) -> Iterator[Problem]:
+    """Yield `no_space_for_journal`, unless even the empty disk would be too small for a journal."""
+    space = directory.free_space
+    needed_bytes = free_bytes_for_journal(
+        disk_bytes=space.capacity.size_bytes, reserve_bytes=space.reserve
+    )
+    if needed_bytes is None:
+        return
+    cause = (
+        f"log directory {directory.path} has no space for a journal, so writes to many partitions "
+        f"are slower: a journal needs {bytes_text(needed_bytes)} free"
+    )
+    if space.free < needed_bytes:
+        cause += f", and the disk has {bytes_text(space.free)}"
+        remedy = "enlarge the disk or remove other files from it"
+    else:  # the free space does not show a quota
+        remedy = "raise the disk's quota, or enlarge the disk"
+    yield Problem.with_steps(
+        ProblemKind.NO_SPACE_FOR_JOURNAL,
+        cause,
+        manual_step(
+            Action.ENLARGE_DISK,
+            f"{remedy} (the broker then creates the journal without a restart)",
+            node_ids=[broker_id],
+            path=directory.path,
+        ),
+    )
 
 
 class _DiskSpaceAdvisor:

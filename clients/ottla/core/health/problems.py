@@ -84,6 +84,8 @@ class ProblemKind(Enum):
     """The disk of a log directory or metadata folder has few bytes or inodes left."""
     DISK_SLOW = "disk_slow"
     """Writes to a log directory have taken 200 ms or more for several seconds."""
+    NO_SPACE_FOR_JOURNAL = "no_space_for_journal"
+    """A log directory syncs each log separately, because its disk has no space for a journal."""
     LOG_DIRECTORY_OFFLINE = "log_directory_offline"
     OUT_OF_DESCRIPTORS = "out_of_descriptors"
     MEMORY_SHORT = "memory_short"
@@ -147,6 +149,7 @@ _WARNING_KINDS: Final = frozenset(
         ProblemKind.CERTIFICATE_REFUSED,
         ProblemKind.DISK_LOW,
         ProblemKind.DISK_SLOW,
+        ProblemKind.NO_SPACE_FOR_JOURNAL,
         ProblemKind.MEMORY_SHORT,
         ProblemKind.FILES_REPLACED,
         ProblemKind.UNKNOWN_LOGS,

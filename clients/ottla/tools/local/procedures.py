@@ -53,6 +53,7 @@ _LINK_BY_PROBLEM_KIND: Final = {
     "compaction_waits": "docs/operate/recovery.md#compaction-waits-for-a-replica",
     "background_work_fails": "docs/operate/recovery.md#background-work-keeps-failing",
     "disk_slow": "docs/operate/recovery.md#a-disk-is-slow",
+    "no_space_for_journal": "docs/operate/recovery.md#a-disk-has-no-space-for-a-journal",
     "log_directory_offline": "docs/operate/recovery.md#a-disk-has-failed",
     "unknown_logs": "docs/operate/recovery.md#a-broker-reports-unknown-logs",
     "unknown_quorum": "docs/operate/recovery.md#brokers-do-not-join-new-controllers",

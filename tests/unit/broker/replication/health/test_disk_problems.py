@@ -14,6 +14,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, split_alternatives
 from storage.config import LogConfig
 from storage.directories.headroom import Headroom
+from storage.directories.journal import JournalState
 from storage.log.log import Log
 from storage.log.retention import ArchiveRetentionConstraint
 from storage.vfs import FileSystemCapacity, InodeCounts
@@ -271,6 +272,53 @@ def test_a_low_disk_is_a_warning_that_offers_no_deletion_and_ends() -> None:
     assert (problem.kind, problem.is_warning, plans(problem)) == (ProblemKind.DISK_LOW, True, [])
     assert "/data has only 500.0 kB of 16.8 MB free for new records" in problem.cause
     broker.space.note(RESERVE + 900_000)
+    assert broker.problems() == []
+
+
+def broker_that_wants_a_journal(*, disk_bytes: int, free_bytes: int) -> Broker:
+    broker = Broker()
+    broker.logs.enable_journals()
+    assert broker.directory.journal is not None
+    broker.directory.journal.request()
+    broker.disk.vfs.capacity = disk_bytes
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(broker.disk.vfs, "used_bytes", lambda: disk_bytes - free_bytes)
+        broker.disk.keep_house(1_000)
+    assert broker.directory.journal.state is JournalState.NO_SPACE
+    return broker
+
+
+def test_a_disk_without_space_for_a_journal_is_a_warning_until_the_journal_exists() -> None:
+    broker = broker_that_wants_a_journal(disk_bytes=32 << 20, free_bytes=15_000_000)
+    (problem,) = broker.problems()
+    assert (problem.kind, problem.is_warning) == (ProblemKind.NO_SPACE_FOR_JOURNAL, True)
+    assert "needs 18.9 MB free, and the disk has 15.0 MB" in problem.cause
+    assert [(step.action, step.path) for step in problem.steps] == [(Action.ENLARGE_DISK, "/data")]
+    broker.disk.keep_house(1_000)
+    assert broker.problems() == []
+    assert broker.disk.vfs.exists("/data/appends.journal")
+
+
+def test_a_journal_that_is_refused_in_spite_of_free_space_points_to_a_quota() -> None:
+    broker = broker_that_wants_a_journal(disk_bytes=32 << 20, free_bytes=15_000_000)
+    broker.space.note(30_000_000)
+    (problem,) = broker.problems()
+    assert "quota" in problem.remedy
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "kind"), [(RESERVE + 1, ProblemKind.DISK_LOW), (1, ProblemKind.DISK_FULL)]
+)
+def test_a_low_or_full_disk_does_not_also_report_its_journal(
+    free_bytes: int, kind: ProblemKind
+) -> None:
+    broker = broker_that_wants_a_journal(disk_bytes=32 << 20, free_bytes=15_000_000)
+    broker.space.note(free_bytes)
+    assert [problem.kind for problem in broker.problems()] == [kind]
+
+
+def test_a_disk_that_is_too_small_for_any_journal_is_healthy() -> None:
+    broker = broker_that_wants_a_journal(disk_bytes=16 << 20, free_bytes=15_000_000)
     assert broker.problems() == []
 
 
