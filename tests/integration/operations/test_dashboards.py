@@ -30,6 +30,8 @@ TOKEN = "a-secret-of-some-length"
 TOPIC = "__orders"
 """A user's topic that looks like an internal one."""
 PARTITIONS = 3
+SYNCED = {"ottla.log.write.caching": False}
+"""A test cluster syncs nothing by default, which would leave the panels of syncs empty."""
 UNUSED_FEATURES = (
     "cluster: (Archive|Mirrors): .*",
     "cluster: (Failed authentications|Days until certificates expire)",
@@ -122,8 +124,11 @@ class Viewer:
 @pytest.mark.parametrize(
     ("write_config", "options"),
     [
-        (write_manuals_config, {"secure": True, "settings": {"http.metrics.token": TOKEN}}),
-        (write_compose_config, {}),
+        (
+            write_manuals_config,
+            {"secure": True, "settings": {"http.metrics.token": TOKEN, **SYNCED}},
+        ),
+        (write_compose_config, {"settings": SYNCED}),
     ],
     ids=["manual", "compose"],
 )
