@@ -2,37 +2,58 @@
 
 With default settings, nothing that was acknowledged is lost. With write caching, that holds if one
 machine of three loses its power. If all three do, each log is a prefix of what was written.
+
+`make power-cuts` repeats the tests under heavy load: POWER_CUTS is the number of cuts in each test,
+and POWER_SEED chooses their moments. Only that campaign runs the test with 1,000 logs.
 """
+
+# ruff: noqa: T201  (the campaign shows its seed, its moments and its rate)
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import random
+import re
+import signal
 import time
 from collections import defaultdict
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
+from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from storage.directories.directory import StopState
 from storage.directories.marks import read_stop_state
 from storage.vfs import OsVfs
 from tests.chaos.clients import KEYS
 from tests.chaos.history import UNKNOWN_OFFSET, identity_of
-from tests.chaos.replicas import compare
+from tests.chaos.replicas import compare, verify
 from tests.support.cluster.ledger import Found, Ledger, SteadyProducer, account, read_all
-from tests.support.machine.power import Machines, wait_stopped
+from tests.support.machine.heavy_load import BATCH_BYTES_MAX, LoadedTopic
+from tests.support.machine.mounts import Ext4, LoopDisk, Xfs
+from tests.support.machine.power import Machines, send_signal, wait_stopped
+from tests.support.waiting import wait_until
 
 TOPIC = "kept"
 PARTITIONS = 3
 SEED = 20_260_000
 SMALL_SEGMENTS = {"segment.bytes": "20000", "index.interval.bytes": "512"}
 TWO_SERVE_SECONDS_MAX = 45.0
+
+CUTS = int(os.environ.get("POWER_CUTS") or 2)
+HEAVY_SEED = int(os.environ.get("POWER_SEED") or random.SystemRandom().randrange(10_000))
+MANY_LOGS = 1_000
+USER_DEFAULTS = {"ottla.topic.undelete.ms": 86_400_000}
+"""The settings for which `Cluster` has another default than a user's cluster."""
+LOSS_REPORT = re.compile(r"\b(lost|loss|damaged|discarded|unproven|not kept)\b", re.IGNORECASE)
+ON_BOTH_FILE_SYSTEMS = pytest.mark.parametrize("kind", [Ext4, Xfs], ids=["ext4", "xfs"])
 
 Places = dict[tuple[int, int], int]
 """(partition, offset) → identity."""
@@ -98,6 +119,172 @@ class Site:
     def read(self) -> Found:
         addresses = ",".join(map(self.cluster.address, self.cluster.running))
         return asyncio.run(read_all(addresses, TOPIC))
+
+
+class HeavySite:
+    """Three nodes with default settings, and topics under the load of confluent-kafka."""
+
+    def __init__(self, folder: Path, kind: type[LoopDisk]) -> None:
+        self.name = f"{kind.KIND}, seed {HEAVY_SEED}"
+        self.rng = random.Random(self.name)
+        self.machines = Machines(folder, 3, self.rng, kind)
+        settings = {**self.machines.settings, **USER_DEFAULTS}
+        self.cluster = Cluster(
+            3, directory=folder / "cluster", settings=settings, start_seconds_max=120
+        )
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[HeavySite]:
+        """Run the cluster during the block. Afterwards, stop it and verify its files."""
+        print(self.name)
+        with self.machines.mounted(), self.cluster:
+            yield self
+            assert self.cluster.stop_all()
+            self.check_reports()
+            assert not verify(self.machines.log_directories)
+
+    def create(self, name: str, partitions: int = PARTITIONS) -> LoadedTopic:
+        """Create a topic whose segments roll about once a second under load."""
+        with Admin(self.cluster.bootstrap) as admin:
+            admin.create_topic(name, partitions, 3, {"segment.bytes": str(2 * BATCH_BYTES_MAX)})
+        return LoadedTopic(self.cluster.bootstrap, name, partitions, self.rng)
+
+    def delete(self, topic: LoadedTopic) -> None:
+        """Delete a topic. In half of the cases, also remove its folders."""
+        with Admin(self.cluster.bootstrap) as admin:
+            admin.delete_topic(topic.name)
+            for deleted in admin.list_deleted_topics() if self.rng.random() < 0.5 else ():
+                admin.purge_topic(deleted)
+
+    def delete_older_half(self, topic: LoadedTopic) -> None:
+        offsets = topic.middle_offsets()
+        with Admin(self.cluster.bootstrap) as admin:
+            admin.delete_records(offsets)
+        topic.start_offsets = list(offsets.values())
+
+    def let_it_run(self) -> None:
+        time.sleep(self.rng.uniform(0.0, 2.0))
+
+    def cut(self) -> None:
+        self.machines.cut_power(self.cluster)
+
+    def start_and_check(self, *topics: LoadedTopic) -> None:
+        self.cluster.start_all()
+        for topic in topics:
+            self.cluster.wait_in_sync(topic.name, 120)
+            topic.check()
+        self.check_reports()
+
+    def check_reports(self) -> None:
+        """Check that no node has logged a loss or damage."""
+        for node_id in self.cluster.node_ids:
+            reports = [*filter(LOSS_REPORT.search, self.cluster.log(node_id).splitlines())]
+            assert not reports, f"node {node_id} reports: {reports[:5]}"
+
+    @contextlib.contextmanager
+    def until_a_log_changes(self, topic: LoadedTopic) -> Iterator[None]:
+        """After the block, wait until the files of a random log change, or a node has ended.
+
+        So a cut comes in the middle of the work on many logs, whatever the machine's speed.
+        """
+        directory = self.rng.choice(self.machines.log_directories)
+        folder = directory / f"{topic.name}-{self.rng.randrange(len(topic.values))}"
+
+        def files() -> set[tuple[str, int]] | None:
+            with contextlib.suppress(FileNotFoundError):
+                return {(file.name, file.stat().st_ctime_ns) for file in folder.iterdir()}
+            return None
+
+        before = files()
+        yield
+        wait_until(
+            lambda: files() != before or len(self.cluster.running) < 3,
+            f"a change of {folder}",
+            pause_seconds=0.005,
+        )
+
+
+@ON_BOTH_FILE_SYSTEMS
+def test_cuts_under_heavy_load_with_rolls_and_deletions_lose_nothing(
+    tmp_path: Path, kind: type[LoopDisk]
+) -> None:
+    with HeavySite(tmp_path, kind).running() as site:
+        kept, recreated = site.create(TOPIC), site.create("recreated")
+        topics, seconds = [kept, recreated], 0.0
+        for number in range(1, CUTS + 1):
+            began = time.monotonic()
+            with kept.loaded(per_second=4_000):
+                with recreated.loaded(per_second=1_000):
+                    site.let_it_run()
+                site.delete(recreated)
+                topics.append(recreated := site.create(recreated.name))
+                with recreated.loaded(per_second=1_000):
+                    site.delete_older_half(kept)
+                    site.let_it_run()
+                    seconds += time.monotonic() - began
+                    site.cut()
+            site.start_and_check(kept, recreated)
+            count = sum(topic.acknowledged_count for topic in topics)
+            print(
+                f"after cut {number}: {count} records acknowledged in {seconds:.1f} s of load, "
+                f"{count / seconds:.0f} a second; {sum(t.large_count for t in topics)} were large"
+            )
+
+
+@pytest.mark.skipif("POWER_CUTS" not in os.environ, reason="takes minutes: make power-cuts")
+@ON_BOTH_FILE_SYSTEMS
+def test_cuts_during_the_creation_start_and_stop_of_many_logs_lose_nothing(
+    tmp_path: Path, kind: type[LoopDisk]
+) -> None:
+    with HeavySite(tmp_path, kind).running() as site:
+        cluster, kept = site.cluster, site.create(TOPIC)
+        many = cut_during_creation(site, kept)
+        for number in range(1, CUTS):
+            with kept.loaded(per_second=2_000):
+                with many.loaded(per_second=2_000):
+                    wait_until(lambda topic=many: all(topic.values), "a record in each log")
+                    site.let_it_run()
+                    if number % 3 == 1:
+                        site.cut()
+                match number % 3:
+                    case 1:
+                        with site.until_a_log_changes(many):
+                            for node_id in cluster.node_ids:
+                                cluster.start(node_id, wait=False)
+                        print(f"cut {number + 1} during the start")
+                        site.cut()
+                    case 2:
+                        with site.until_a_log_changes(many):
+                            for node_id in cluster.node_ids:
+                                send_signal(cluster.pid(node_id), signal.SIGTERM)
+                        print(f"cut {number + 1} during the stop of the nodes {cluster.running}")
+                        site.cut()
+            if number % 3:
+                site.start_and_check(kept, many)
+            else:
+                site.delete(many)
+                many = cut_during_creation(site, kept)
+
+
+def cut_during_creation(site: HeavySite, kept: LoadedTopic) -> LoadedTopic:
+    """Cut the power while the nodes create the logs of a topic, and return that topic."""
+    many = LoadedTopic(
+        site.cluster.bootstrap, f"many-{site.rng.getrandbits(32)}", MANY_LOGS, site.rng
+    )
+    with ThreadPoolExecutor(1) as pool:
+        with kept.loaded(per_second=2_000):
+            site.let_it_run()
+            with site.until_a_log_changes(many):
+                creation = pool.submit(site.create, many.name, MANY_LOGS)
+            site.cut()
+        counts = [len([*d.glob(f"{many.name}-*")]) for d in site.machines.log_directories]
+        print(f"cut during the creation, which leaves {counts} folders")
+        site.cluster.start_all()
+        # A node creates a folder only for a committed topic, so the response does not matter.
+        with contextlib.suppress(OttlaError):
+            creation.result()
+    site.start_and_check(kept, many)
+    return many
 
 
 @pytest.mark.parametrize("brokers", [1, 3])

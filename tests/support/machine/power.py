@@ -55,24 +55,33 @@ class Machines:
         power cut leaves nobody to see that. So the nodes are paused, and continue only if none of
         their system calls spans the shutdown.
         """
-        pids = {node_id: cluster.pid(node_id) for node_id in node_ids or self.disks}
+        node_ids = node_ids or tuple(self.disks)
+        pids = {}
+        for node_id in node_ids:
+            with contextlib.suppress(OttlaError):  # a node that is stopping may have ended
+                pids[node_id] = cluster.pid(node_id)
         seconds = self._rng.choice([0.0, 0.05, 0.3])  # a disk may be gone before its processes
         for pid in pids.values():
-            os.kill(pid, signal.SIGSTOP)
-        for node_id, pid in pids.items():
-            if seconds:
-                wait_stopped(pid)
+            send_signal(pid, signal.SIGSTOP)
+        for node_id in node_ids:
+            if seconds and node_id in pids:
+                wait_stopped(pids[node_id])
             self.disks[node_id].shut_down()
         for pid in pids.values() if seconds else ():
-            os.kill(pid, signal.SIGCONT)
+            send_signal(pid, signal.SIGCONT)
         time.sleep(seconds)
         for node_id in pids:
             with contextlib.suppress(OttlaError):  # a node without its disk ends by itself
                 cluster.kill(node_id)
         assert not pids.keys() & cluster.running
-        for node_id in pids:
+        for node_id in node_ids:
             disk = self.disks[node_id]
             disk.mount_again(self._rng.choice(disk.MOUNT_OPTIONS))
+
+
+def send_signal(pid: int, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)
 
 
 def wait_stopped(pid: int) -> None:
@@ -80,9 +89,9 @@ def wait_stopped(pid: int) -> None:
 
     def is_stopped(task: Path) -> bool:
         try:
-            return (task / "stat").read_text().rpartition(")")[2].split()[0] == "T"
+            return (task / "stat").read_text().rpartition(")")[2].split()[0] in ("T", "Z")
         except OSError:  # the thread has ended
             return True
 
     tasks = Path(f"/proc/{pid}/task")
-    wait_until(lambda: all(map(is_stopped, tasks.iterdir())), pause_seconds=0.002)
+    wait_until(lambda: all(map(is_stopped, tasks.glob("*"))), pause_seconds=0.002)
