@@ -4,21 +4,25 @@ A replay only restores bytes that the same file had at the same position (SAFETY
 creates no segment, and leaves no hole. It skips a file that somebody has removed or replaced, and
 recovery then reports that file as it would without a journal. Batches behind a hole are saved in a
 `.cut` file, from which an operator can send them again.
+
+An operator may have moved a folder or a segment away, and may put it back. The entries of such a
+log are therefore kept in its UNREPLAYED verdict, and are replayed when the log is opened.
 """
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
-from itertools import groupby
+from itertools import chain, groupby
 from operator import attrgetter
 from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
-from ottla.record.batch import HEADER_SIZE, read_header
+from ottla.record.batch import HEADER_SIZE, crc_matches, iter_headers, read_header
 from storage import names
 from storage.ballast import retry_freeing_ballast
 from storage.directories import marks
@@ -28,9 +32,11 @@ from storage.directories.journal_format import (
     JournalEntry,
     SegmentIdentity,
     decode_journal,
+    encode_entry,
     encode_round,
 )
 from storage.directories.loss_verdicts import Loss, LossVerdicts
+from storage.errors import NewerFormat
 from storage.vfs import (
     OpenMode,
     Vfs,
@@ -41,6 +47,8 @@ from storage.vfs import (
     replace_file,
 )
 from storage.vfs.syncing import in_groups, sync_together
+
+logger = logging.getLogger(__name__)
 
 
 class Restoration(NamedTuple):
@@ -67,18 +75,114 @@ def replay_journal(vfs: Vfs, directory: str, verdicts: LossVerdicts, timestamp_m
         sync_together(vfs, [restore(restoration) for restoration in group])
     for restoration in restorations:
         if restoration.follows_hole:
-            save = partial(_save_as_cut_file, vfs, restoration, timestamp_ms)
-            retry_freeing_ballast(vfs, directory, save)
+            save_as_cut_file(vfs, directory, restoration, timestamp_ms)
     if content is not None:
         verdicts.add([*_shortened_logs(vfs, directory, content, restorations)], Loss.SHORTENED)
+        _keep_entries_of_absent_files(vfs, directory, content, verdicts)
     path = os.path.join(directory, names.JOURNAL_FILE)
     if not is_whole and vfs.exists(path):  # emptied, it would look whole to the next start
-        vfs.rename(path, os.path.join(directory, names.DAMAGED_JOURNAL_FILE))
-        vfs.fsync_dir(directory)
+        _set_journal_aside(vfs, directory)
+    elif content is None and _has_entries(vfs, path):  # the next journal would replace it
+        logger.warning(
+            "%s is older than the last start, so its records are not replayed: renamed to %s",
+            path,
+            _set_journal_aside(vfs, directory),
+        )
     elif content is not None and (content.entries or not content.is_damaged):
         # Also without entries: the round that has ended them may be only cached (rule 75).
         _empty(vfs, directory, content)
     return is_whole
+
+
+def _has_entries(vfs: Vfs, path: str) -> bool:
+    content = decode_journal(path, read_file(vfs, path)) if vfs.exists(path) else None
+    return content is not None and bool(content.entries)
+
+
+def _set_journal_aside(vfs: Vfs, directory: str) -> str:
+    """Rename the journal durably, and return its new path."""
+    path = os.path.join(directory, names.DAMAGED_JOURNAL_FILE)
+    vfs.rename(os.path.join(directory, names.JOURNAL_FILE), path)
+    vfs.fsync_dir(directory)
+    return path
+
+
+def _keep_entries_of_absent_files(
+    vfs: Vfs, directory: str, content: JournalContent, verdicts: LossVerdicts
+) -> None:
+    """Store the entries of each log that lacks a file, unless the broker has retired its folder."""
+    retired = {*_retired_logs(vfs, directory)}
+    for name, all_entries in content.entries.items():
+        if (parsed := names.parse_log_folder_name(name)) is None:
+            continue
+        topic_id, (_, partition) = all_entries[-1].segment.topic_id, parsed
+        key = topic_id, partition
+        entries = [entry for entry in all_entries if entry.segment.topic_id == topic_id]
+        paths = {_path_of(directory, segment) for segment in {entry.segment for entry in entries}}
+        if key in retired or all(map(vfs.exists, paths)):
+            verdicts.remove(key, Loss.UNREPLAYED)  # an interrupted start may have left one
+            continue
+        encoded = (encode_entry(e.segment.encode(), e.position, bytes(e.data)) for e in entries)
+        ring = encode_round(content.header.salt, 0, 0, encoded)
+        verdicts.add_unreplayed(key, content.header._replace(ring_bytes=len(ring)).encode() + ring)
+
+
+def _retired_logs(vfs: Vfs, directory: str) -> Iterator[tuple[Uuid, int]]:
+    """Yield (topic id, partition) of the folders that the broker has deleted or moved."""
+    for name in vfs.listdir(directory):
+        partition = names.partition_of_retired(name)
+        if partition is None or names.partition_of_set_aside(name) is not None:
+            continue
+        with suppress(PermissionError, NewerFormat):  # such a folder must not prevent the start
+            if topic_id := marks.read_partition_metadata(vfs, os.path.join(directory, name)):
+                yield topic_id, partition
+
+
+def replay_kept_entries(
+    vfs: Vfs, folder: str, key: tuple[Uuid, int], verdicts: LossVerdicts, *, is_suspect: bool
+) -> list[Restoration]:
+    """Replay a log's UNREPLAYED verdict into `folder`, and decide whether the log is SHORTENED.
+
+    Returns the parts that could not be restored. The caller must remove the UNREPLAYED verdict
+    before the log is used (rule 72). Blocks. Raises OSError and NewerFormat.
+    """
+    directory, name = os.path.split(folder)
+    path = verdicts.path(key, Loss.UNREPLAYED)
+    content = decode_journal(path, read_file(vfs, path)) if vfs.exists(path) else None
+    entries = [] if content is None else [*chain.from_iterable(content.entries.values())]
+    unrestored, has_end = [], False
+    for segment, segment_entries in groupby(entries, attrgetter("segment")):
+        # An undeleted topic may have another name.
+        segment_path = _path_of(directory, segment._replace(folder_name=name))
+        for position, data in _contiguous_parts([*segment_entries]):
+            size = _size_of_same_file(vfs, segment_path, segment)
+            part = Restoration(segment_path, position, data, size is None or position > size)
+            if has_end := not (part.follows_hole or _has_other_batch(vfs, part)):
+                with closing(_restore(vfs, directory, part, is_suspect=is_suspect)) as file:
+                    file.fsync()
+            else:
+                unrestored.append(part)
+    if has_end:
+        verdicts.remove(key, Loss.SHORTENED)
+    else:
+        verdicts.add([key], Loss.SHORTENED)
+    return unrestored
+
+
+def _has_other_batch(vfs: Vfs, restoration: Restoration) -> bool:
+    """Return whether the restoration would overwrite an intact batch with another one.
+
+    The log may have continued without its kept entries, in a release that ignores them.
+    """
+    with closing(vfs.open(restoration.path, OpenMode.READ)) as file:
+        for start, header in iter_headers(restoration.data):
+            position = restoration.position + start
+            with suppress(DecodeError):
+                stored = read_header(file.pread(HEADER_SIZE, position))
+                is_other = stored.crc != header.crc and position + stored.size <= file.size()
+                if is_other and crc_matches(file.pread(stored.size, position), 0, stored):
+                    return True
+    return False
 
 
 def _shortened_logs(
@@ -185,10 +289,11 @@ def _restore(vfs: Vfs, directory: str, restoration: Restoration, *, is_suspect: 
     return file
 
 
-def _save_as_cut_file(vfs: Vfs, restoration: Restoration, timestamp_ms: int) -> None:
+def save_as_cut_file(vfs: Vfs, directory: str, restoration: Restoration, timestamp_ms: int) -> None:
+    """Save batches that cannot be restored beside their segment. Blocks. Raises OSError."""
     name = f"{timestamp_ms}-{read_header(restoration.data).base_offset}{names.CUT_SUFFIX}"
     path = os.path.join(os.path.dirname(restoration.path), name)
-    replace_file(vfs, path, restoration.data)
+    retry_freeing_ballast(vfs, directory, partial(replace_file, vfs, path, restoration.data))
 
 
 def _empty(vfs: Vfs, directory: str, content: JournalContent) -> None:

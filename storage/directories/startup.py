@@ -162,7 +162,8 @@ def _open_directory(
         verdicts.add([*PartitionFolders(vfs).list_partition_ids(directory)], Loss.UNKNOWN_END)
         loss = (
             f"{os.path.join(path, names.JOURNAL_FILE)} was missing or damaged, so partitions "
-            "without another in-sync replica may have lost their newest records"
+            "without another in-sync replica may have lost their newest records (the broker's log "
+            "names them)"
         )
         logger.error("%s", loss)
         directory.losses.note(loss, clock.now_ms())

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 
 from storage import names
 from storage.directories import kafka_directory
-from storage.directories.loss_verdicts import parse_verdict_name
+from storage.directories.loss_verdicts import Loss, parse_verdict_name
 from storage.inspection.report import Severity
 from storage.manifest import marker_files
 from storage.scrubbing.state import STATE_FILE_NAME
@@ -117,9 +117,15 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
         elif name.startswith(f"{names.CHECKPOINTS_FOLDER}.damaged"):
             yield Severity.WARNING, name, "damaged checkpoints, moved aside; never opened again"
         elif name == names.DAMAGED_JOURNAL_FILE:
-            yield Severity.WARNING, name, "a damaged journal, moved aside; never opened again"
-        elif parse_verdict_name(name) is not None:
+            yield (
+                Severity.WARNING,
+                name,
+                "a damaged or old journal, moved aside; never opened again",
+            )
+        elif (verdict := parse_verdict_name(name)) is not None:
             what = "a log may have lost its newest records; removed when that log is opened"
+            if verdict[1] is Loss.UNREPLAYED:
+                what = "the newest records of a log whose files were absent; replayed when it opens"
             yield Severity.WARNING, name, what
         elif name.endswith(names.TEMPORARY_SUFFIX):
             yield Severity.INFO, name, "an unfinished file; not used"

@@ -18,6 +18,7 @@ from storage.config import LogConfig
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import PartitionFolders
+from storage.directories.journal_replay import Restoration, replay_kept_entries, save_as_cut_file
 from storage.directories.loss_verdicts import Loss
 from storage.errors import (
     DISK_FULL_ERRNOS,
@@ -153,6 +154,10 @@ class LogOpener:
             for directory in other_directories:
                 other = self._load(directory, topic, partition, topic_id, config, is_replicated)
                 log = self._resolve_duplicate_logs(log, other)
+            # Entries that another directory has kept are outdated once this log changes.
+            for directory in self._directories.all:
+                if directory.loss_verdicts is not None and not directory.offline:
+                    directory.loss_verdicts.remove((topic_id, partition), Loss.UNREPLAYED)
             return log
         except NewerFormat as error:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
@@ -212,13 +217,20 @@ class LogOpener:
         config: LogConfig,
         is_replicated: bool,
     ) -> Log:
+        folder = self._folders.path(directory, topic, partition)
+        verdicts, key = directory.loss_verdicts, (topic_id, partition)
+        unrestored: list[Restoration] = []
+        if verdicts is not None and verdicts.has(key, Loss.UNREPLAYED):
+            unrestored = replay_kept_entries(
+                self._vfs, folder, key, verdicts, is_suspect=directory.suspect
+            )
         load = partial(
             Log,
             topic=topic,
             topic_id=topic_id,
             partition=partition,
             directory=directory,
-            folder=self._folders.path(directory, topic, partition),
+            folder=folder,
             config=config,
             clock=self._clock,
             vfs=self._vfs,
@@ -228,14 +240,27 @@ class LogOpener:
         # On a full disk, free ballast (filler files) to open the log. Retention cannot free space
         # in a log that is not open.
         log = retry_freeing_ballast(self._vfs, directory.path, load, is_routine=True)
+        self._save_unrestored(directory, unrestored)
         # A verdict of loss stays until the manifest and the checkpoints have it (rule 77).
-        verdicts, key = directory.loss_verdicts, (topic_id, partition)
         if verdicts is not None and verdicts.has(key):
+            if (resume_offset := self._absent.resume_offset(*key)) > log.log_end_offset:
+                message = "%s may have lost records from offset %d on, and continues at offset %d"
+                _log.error(message, log.name, log.log_end_offset, resume_offset)
             if verdicts.has(key, Loss.SHORTENED):
                 log.recorder.commit()
             if self._checkpoints.try_commit():
                 verdicts.remove(key)
         return log
+
+    def _save_unrestored(self, directory: LogDirectory, parts: list[Restoration]) -> None:
+        """Save the batches that a log continues without, unless the disk is full."""
+        try:
+            for part in parts:
+                save_as_cut_file(self._vfs, directory.path, part, self._clock.timestamp_ms())
+        except OSError as error:
+            if error.errno not in DISK_FULL_ERRNOS:
+                raise
+            _log.error("the newest records of %s could not be saved: %s", part.path, error)
 
     def _confirm_partition_metadata(
         self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid

@@ -35,6 +35,7 @@ from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import PartitionFolders
+from storage.directories.loss_verdicts import Loss
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
 from storage.log.log import Log
 from storage.manager.kept_logs import open_kept_log
@@ -78,6 +79,11 @@ class UnusedFolder:
     @property
     def is_kept(self) -> bool:
         return self.path.endswith(names.KEPT_FOLDER_SUFFIX)
+
+    @property
+    def is_unreplayed(self) -> bool:
+        """Whether `path` is no folder, but the file with an absent folder's journal entries."""
+        return self.path.endswith(f".{Loss.UNREPLAYED.value}")
 
 
 class UnusedFolders:
@@ -269,6 +275,10 @@ class UnusedFolders:
                 lambda online_directory: unused.extend(self._list_unused_in(online_directory)),
                 directory,
             )
+            if (verdicts := directory.loss_verdicts) is not None and not directory.offline:
+                for topic_id, partition in verdicts.keys_with(Loss.UNREPLAYED):
+                    path = verdicts.path((topic_id, partition), Loss.UNREPLAYED)
+                    unused.append(UnusedFolder(directory, path, "", partition, topic_id))
         return unused
 
     def _list_unused_in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
@@ -386,7 +396,7 @@ class UnusedFolders:
 
     def keep(self, folder: UnusedFolder) -> UnusedFolder:
         """Keep the folder of a deleted topic for an undeletion. Returns it with its new path."""
-        if not folder.is_kept:
+        if not (folder.is_kept or folder.is_unreplayed):
             self._change_folder_if_unused(folder, self._rename_to_kept)
         return self._by_key.get(folder.key, folder)
 
@@ -437,7 +447,9 @@ class UnusedFolders:
                 return
             if any(log.folder == folder.path for log in self._deleted.copy()):
                 return
-            if not self._vfs.is_dir(folder.path):
+            if folder.is_unreplayed:
+                self._forget(folder)
+            elif not self._vfs.is_dir(folder.path):
                 if self._by_key.get(folder.key) == folder:  # somebody removed it by hand
                     self._forget(folder)
             elif folder.is_kept or self._topic_id(folder.path) == folder.topic_id:
