@@ -294,7 +294,7 @@ class AppendJournal:
     def _sync(self, files: Iterable[tuple[QueuedFile, _NewestEntry]]) -> None:
         sizes = {file: file.written for file, new in files if file.synced_size < new.file_size}
         try:
-            for group in in_groups(sizes):
+            for group in in_groups(self._vfs, sizes):
                 sync_together(self._vfs, group)
                 for file in group:
                     file.note_synced(sizes[file])

@@ -71,7 +71,7 @@ def replay_journal(vfs: Vfs, directory: str, verdicts: LossVerdicts, timestamp_m
     _, is_suspect = marks.read_stop_state(vfs, directory)
     restore = partial(_restore, vfs, directory, is_suspect=is_suspect)
     restorations = [] if content is None else [*_restorations(vfs, directory, content)]
-    for group in in_groups(part for part in restorations if not part.follows_hole):
+    for group in in_groups(vfs, (part for part in restorations if not part.follows_hole)):
         sync_together(vfs, [restore(restoration) for restoration in group])
     for restoration in restorations:
         if restoration.follows_hole:

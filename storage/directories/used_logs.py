@@ -31,6 +31,7 @@ from crc32c import crc32c
 from ottla.core.identifiers import Uuid
 from storage import names
 from storage.vfs import OpenMode, Vfs, confirm_or_rewrite
+from storage.vfs.syncing import Phases, run_alone
 
 logger = logging.getLogger(__name__)
 
@@ -65,6 +66,7 @@ class WrittenLogRegistry:
         self._free_positions: list[int] = []
         self._end_position = 0
         self._is_name_synced = False
+        self._is_sync_due = False
         self._has_warned = False
         self._lock = threading.Lock()
         self.is_enabled = False
@@ -115,9 +117,20 @@ class WrittenLogRegistry:
 
     def note_synced(self, key: _Key) -> None:
         """Record that the log's folder is synced, so that a power cut cannot remove it."""
+        run_alone(self._vfs, self.note_synced_in_phases(key))
+
+    def note_synced_in_phases(self, key: _Key) -> Phases[None]:
+        """Like `note_synced`, but the logs of a phase share one sync of the file."""
         with self._lock:
-            if (entry := self._entries.get(key)) is not None and not entry.is_synced:
-                self._store(key, entry._replace(is_synced=True), is_durable=True)
+            if (entry := self._entries.get(key)) is None or entry.is_synced:
+                return
+            self._store(key, entry._replace(is_synced=True), is_durable=False)
+            self._is_sync_due = True
+        yield ()  # the other logs of the phase write their flags
+        with self._lock:
+            if self._is_sync_due:
+                self._is_sync_due = False
+                self._write(b"", 0, is_durable=True)
 
     def forget(self, key: _Key, *, is_durable: bool = False) -> None:
         """Erase the entry of a log that was removed on purpose, if it has one."""

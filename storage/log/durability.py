@@ -109,7 +109,9 @@ class LogFlusher:
             end_offset = self._offsets.written_end_offset
             segments, flush = [active.plan_sync_of_batches()], None
         folders = [*self.unsynced_folders]
-        if self._synced_generation != generation or (flush and self._flushed_generation < 0):
+        # Recovery may have removed files, without a sync.
+        is_inherited = self._synced_generation == 0 and self._flushed_generation < 0
+        if self._synced_generation != generation or (flush and is_inherited):
             folders.append(log.folder)
         is_first = self._synced_generation < 0
         return SyncPlan(
@@ -245,16 +247,17 @@ class LogFlusher:
         if plan.flush is not None:
             self._flushed_generation = plan.generation
 
-    def cancel(self) -> None:
-        """Make the flush that is under way outdated, and ignore its result."""
-        self._log.writes.outdate_flush()
-        self._end_flush()
+    def cancel(self, plan: SyncPlan) -> None:
+        """Ignore the result of a plan. If it is a flush, it becomes outdated."""
+        if plan is self._flush:
+            self._log.writes.outdate_flush()
+            self._end_flush()
 
     def take_over(self) -> None:
         """End the event loop's flush, because this thread owns the log from now on. Blocks."""
-        if self.is_flushing:
+        if self._flush is not None:
             self._flush_waiters.clear()  # only the event loop may call them
-            self.cancel()
+            self.cancel(self._flush)
             self._log.writes.wait_for_flush()
 
     def _end_flush(self) -> None:

@@ -980,13 +980,9 @@ class Log(LogOffsets):
     def close(self) -> None:
         """Flush the log, note its state in the checkpoints, and reject further requests. Blocks."""
         if self.health.fault is None:
-            if self.log_start_offset and self.directory.has_manifests:
-                self.recorder.note_start(self.log_start_offset, self.deleted_below)
-            self.flush_scope(SyncScope.INDEXES)
-            self.active_segment.save_arrival()
-            self.snapshots.take()
-            self.checkpointer.note()
-            self.abandon("it is closed")
+            self.health.check_usable()
+            if errors := close_together([self]):
+                raise errors[self]
 
     def abandon(self, reason: str) -> None:
         """Reject all further requests. Files that are being read stay readable."""
@@ -998,6 +994,21 @@ class Log(LogOffsets):
         self.recorder.close()
         self.damage.close()
         self.segment_list.abandon()
+
+
+def close_together(logs: Sequence[Log]) -> dict[sync_round.SyncedLog, ProtocolError]:
+    """Close usable logs of one directory, and return the errors of those that stay open. Blocks."""
+    for log in logs:
+        if log.log_start_offset and log.directory.has_manifests:
+            log.recorder.note_start(log.log_start_offset, log.deleted_below)
+    errors = sync_round.flush_now(logs, SyncScope.INDEXES)
+    for log in logs:
+        if log not in errors:
+            log.active_segment.save_arrival()
+            log.snapshots.take()
+            log.checkpointer.note()
+            log.abandon("it is closed")
+    return errors
 
 
 def _note_changed(reference: weakref.ref[Log]) -> None:

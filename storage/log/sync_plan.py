@@ -1,8 +1,8 @@
 """The plan of a sync of one log's own files, and its execution in a thread (SAFETY.md, rule 76).
 
 The event loop makes a plan from the log's state, and later applies its result (durability.py). A
-thread only executes the plan. Many plans run together, and each *phase* ends with one sync of all
-their files:
+thread only executes the plan. Many plans run together, and each *phase* ends with one barrier for
+all their files (vfs/syncing.py):
 
 1. The segments, and the names in the log's folder. The batches are then durable.
 2. The indexes.
@@ -29,7 +29,8 @@ from storage.segments.indexes import IndexWrite, write_indexes
 from storage.segments.segment import SegmentPlan
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import OpenMode, Vfs
-from storage.vfs.syncing import Phases, SyncTarget, is_before_sync, run_in_phases
+from storage.vfs.interface import SyncTarget
+from storage.vfs.syncing import Phases, in_groups, is_before_sync, run_in_phases
 
 _TARGETS_PER_PHASE_MAX: Final = 8
 """A log with more files to sync takes more phases. That bounds its open files."""
@@ -99,7 +100,11 @@ def execute_plans(
     A failed sync takes the directory offline, even if nobody applies the results (rule 18).
     `before_call` runs before each call that may wait for the disk.
     """
-    return run_in_phases(vfs, [_execute(vfs, directory, plan) for plan in plans], before_call)
+    results: list[SyncResult] = []
+    for group in in_groups(vfs, plans):
+        procedures = [_execute(vfs, directory, plan) for plan in group]
+        results += run_in_phases(vfs, procedures, before_call)
+    return results
 
 
 def _execute(vfs: Vfs, directory: LogDirectory, plan: SyncPlan) -> Phases[SyncResult]:
@@ -116,7 +121,7 @@ def _execute(vfs: Vfs, directory: LogDirectory, plan: SyncPlan) -> Phases[SyncRe
                 segment.file.note_synced(segment.size)
         result.is_durable = True
         result.is_complete = flush is None or (
-            yield from _save(directory, plan, flush, result.saved)
+            yield from _save(vfs, directory, plan, flush, result.saved)
         )
     except OSError as error:
         result.error = error
@@ -139,17 +144,18 @@ def _open_targets(vfs: Vfs, plan: SyncPlan) -> Iterator[SyncTarget]:
 
 
 def _save(
-    directory: LogDirectory, plan: SyncPlan, flush: FlushPlan, saved: list[IndexWrite]
+    vfs: Vfs, directory: LogDirectory, plan: SyncPlan, flush: FlushPlan, saved: list[IndexWrite]
 ) -> Phases[bool]:
     """Save the indexes and the manifest. Returns False if the flush is outdated."""
     with flush.writes.holding_folder(plan.generation) as is_current:
         if not is_current:
-            flush.recorder.commit()  # the batches may rely on a change that an earlier step made
+            # The batches may rely on a change of the manifest that an earlier step has made.
+            yield from flush.recorder.change_in_phases(None)
             return False
         if directory.used_logs is not None:
-            directory.used_logs.note_synced(flush.partition_key)
+            yield from directory.used_logs.note_synced_in_phases(flush.partition_key)
         indexes = [index for segment in plan.segments for index in segment.indexes]
-        yield from write_indexes(indexes, [flush.folder], saved)
+        yield from write_indexes(vfs, indexes, [flush.folder], saved)
         if flush.list_segments is not None:
-            flush.recorder.change(flush.list_segments)
+            yield from flush.recorder.change_in_phases(flush.list_segments)
     return True

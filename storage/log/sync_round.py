@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Protocol
 
 from ottla.core.errors import ProtocolError
@@ -98,6 +98,10 @@ class FileRound:
                     remaining.append(log)
         return remaining
 
+    def cancel(self) -> None:
+        for log, plan in self._plans.items():
+            log.durability.cancel(plan)
+
 
 def flush_now(logs: Sequence[SyncedLog], scope: SyncScope) -> dict[SyncedLog, ProtocolError]:
     """Flush usable logs of one directory in this thread, and return their errors. Blocks."""
@@ -110,14 +114,15 @@ def flush_now(logs: Sequence[SyncedLog], scope: SyncScope) -> dict[SyncedLog, Pr
 
 
 async def flush_in_thread(
-    logs: Iterable[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
+    logs: Sequence[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
 ) -> dict[SyncedLog, ProtocolError]:
     """Flush the usable logs of one directory, many together, and return their errors.
 
     A log first waits for the flush that is under way. An outdated flush is repeated.
     """
     errors: dict[SyncedLog, ProtocolError] = {}
-    for group in in_groups(logs):
+    for whole_group in in_groups(logs[0].vfs, logs) if logs else ():
+        group: Sequence[SyncedLog] = whole_group
         while group := [log for log in group if log.health.usable]:
             busy = [log for log in group if log.durability.is_flushing]
             if not (idle := [log for log in group if not log.durability.is_flushing]):
@@ -129,8 +134,7 @@ async def flush_in_thread(
             try:
                 await in_thread(sync_round.run)
             except BaseException:
-                for log in idle:
-                    log.durability.cancel()
+                sync_round.cancel()
                 raise
             sync_round.finish()
             errors |= sync_round.errors
@@ -139,7 +143,7 @@ async def flush_in_thread(
 
 
 async def flush_in_background(
-    logs: Iterable[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
+    logs: Sequence[SyncedLog], scope: SyncScope, in_thread: ThreadRunner
 ) -> None:
     """Like `flush_in_thread`, but only log the errors."""
     for log, error in (await flush_in_thread(logs, scope, in_thread)).items():

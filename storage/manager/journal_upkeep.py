@@ -52,8 +52,11 @@ class JournalUpkeep:
         has_entries = journal.has_entries
         entries = await self._threads.run(directory, journal.live_entries) if has_entries else None
         watched = self._logs.agenda(directory).watched
-        logs = [log for log in watched if log.recovery_point < log.synced_end_offset]
-        await flush_in_background(logs, SyncScope.ALL, self._threads.of(directory))
+        ends = {log: log.synced_end_offset for log in watched}
+        # Most logs need only a sync of their batches. Unlike a flush, that delays no roll.
+        for scope in (SyncScope.BATCHES, SyncScope.ALL):
+            logs = [log for log, end_offset in ends.items() if log.recovery_point < end_offset]
+            await flush_in_background(logs, scope, self._threads.of(directory))
         if entries is not None:
             await self._threads.run(directory, _retire, journal, entries)
 

@@ -51,13 +51,12 @@ from storage.manager.moving import MovingLogs
 from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs
 from storage.manager.opener import LogOpener
 from storage.manager.placement import NewReplicaPlacement, Placement
-from storage.manager.unused_folders import UnusedFolders, close_log
+from storage.manager.unused_folders import UnusedFolders, close_log, close_logs
 from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs
 
 __all__ = ["LogDirectory", "LogManager", "StopState"]
 
-CLOSE_THREAD_COUNT = 4  # logs that are synced at the same time when all are closed
 SAMPLED_TOPICS_MAX = 100
 # The time limits for the test write to each disk. The second limit applies only if no disk has met
 # the first.
@@ -531,12 +530,14 @@ class LogManager:
                     synced_paths.discard(directory.path)
             except OSError as error:
                 directory.fail(error)
-        # Close several logs at once: the file system combines waiting syncs into one commit.
-        with ThreadPoolExecutor(CLOSE_THREAD_COUNT, "log-close") as closers:
-            logs = [log for log in self.logs() if log.directory.running]
-            for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
-                if not closed:
-                    synced_paths.discard(log.directory.path)
+        running = [directory for directory in self.directories if directory.running]
+        with ThreadPoolExecutor(len(self.directories), "log-close") as closers:
+            logs = [*map(self._logs.in_directory, running)]
+            for directory, own, synced in zip(
+                running, logs, closers.map(close_logs, logs), strict=True
+            ):
+                if len(synced) < len(own):
+                    synced_paths.discard(directory.path)
         for directory in self.directories:
             self._directories.close_journal(directory)
         self._directories.mark_failed()

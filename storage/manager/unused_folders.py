@@ -18,14 +18,13 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
 from ottla.core.clock import Clock
-from ottla.core.errors import ProtocolError
 from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import NIL_UUID, Uuid
@@ -37,10 +36,11 @@ from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import PartitionFolders
 from storage.directories.loss_verdicts import Loss
 from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
-from storage.log.log import Log
+from storage.log.log import Log, close_together
 from storage.manager.kept_logs import open_kept_log
 from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs, PartitionKey
 from storage.vfs import Vfs, read_file
+from storage.vfs.syncing import in_groups
 
 logger = logging.getLogger(__name__)
 
@@ -207,16 +207,21 @@ class UnusedFolders:
         """
         for log in filter(concerns, [*self._deleted]):
             log.writes.run()
-        for log in filter(concerns, [*self._released.values()]):
-            folder = UnusedFolder(log.directory, log.folder, log.topic, log.partition, log.topic_id)
+        for group in in_groups(self._vfs, filter(concerns, [*self._released.values()])):
             with self._closing:
-                if self._released.get(folder.key) is log:
-                    is_synced = close_log(log)
+                logs = [
+                    log for log in group if self._released.get((log.topic_id, log.partition)) is log
+                ]
+                synced = close_logs(logs)
+                for log in logs:
                     log.abandon("it is deleted")
                     log.writes.run()  # waits for a step that is under way
+                    folder = UnusedFolder(
+                        log.directory, log.folder, log.topic, log.partition, log.topic_id
+                    )
                     with self._lock:
                         self._by_key[folder.key] = folder
-                        self._is_synced[folder.key] = is_synced
+                        self._is_synced[folder.key] = log in synced
                         del self._released[folder.key]
 
     def sync_for_clean_stop(self, directory: LogDirectory) -> bool:
@@ -505,12 +510,22 @@ def _unreadable_problem(folders: Sequence[UnusedFolder]) -> Problem:
 
 def close_log(log: Log) -> bool:
     """Close a log. Returns whether all its records are synced. Blocks."""
-    if not log.health.usable:  # its last appends may never have been synced
-        log.writes.wait_for_flush()  # the caller may rename the folder
-        return False
-    try:
-        log.close()
-    except ProtocolError as error:
-        logger.error("%s", error)
-        return False
-    return True
+    return log in close_logs([log])
+
+
+def close_logs(logs: Iterable[Log]) -> set[Log]:
+    """Close logs together, and return those all of whose records are synced. Blocks."""
+    by_directory: dict[LogDirectory, list[Log]] = {}
+    for log in logs:
+        by_directory.setdefault(log.directory, []).append(log)
+        log.writes.wait_for_flush()  # the caller may rename the folder, also of a failed log
+    synced: set[Log] = set()
+    for own_logs in by_directory.values():
+        for group in in_groups(own_logs[0].vfs, own_logs):
+            # The last appends of an unusable log may never have been synced.
+            usable = [log for log in group if log.health.usable]
+            errors = close_together(usable)
+            synced.update(log for log in usable if log not in errors)
+            for message in dict.fromkeys(map(str, errors.values())):
+                logger.error("%s", message)
+    return synced

@@ -27,7 +27,9 @@ from storage.ballast import retry_freeing_ballast
 from storage.errors import DISK_FULL_ERRNOS
 from storage.manifest.manifest import SEGMENT_ENTRY_BYTES_MIN, VERSION, Manifest, decode, encode
 from storage.segments.scan import read_filling_bad_pages
-from storage.vfs import OpenMode, Vfs, VfsFile, confirm_or_rewrite, replace_file
+from storage.vfs import OpenMode, Vfs, VfsFile, confirm_or_rewrite
+from storage.vfs.interface import write_temporary_file
+from storage.vfs.syncing import Phases
 
 SLOT_BYTES_MIN: Final = 4096
 FILE_BYTES_MAX: Final = 256 << 20
@@ -85,17 +87,17 @@ class ManifestFile:
     def sync(self) -> None:
         """Make the file durable as it was read. An earlier process may have died before that."""
         with contextlib.closing(self._vfs.open(self.path, OpenMode.READ)) as file:
-            self._sync_inherited_slot(file)
+            self._confirm_inherited_slot()
+            file.fsync()
         self._vfs.fsync_dir(os.path.dirname(self.path))
         self._is_synced = True
 
-    def _sync_inherited_slot(self, file: VfsFile) -> None:
-        """Sync the current slot, although an earlier sync may have failed (SAFETY.md, rule 75)."""
+    def _confirm_inherited_slot(self) -> None:
+        """Prepare the current slot for a sync. An earlier one may have failed (rule 75)."""
         start = (1 - self._next_slot) * self._slot_bytes
         confirm = partial(confirm_or_rewrite, self._vfs, self.path, start, start + self._slot_bytes)
         directory = os.path.dirname(os.path.dirname(self.path))
         retry_freeing_ballast(self._vfs, directory, confirm, is_routine=True)
-        file.fsync()
 
     def forget(self) -> None:
         """Make the next write replace the whole file.
@@ -104,7 +106,7 @@ class ManifestFile:
         """
         self._slot_bytes = 0
 
-    def write(self, manifest: Manifest, *, is_durable: bool) -> None:
+    def write(self, manifest: Manifest, *, is_durable: bool) -> Phases[None]:
         """Write the manifest. Without `is_durable`, it survives a process crash but no power cut.
 
         If a full disk has no room for larger slots, the last segments are left out. Recovery then
@@ -112,19 +114,21 @@ class ManifestFile:
         repeated, since it rewrites its whole slot.
         """
         slot = _encode_slot(manifest)
-        if len(slot) <= self._slot_bytes and self._overwrite(slot, is_durable=is_durable):
+        if len(slot) <= self._slot_bytes and (
+            yield from self._overwrite(slot, is_durable=is_durable)
+        ):
             return
         try:
-            self._create(slot)
+            yield from self._create(slot)
         except OSError as error:
             if error.errno not in DISK_FULL_ERRNOS or not 0 < self._slot_bytes < len(slot):
                 raise
             surplus_entries = (len(slot) - self._slot_bytes) // SEGMENT_ENTRY_BYTES_MIN + 1
             shorter = replace(manifest, segments=manifest.segments[:-surplus_entries])
-            if not self._overwrite(_encode_slot(shorter), is_durable=is_durable):
+            if not (yield from self._overwrite(_encode_slot(shorter), is_durable=is_durable)):
                 raise
 
-    def _overwrite(self, slot: bytes, *, is_durable: bool) -> bool:
+    def _overwrite(self, slot: bytes, *, is_durable: bool) -> Phases[bool]:
         """Overwrite the older slot.
 
         Returns False if the file was removed, or its size has changed.
@@ -135,7 +139,8 @@ class ManifestFile:
             if file.size() != 2 * self._slot_bytes:
                 return False
             if not self._is_synced:
-                self._sync_inherited_slot(file)
+                self._confirm_inherited_slot()
+                yield [file]
                 self._is_synced = True
             position, rest = self._next_slot * self._slot_bytes, memoryview(slot)
             directory = os.path.dirname(os.path.dirname(self.path))
@@ -147,19 +152,22 @@ class ManifestFile:
                     raise OSError(errno.EIO, "a write took no bytes", self.path)
                 position, rest = position + count, rest[count:]
             if is_durable:
-                file.fsync()
+                yield [file]
                 self._next_slot = 1 - self._next_slot
         return True
 
-    def _create(self, slot: bytes) -> None:
+    def _create(self, slot: bytes) -> Phases[None]:
         """Replace the file with one that has `slot` in both slots, and room for it to double."""
         slot_bytes = SLOT_BYTES_MIN
         while slot_bytes < 2 * len(slot):
             slot_bytes *= 2
+        data = 2 * slot.ljust(slot_bytes, b"\0")
         try:
-            replace_file(
-                self._vfs, self.path, 2 * slot.ljust(slot_bytes, b"\0"), is_overwritten=True
-            )
+            file = write_temporary_file(self._vfs, self.path, data, is_overwritten=True)
+            with contextlib.closing(file):
+                yield [file]
+            self._vfs.rename(file.path, self.path)
+            yield [os.path.dirname(self.path)]
         except OSError:
             with contextlib.suppress(OSError):  # a full disk needs the space
                 self._vfs.unlink(self.path + names.TEMPORARY_SUFFIX)

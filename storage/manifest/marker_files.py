@@ -49,6 +49,7 @@ from storage.segments.entries import (
 )
 from storage.segments.scan import read_filling_bad_pages, walk_headers
 from storage.vfs import OpenMode, Vfs, read_file, read_file_uncached, replace_file, write_all
+from storage.vfs.syncing import Phases
 
 logger = logging.getLogger(__name__)
 
@@ -164,7 +165,7 @@ class MarkerFiles:
     def with_next_generation(self, manifest: Manifest) -> Manifest:
         return manifest
 
-    def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
+    def write(self, manifest: Manifest, *, is_durable: bool) -> Phases[bool]:
         """Write the fields that have changed.
 
         The state of the deletions, the index checksums and `is_refilling` are always made durable.
@@ -175,7 +176,7 @@ class MarkerFiles:
             self._write_compaction_state(encode_state(manifest.deletions))
         if manifest.is_refilling != written.is_refilling:
             self._create_or_remove_marker(REFILLING_FILE, manifest.is_refilling)
-            self._vfs.fsync_dir(self._folder)
+            yield [self._folder]
         self._written = written.changed(
             deletions=manifest.deletions, is_refilling=manifest.is_refilling
         )

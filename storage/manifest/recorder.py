@@ -31,7 +31,6 @@ import os
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 
 from storage.errors import DISK_FULL_ERRNOS
 from storage.manifest.file import ManifestFile
@@ -41,6 +40,7 @@ from storage.manifest.store import FileStore, ManifestEdit, ManifestStore
 from storage.manifest.trust import LogTrust
 from storage.segments.entries import ManifestSegmentEntry
 from storage.vfs import Vfs
+from storage.vfs.syncing import Phases, run_alone
 
 __all__ = ["ManifestEdit", "ManifestRecorder"]
 
@@ -69,7 +69,8 @@ class ManifestRecorder:
         self._file = FileStore(vfs, folder, file)
         self._store: ManifestStore = markers or self._file
         self._may_import = may_import
-        self._sync_folder_name = partial(vfs.fsync_dir, os.path.dirname(folder))
+        self._vfs = vfs
+        self._parent = os.path.dirname(folder)
         self._is_closed = False
         self._checkpoint_copy: tuple[object, bytes] = (
             None,
@@ -143,9 +144,7 @@ class ManifestRecorder:
 
     def change(self, edit: ManifestEdit, *, is_durable: bool = True) -> None:
         """Commit a change. If that fails, the next commit includes it."""
-        with self._lock:
-            self.manifest = edit(self.manifest)
-            self.commit(is_durable=is_durable)
+        run_alone(self._vfs, self.change_in_phases(edit, is_durable=is_durable))
 
     def try_change(self, edit: ManifestEdit, *, is_durable: bool = True) -> None:
         """Commit a change, but ignore a full disk.
@@ -220,20 +219,28 @@ class ManifestRecorder:
 
     # Writing
 
-    def commit(self, *, is_durable: bool = True) -> None:
+    def commit(self) -> None:
         """Write the manifest if it has changed, or import the marker files if that is due."""
+        run_alone(self._vfs, self.change_in_phases(None))
+
+    def change_in_phases(
+        self, edit: ManifestEdit | None, *, is_durable: bool = True
+    ) -> Phases[None]:
+        """Apply `edit` if there is one, and commit. Other changes wait until the last phase."""
         with self._lock:
+            if edit is not None:
+                self.manifest = edit(self.manifest)
             if self._is_closed or self._store.has_swap_files_pending or not self.is_dirty:
                 return
-            if not (self._should_import_marker_files and self._import_marker_files()):
-                self._write(self._store, is_durable=is_durable)
+            if not (self._should_import_marker_files and (yield from self._import_marker_files())):
+                yield from self._write(self._store, is_durable=is_durable)
 
-    def _write(self, store: ManifestStore, *, is_durable: bool) -> None:
+    def _write(self, store: ManifestStore, *, is_durable: bool) -> Phases[None]:
         self.manifest = store.with_next_generation(self.manifest)
-        if store.write(self.manifest, is_durable=is_durable):
+        if (yield from store.write(self.manifest, is_durable=is_durable)):
             self._committed = self.manifest
 
-    def _import_marker_files(self) -> bool:
+    def _import_marker_files(self) -> Phases[bool]:
         """Replace the marker files with a manifest.
 
         Returns False if the disk has no space for the manifest. The markers then stay in use.
@@ -242,8 +249,8 @@ class ManifestRecorder:
             # A flush syncs the folder's name before it lists a segment. Without that name, a power
             # cut would leave only the copy in the checkpoints, as if somebody had removed the log.
             if not self.manifest.segments:
-                self._sync_folder_name()
-            self._write(self._file, is_durable=True)
+                yield [self._parent]
+            yield from self._write(self._file, is_durable=True)
         except OSError as error:
             if error.errno not in DISK_FULL_ERRNOS or self._file.exists:
                 raise
@@ -271,4 +278,4 @@ class ManifestRecorder:
         """Write the manifest again after somebody has removed the folder's files."""
         with self._lock:
             if self.has_manifest:
-                self._write(self._file, is_durable=True)
+                run_alone(self._vfs, self._write(self._file, is_durable=True))

@@ -23,6 +23,7 @@ from storage.manifest.manifest import Manifest
 from storage.segments import swap
 from storage.segments.entries import ManifestSegmentEntry
 from storage.vfs import Vfs, read_uncached
+from storage.vfs.syncing import Phases
 
 ManifestEdit: TypeAlias = Callable[[Manifest], Manifest]
 
@@ -44,7 +45,7 @@ class ManifestStore(Protocol):
     def with_next_generation(self, manifest: Manifest) -> Manifest:
         """Return `manifest` with the generation of the next write."""
 
-    def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
+    def write(self, manifest: Manifest, *, is_durable: bool) -> Phases[bool]:
         """Write `manifest`, and return whether it counts as committed."""
 
     def write_log_start_marker(self, offset: int) -> None:
@@ -89,8 +90,8 @@ class FileStore:
     def with_next_generation(self, manifest: Manifest) -> Manifest:
         return replace(manifest, generation=manifest.generation + 1)
 
-    def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
-        self._file.write(manifest, is_durable=is_durable)
+    def write(self, manifest: Manifest, *, is_durable: bool) -> Phases[bool]:
+        yield from self._file.write(manifest, is_durable=is_durable)
         return is_durable
 
     def write_log_start_marker(self, offset: int) -> None:

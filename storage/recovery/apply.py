@@ -134,8 +134,15 @@ def recover_log(
         or (had_records and directory.has_loss_verdict(partition_key, Loss.UNKNOWN_END))
     ):
         _save_resume_offset(directory, checkpoints, key, judgement.synced_offset)
-    if stop is not StopState.CLEAN:
-        _sync_newest_manifest(survey, file)
+    written = None if survey.source is ManifestSource.COPY else survey.record
+    if stop is not StopState.CLEAN and _is_newer_than_its_copy(survey):
+        # The manifest may be only in the page cache. If a power cut undid its write, the next start
+        # would mistake the older manifest for a restored file. So no file changes before its sync,
+        # and the checkpoints keep their copy until then.
+        if judgement.findings or survey.record.pending_swap is not None:
+            _sync_manifest(file)
+        else:
+            written = survey.copy  # the first flush commits it, together with those of other logs
     # This writer keeps the bytes that recovery removes from the log, in separate files.
     keeper = RemovedBytesSaver(vfs, folder, clock.timestamp_ms(), file_names)
     bases = _apply_verdicts(vfs, folder, survey, judgement, keeper)
@@ -169,7 +176,7 @@ def recover_log(
         vfs,
         folder,
         manifest,
-        written=None if survey.source is ManifestSource.COPY else survey.record,
+        written=written,
         file=file,
         markers=markers if survey.source is ManifestSource.MARKERS else None,
         may_import=lambda: directory.has_manifests,
@@ -199,19 +206,17 @@ def _save_resume_offset(
         directory.loss_verdicts.add([(key.topic_id, key.partition)], Loss.UNKNOWN_END)
 
 
-def _sync_newest_manifest(survey: LogFolderScan, file: ManifestFile) -> None:
-    """Sync a manifest that is newer than its copy, since it may be only in the page cache.
-
-    The log is about to act on that manifest and to copy it. If a power cut then undid the write,
-    the next start would mistake the older manifest for a restored file.
-    """
+def _is_newer_than_its_copy(survey: LogFolderScan) -> bool:
     copy_generation = survey.copy.generation if survey.copy else 0
-    if survey.source is ManifestSource.MANIFEST and survey.record.generation > copy_generation:
-        try:
-            file.sync()
-        except OSError as error:
-            if error.errno not in DISK_FULL_ERRNOS:  # a full disk must not keep the log closed
-                raise
+    return survey.source is ManifestSource.MANIFEST and survey.record.generation > copy_generation
+
+
+def _sync_manifest(file: ManifestFile) -> None:
+    try:
+        file.sync()
+    except OSError as error:
+        if error.errno not in DISK_FULL_ERRNOS:  # a full disk must not keep the log closed
+            raise
 
 
 def _complete_marker_file_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:

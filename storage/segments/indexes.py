@@ -15,6 +15,7 @@ memory. A crash loses indexes that were not saved; recovery rebuilds them from t
 
 from __future__ import annotations
 
+import os
 import sys
 from array import array
 from bisect import bisect_left, bisect_right
@@ -26,9 +27,11 @@ from typing import NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
 from storage.errors import DISK_FULL_ERRNOS
+from storage.names import TEMPORARY_SUFFIX
 from storage.segments.scan import read_filling_bad_pages
-from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
-from storage.vfs.syncing import Phases, run_in_phases
+from storage.vfs import OpenMode, Vfs, VfsFile, write_all
+from storage.vfs.interface import write_temporary_file
+from storage.vfs.syncing import Phases, run_alone
 
 OFFSET_ENTRY_SIZE = 8
 TIME_ENTRY_SIZE = 12
@@ -38,7 +41,7 @@ _OFFSET_ENTRY_STRUCT = Struct(">ii")
 _TIME_ENTRY_STRUCT = Struct(">qi")
 _RawEntry: TypeAlias = tuple[int, int]
 """The two fields of an entry as the file has them. The offset is relative."""
-_INDEXES_PER_PHASE_MAX = 4  # bounds the open files of a log with many unsaved segments
+_INDEXES_PER_PHASE_MAX = 6  # bounds the open files of a log with many unsaved segments
 _IS_LITTLE_ENDIAN = sys.byteorder == "little"
 
 
@@ -327,8 +330,9 @@ class OnDiskTimeIndex:
 class IndexWrite(NamedTuple):
     """The content that an index lacks on the disk, copied at one moment.
 
-    A thread calls `write`, and syncs the files that it returns. The owner of the index then calls
-    `on_saved`. An index that `is_optional` is left out if the disk is full.
+    A thread calls `write`, syncs the files that it returns, and renames the temporary ones. The
+    owner of the index then calls `on_saved`. An index that `is_optional` is left out if the disk is
+    full.
     """
 
     write: Callable[[], list[VfsFile]]
@@ -337,7 +341,7 @@ class IndexWrite(NamedTuple):
 
 
 def write_indexes(
-    indexes: Sequence[IndexWrite], folders: Sequence[str], saved: list[IndexWrite]
+    vfs: Vfs, indexes: Sequence[IndexWrite], folders: Sequence[str], saved: list[IndexWrite]
 ) -> Phases[None]:
     """Write and sync the indexes and `folders`, and add each synced index to `saved`."""
     for group in batched(indexes, _INDEXES_PER_PHASE_MAX, strict=False):
@@ -350,13 +354,17 @@ def write_indexes(
                 if not (index.is_optional and error.errno in DISK_FULL_ERRNOS):
                     raise
         yield [*files, *folders]
+        if temporary := [file.path for file in files if file.path.endswith(TEMPORARY_SUFFIX)]:
+            for path in temporary:
+                vfs.rename(path, path.removesuffix(TEMPORARY_SUFFIX))
+            yield [os.path.dirname(temporary[0])]
         saved += written
 
 
 def save_indexes(vfs: Vfs, indexes: Sequence[IndexWrite]) -> None:
     """Write and sync indexes that no other thread uses. Blocks. Raises OSError."""
     saved: list[IndexWrite] = []
-    run_in_phases(vfs, [write_indexes(indexes, (), saved)])
+    run_alone(vfs, write_indexes(vfs, indexes, (), saved))
     for index in saved:
         index.on_saved()
 
@@ -366,14 +374,12 @@ def write_entries(
 ) -> list[VfsFile]:
     """Write the entries that `encode(0)` returns, of which the file already has `saved_count`.
 
-    If the file has exactly `saved_count` entries, the others are appended, and the file is returned
-    for a sync. Otherwise the whole file is replaced durably, since a crash must not leave half of a
-    synced index.
+    If the file has exactly `saved_count` entries, the others are appended. Otherwise all go to a
+    temporary file, since a crash must not leave half of a synced index. Returns the file to sync.
     """
     file = vfs.open(path, OpenMode.CREATE)
     if file.size() != saved_count * entry_size:
-        replace_file(vfs, path, encode(0))
-        return []
+        return [write_temporary_file(vfs, path, encode(0), is_overwritten=False)]
     if data := encode(saved_count):
         write_all(file, data)
     return [file]

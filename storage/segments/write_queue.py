@@ -216,7 +216,12 @@ class QueuedFile:
         self.note_synced(size)
 
     def note_synced(self, size: int) -> None:
-        """Note that the first `size` bytes of the file are on the disk."""
+        """Note that a sync has covered the first `size` bytes of the file.
+
+        Raises the OSError of an earlier sync or write-back, which a barrier does not report.
+        """
+        if (error := self._sync_error or self._write_back_error) is not None:
+            raise error
         self.synced_size = max(self.synced_size, size)
 
     def note_durable(self, size: int) -> None:

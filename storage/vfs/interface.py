@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final, Protocol, TypeAlias
@@ -100,6 +102,10 @@ class VfsFile(Protocol):
         ...
 
 
+type SyncTarget = VfsFile | str
+"""An open file, or the path of a folder."""
+
+
 class VfsLock(Protocol):
     """A lock that the process holds until `release()`, or until the process ends."""
 
@@ -139,8 +145,13 @@ class Vfs(Protocol):
         """Make the names in a folder durable."""
         ...
 
-    def begin_dir_sync(self, path: str) -> int | None:
-        """Start the sync of a folder, as `operating_system.begin_sync` does for a file."""
+    def barrier(
+        self, targets: Sequence[SyncTarget], before_call: Callable[[], object]
+    ) -> dict[SyncTarget, OSError]:
+        """Make these files and folders durable together, and return the error of each that is not.
+
+        `before_call` runs before each call that may wait for a disk.
+        """
         ...
 
     def boot_id(self) -> str:
@@ -254,6 +265,14 @@ def replace_file(vfs: Vfs, path: str, data: Buffer, *, is_overwritten: bool = Fa
     After a crash, the file has the old or the new content. Set `is_overwritten` if the file will
     later be changed in place, also on a full disk.
     """
+    with closing(write_temporary_file(vfs, path, data, is_overwritten=is_overwritten)) as file:
+        file.fsync()
+    vfs.rename(file.path, path)
+    vfs.fsync_dir(os.path.dirname(path))
+
+
+def write_temporary_file(vfs: Vfs, path: str, data: Buffer, *, is_overwritten: bool) -> VfsFile:
+    """Write the file that is to replace `path` after its sync. See `replace_file`."""
     temporary = path + ".tmp"
     if vfs.exists(temporary):
         vfs.unlink(temporary)
@@ -262,8 +281,7 @@ def replace_file(vfs: Vfs, path: str, data: Buffer, *, is_overwritten: bool = Fa
         if is_overwritten:
             disable_copy_on_write(file.fileno)
         write_all(file, data)
-        file.fsync()
-    finally:
+    except BaseException:
         file.close()
-    vfs.rename(temporary, path)
-    vfs.fsync_dir(os.path.dirname(path))
+        raise
+    return file

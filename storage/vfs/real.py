@@ -10,11 +10,13 @@ import resource
 import shutil
 import sys
 import uuid
+from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
 
 from ottla.core.system import operating_system
 from ottla.core.system.disk_space import REAL_AMOUNT_MAX, is_known_space
+from storage.vfs.barrier import FileSystem, sync_targets
 from storage.vfs.btrfs import delayed_allocation_bytes
 from storage.vfs.interface import (
     UNLIMITED_FREE_BYTES,
@@ -22,6 +24,7 @@ from storage.vfs.interface import (
     FileSystemCapacity,
     InodeCounts,
     OpenMode,
+    SyncTarget,
 )
 from storage.vfs.mount_points import mount_point_text
 from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
@@ -156,17 +159,19 @@ class OsFile:
 class OsLock:
     """An flock. The kernel releases it when the process ends, for whatever reason."""
 
-    __slots__ = ("_descriptor",)
+    __slots__ = ("_descriptor", "_file_system")
 
     def __init__(self, path: str) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             operating_system.lock_file(self._descriptor)
+            self._file_system: FileSystem | None = FileSystem.of_lock_file(path)
         except BaseException:
             os.close(self._descriptor)
             raise
 
     def release(self) -> None:
+        self._file_system = None
         if self._descriptor >= 0:
             descriptor, self._descriptor = self._descriptor, -1
             os.close(descriptor)
@@ -211,16 +216,10 @@ class OsVfs:
         if not operating_system.sync_folder(path):
             _warn_of_unsynced_folders(self.mount_point(path))
 
-    def begin_dir_sync(self, path: str) -> int | None:
-        descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            return operating_system.begin_sync(descriptor)
-        except OSError as error:
-            if error.errno not in operating_system.NO_FOLDER_SYNC_ERRORS:
-                raise
-            return None
-        finally:
-            os.close(descriptor)
+    def barrier(
+        self, targets: Sequence[SyncTarget], before_call: Callable[[], object]
+    ) -> dict[SyncTarget, OSError]:
+        return sync_targets(self, targets, before_call)
 
     def boot_id(self) -> str:
         return operating_system.boot_id() or _random_identity()

@@ -33,6 +33,7 @@ CHANGES = (
     "truncate, quiet, append + append + append",
     "reset, sync, append, large",
     "expire, sync, append",
+    "fail, sync, append",
     "compact",
     "settle",
     "move, sync, append",

@@ -13,6 +13,7 @@ history that it has had.
 """
 
 import asyncio
+import errno
 import os
 import pickle
 import random
@@ -82,7 +83,7 @@ def _lose_unsynced_changes(node):
 
 
 @lru_cache(maxsize=1_000)  # most scripts pass through the same states
-def _check_crashes(state):
+def _check_crashes(state, is_offline):
     for crash in ("kill", "lose all", "tear"):
         vfs, store = memory_vfs.MemoryVfs(seed=len(state)), MemoryStore()
         vfs._root, store.values, model, timestamp_ms = pickle.loads(state)  # noqa: S301
@@ -92,7 +93,7 @@ def _check_crashes(state):
             vfs.power_cut()
         manager = start(vfs, store, ManualClock(timestamp_ms=timestamp_ms), 2)
         stops = {directory.reported_stop_state for directory in manager.directories}
-        assert StopState.UNCLEAN not in stops, "the stop counts as unclean"
+        assert is_offline or StopState.UNCLEAN not in stops, "the stop counts as unclean"
         if not model.is_leaving:
             model.check(manager.open_log("t", 0, TOPIC_ID, CONFIG, may_exist=True))
 
@@ -113,7 +114,7 @@ class Story:
         self.model = Model()
         self.leader_epoch = self.number = self.new_history_offset = 0
         self.tasks = []
-        self.asks_for_syncs = True
+        self.asks_for_syncs, self.has_failing_disk = True, False
         self.use_log(self.manager.open_log("t", 0, TOPIC_ID, CONFIG))
 
     # The replica
@@ -259,6 +260,12 @@ class Story:
     def snapshot(self):
         self.housekeeping(SNAPSHOT_DELAY_MS_MAX)
 
+    def fail(self):
+        """Make the next sync of a log's file or folder fail."""
+        self.has_failing_disk = True
+        self.vfs.fail("fsync", errno.EIO, path="t-0")
+        self.vfs.fail("fsync_dir", errno.EIO, path="t-0")
+
     def checkpoint(self):
         self.log.checkpointer.note()
         self.in_background(self.manager.housekeeping.checkpoint_writer.commit_in_thread())
@@ -269,9 +276,10 @@ class Story:
         if not self.threads.has_paused:
             return
         self.count()
-        assert not any(directory.offline for directory in self.manager.directories)
+        is_offline = any(directory.offline for directory in self.manager.directories)
+        assert self.has_failing_disk or not is_offline
         state = self.vfs._root, self.store.values, self.model, self.clock.timestamp_ms()
-        _check_crashes(pickle.dumps(state))
+        _check_crashes(pickle.dumps(state), is_offline)
 
     async def run(self, script):
         threads, loop = self.threads, asyncio.get_running_loop()
@@ -304,11 +312,12 @@ class Story:
         assert writers.cancelled(), writers.exception()
         for task in self.tasks:
             task.result()
-        assert self.log.synced_end_offset == self.log.log_end_offset, "a sync never ends"
+        is_synced = self.log.synced_end_offset == self.log.log_end_offset
+        assert is_synced or self.log.directory.offline, "a sync never ends"
 
     def _run_in_one_turn(self, commands):
         for name in commands.split(" + "):
-            if not self.model.is_leaving:
+            if not (self.model.is_leaving or self.log.directory.offline):
                 getattr(self, name)()
 
 

@@ -78,7 +78,7 @@ def become_macos() -> None:
     _remove(ONLY_LINUX)
     sys.addaudithook(_hide_kernel_folders)
     find = ctypes.CDLL.__getattr__
-    absent = dict.fromkeys(("prctl", "preadv64v2", "sync_file_range"), "absent")
+    absent = dict.fromkeys(("prctl", "preadv64v2", "sync_file_range", "syncfs"), "absent")
     ctypes.CDLL.__getattr__ = lambda library, name: find(library, absent.get(name, name))
     get_limit, set_limit, files = resource.getrlimit, resource.setrlimit, resource.RLIMIT_NOFILE
     hard = get_limit(files)[1]

@@ -271,6 +271,7 @@ class MemoryVfs:
         self.has_direct_reads = True
         self.timestamp_ms = lambda: None  # the clock for the times of files
         self.incarnation = 0
+        self.barrier_count = 0
         self.locks: set[str] = set()
         self.mutex = threading.RLock()
         self.short_write_sizes: list[int] = []
@@ -402,8 +403,16 @@ class MemoryVfs:
             guard.crash_if_due()
             self._folder(path).sync()
 
-    def begin_dir_sync(self, path: str) -> None:
-        pass
+    def barrier(self, targets, before_call):
+        self.barrier_count += 1
+        errors = {}
+        for target in targets:
+            before_call()
+            try:
+                self.fsync_dir(target) if isinstance(target, str) else target.fsync()
+            except OSError as error:
+                errors[target] = error
+        return errors
 
     def boot_id(self) -> str:
         return f"boot-{self._boots}"

@@ -18,6 +18,7 @@ from storage.directories.marks import MarkState, read_stop_state, write_mark
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
 from storage.vfs import OpenMode, read_file, replace_file
+from storage.vfs.syncing import run_alone
 from tests.support.storage.memory_vfs import MemoryVfs
 
 
@@ -71,12 +72,12 @@ def test_the_raft_log_the_manifest_and_the_mark_survive_a_refused_overwrite():
     vfs = disk()
     raft_log = RaftLog.create(vfs, "/data", 1, bytes(16), preallocated_bytes=8192)
     file = ManifestFile(vfs, "/data/t-0")
-    file.write(Manifest(bytes(16), 0, generation=1), is_durable=True)
+    run_alone(file._vfs, file.write(Manifest(bytes(16), 0, generation=1), is_durable=True))
     write_mark(vfs, "/data", MarkState.RUNNING, 1)
     for name, times in (("journal", 1), ("manifest", 1), ("stop.mark", 2)):
         vfs.fail("write", errno.ENOSPC, path=name, times=times)
     raft_log.setCurrentTerm(7, 1)
-    file.write(Manifest(bytes(16), 0, generation=2), is_durable=True)
+    run_alone(file._vfs, file.write(Manifest(bytes(16), 0, generation=2), is_durable=True))
     write_mark(vfs, "/data", MarkState.CLEAN, 1)
     assert RaftLog.read(vfs, "/data")[0] == 7
     assert file.read().generation == 2

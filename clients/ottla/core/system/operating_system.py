@@ -15,6 +15,7 @@ import errno
 import functools
 import mmap
 import os
+import re
 import signal
 import socket
 import struct
@@ -237,6 +238,50 @@ def begin_sync(descriptor: int) -> int | None:
     if (sync_file_range := _load_sync_file_range()) is not None:
         sync_file_range(descriptor, 0, 0, _SYNC_FILE_RANGE_WRITE)  # the sync reports any error
     return None
+
+
+def has_full_sync() -> bool:
+    """Whether one `sync` makes all files of a device durable whose `begin_sync` has ended."""
+    return _FULL_SYNC is not None
+
+
+def can_sync_file_system(path: str) -> bool:
+    """Whether `sync_file_system` makes all files durable there, and reports every error.
+
+    Linux reports the errors of write-back from 5.8 on, and those of a commit from 5.17 on.
+    """
+    if _load_syncfs() is None or (mount := mount_of(path)) is None:
+        return False
+    release = tuple(map(int, re.findall(r"\d+", _os.uname().release)[:2]))
+    return release >= (5, 17) and mount[1] in ("ext4", "xfs", "btrfs")
+
+
+def sync_file_system(descriptor: int) -> None:
+    """Make all files and folders durable that share a file system with a regular file.
+
+    Raises OSError if any write to that file system has failed since the descriptor was opened, and
+    no earlier call has reported that.
+    """
+    if _load_syncfs()(descriptor):
+        code = _optional_module("ctypes").get_errno()
+        raise OSError(code, os.strerror(code))
+    sync(descriptor)  # XFS empties the drive's cache only if its log had changes
+
+
+@functools.cache
+def _load_syncfs() -> Any:
+    ctypes = _optional_module("ctypes")
+    return getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None) if ctypes else None
+
+
+def dirty_bytes() -> int | None:
+    """Return how many bytes of the page cache have yet to reach any disk, or None if unknown."""
+    try:
+        text = Path("/proc/meminfo").read_text(encoding="ascii")
+    except OSError:
+        return None
+    sizes = re.findall(r"^(?:Dirty|Writeback): +(\d+) kB", text, re.MULTILINE)
+    return 1024 * sum(map(int, sizes)) if sizes else None
 
 
 def read_without_waiting(

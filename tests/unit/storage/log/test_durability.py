@@ -95,7 +95,7 @@ def test_an_abort_keeps_the_recovery_point_down_until_its_index_is_saved():
 def test_a_failed_sync_takes_the_directory_offline_although_its_plan_is_outdated():
     disk, log = filled()
     plan = log.durability.begin(SyncScope.ALL)
-    log.durability.cancel()
+    log.durability.cancel(plan)
     disk.vfs.fail("fsync", errno.EIO)
     execute(log, plan)
     assert log.directory.offline

@@ -22,6 +22,7 @@ from storage.segments.entries import (
     TransactionIndexChecksum,
 )
 from storage.vfs import OpenMode
+from storage.vfs.syncing import run_alone
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 FULL = Manifest(
@@ -57,7 +58,7 @@ def written(*manifests, seed=0):
     vfs = MemoryVfs(seed)
     file = ManifestFile(vfs, "/")
     for manifest in manifests:
-        file.write(manifest, is_durable=True)
+        run_alone(file._vfs, file.write(manifest, is_durable=True))
     return vfs, file
 
 
@@ -129,13 +130,13 @@ def test_a_power_cut_at_any_step_leaves_the_old_manifest_or_the_new_one(count, i
         for step in range(10):
             vfs, file = written(listing(1, 0), old, seed=seed)
             if is_after_a_hint:  # the next process must not overwrite the only synced slot
-                file.write(hint, is_durable=False)
+                run_alone(file._vfs, file.write(hint, is_durable=False))
                 vfs.process_crash()
                 file = ManifestFile(vfs, "/")
                 assert file.read() == hint
             vfs.crash_after(step)
             try:
-                file.write(new, is_durable=True)
+                run_alone(file._vfs, file.write(new, is_durable=True))
             except SimulatedCrash:
                 allowed = (old, hint, new)
             else:
@@ -150,14 +151,14 @@ def test_a_full_disk_takes_another_manifest():
     vfs, file = written(listing(1, 30))
     vfs.capacity = vfs.used_bytes()
     for generation in range(2, 6):
-        file.write(listing(generation, 31 - generation), is_durable=True)
+        run_alone(file._vfs, file.write(listing(generation, 31 - generation), is_durable=True))
     assert read(vfs) == listing(5, 26)
 
 
 def test_on_a_full_disk_the_segments_that_do_not_fit_count_as_the_tail():
     vfs, file = written(listing(1, 1))
     vfs.capacity = vfs.used_bytes() + 100
-    file.write(listing(2, 500), is_durable=True)
+    run_alone(file._vfs, file.write(listing(2, 500), is_durable=True))
     found = read(vfs)
     assert 50 < len(found.segments) < 500
     assert found == listing(2, len(found.segments))
@@ -171,6 +172,6 @@ def test_a_file_that_somebody_removed_or_resized_is_written_whole(size):
         vfs.unlink(file.path)
     else:
         vfs.open(file.path, OpenMode.WRITE).truncate(size)
-    file.write(listing(2, 2), is_durable=True)
+    run_alone(file._vfs, file.write(listing(2, 2), is_durable=True))
     vfs.power_cut()
     assert read(vfs) == listing(2, 2)

@@ -2,16 +2,19 @@ from __future__ import annotations
 
 import contextlib
 import struct
+from functools import partial
 
 import pytest
 
 from ottla.core.errors import DecodeError
 from storage.segments.indexes import (
     OFFSET_ENTRY_SIZE,
+    IndexWrite,
     OffsetIndex,
     OnDiskOffsetIndex,
     OnDiskTimeIndex,
     TimeIndex,
+    save_indexes,
     write_entries,
 )
 from storage.vfs import OpenMode, read_file
@@ -166,7 +169,10 @@ def test_saving_over_something_else_never_leaves_half_of_it() -> None:
             vfs.fsync_dir("/")
             vfs.crash_after(operations)
             with contextlib.suppress(SimulatedCrash):
-                write_entries(vfs, "/i", offset_index().encode, OFFSET_ENTRY_SIZE, 0)
+                write = partial(
+                    write_entries, vfs, "/i", offset_index().encode, OFFSET_ENTRY_SIZE, 0
+                )
+                save_indexes(vfs, [IndexWrite(write, on_saved=int)])
             vfs.power_cut()
             seen.add(read_file(vfs, "/i"))
     assert seen == {old, offset_index().encode()}
