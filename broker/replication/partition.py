@@ -232,6 +232,7 @@ class Partition:
         self.log = self.serving.log = self.consumer_view.log = self.requests.log = log
         log.on_written = self.on_written
         log.on_rewritten = self._on_rewritten
+        log.is_follower = lambda: self.machine.role is Role.FOLLOWER
         self._on_rewritten()
         log.damage.on_change = self._damage_changed
         if log.damage.ranges:

@@ -180,6 +180,8 @@ class Log(LogOffsets):
         is True if the disk was full, so that the log has dropped its unwritten batches."""
         self.on_rewritten: Callable[[], object] = lambda: None
         """Called during any change, other than an append, that alters the result of a read."""
+        self.is_follower: Callable[[], bool] = lambda: False
+        """Returns whether another broker leads the partition."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
         self.clock = clock
         self.vfs = vfs
@@ -990,6 +992,7 @@ class Log(LogOffsets):
         self.writes.stop()
         self.on_written = lambda _: None
         self.on_rewritten = lambda: None
+        self.is_follower = lambda: False
         self.deletions.record = lambda _: None
         self.recorder.close()
         self.damage.close()

@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.damage.log_damage import LogDamage
@@ -27,6 +27,9 @@ from storage.segments.search import TimestampAndOffset
 from storage.segments.segment_list import SegmentList
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
+
+TAIL_BYTES: Final = 32 << 20
+"""A read that begins further from the log end than this *lags*."""
 
 
 class LogEndSample(NamedTuple):
@@ -54,6 +57,8 @@ class LogReader:
         self._epochs = epochs
         self._damage = damage
         self._health = health
+        self.lagging_read_ms: int | None = None
+        """The monotonic time of the last read that lagged."""
         self.reset_log_end_samples(damage.clock.now_ms(), segments.active.next_offset)
 
     def reset_log_end_samples(self, now_ms: int, log_end_offset: int) -> None:
@@ -89,6 +94,8 @@ class LogReader:
                 log_slice.appended_ms = self.latest_end.now_ms
             elif log_slice.base_offset >= self._previous_end.log_end_offset:
                 log_slice.appended_ms = self._previous_end.now_ms
+            elif self._segments.bytes_from(offset) - log_slice.position > TAIL_BYTES:
+                self.lagging_read_ms = damage.clock.now_ms()
             # Older batches are verified before they are sent, so attach what that check needs.
             if not log_slice.is_fresh:
                 segment = self._segments.at(offset)

@@ -7,6 +7,7 @@ snapshot, so no whole segment has to be read. These snapshots are kept:
 - the newest two at or below the recovery point, the only ones that a start after a crash trusts
   (SAFETY.md, rule 17);
 - those at the start of a segment above the recovery point, which the recovery point will reach;
+- the one below which a follower has dropped its pages (manager/follower_pages.py);
 - the newest few of the others.
 """
 
@@ -33,11 +34,12 @@ class ProducerSnapshots:
     They are stored in the checkpoints, the broker's database of facts about its logs.
     """
 
-    __slots__ = ("_checkpoints", "_key", "bytes_since_snapshot")
+    __slots__ = ("_checkpoints", "_kept_offset", "_key", "bytes_since_snapshot")
 
     def __init__(self, checkpoints: Checkpoints, key: LogKey) -> None:
         self._checkpoints = checkpoints
         self._key = key
+        self._kept_offset = 0
         self.bytes_since_snapshot = 0  # bytes appended since the last snapshot
 
     def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
@@ -71,8 +73,18 @@ class ProducerSnapshots:
         below = [offset for offset in offsets if offset <= recovery_point]
         above = [offset for offset in offsets if offset > recovery_point]
         kept = {*below[-_KEPT_BELOW_RECOVERY_POINT:], *above[-_KEPT_ABOVE_RECOVERY_POINT:]}
+        kept.add(self._kept_offset)
         kept.update(offset for offset in above if offset in segment_starts)
         self._checkpoints.drop_snapshots(self._key, [o for o in offsets if o not in kept])
+
+    def keep_newest_below(self, offset: int) -> int:
+        """Keep the newest snapshot at or below `offset` until the next call, and return its offset.
+
+        Returns 0 if there is no such snapshot.
+        """
+        offsets = self._checkpoints.snapshot_offsets(self._key)
+        self._kept_offset = max((stored for stored in offsets if stored <= offset), default=0)
+        return self._kept_offset
 
     def drop_above(self, log_end_offset: int) -> None:
         """Drop the snapshots above the log end after a truncation."""

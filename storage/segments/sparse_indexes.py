@@ -85,6 +85,11 @@ class SparseIndexes:
                 self._stored_times = OnDiskTimeIndex(file, self._base_offset)
             return self._stored_times
 
+    def position_in_memory(self, offset: int) -> int:
+        """Return a position at or before the batch with `offset`, without a read of the disk."""
+        entry = None if (offsets := self._offsets) is None else offsets.floor(offset)
+        return 0 if entry is None else entry.position
+
     # Growing
 
     def begin(self) -> None:

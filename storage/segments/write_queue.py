@@ -77,6 +77,7 @@ class QueuedFile:
         "_sync_lock",
         "_write_back_error",
         "_write_back_lock",
+        "dropped_size",
         "durable_size",
         "file",
         "is_creation_queued",
@@ -109,6 +110,8 @@ class QueuedFile:
 
         Only the event loop raises it.
         """
+        self.dropped_size = size
+        """Below this position, the file's pages are dropped or inherited (follower_pages.py)."""
         self.unsynced: list[_UnsyncedChunk] = []
         """Written batches above `durable_size`. Large ones are left out.
 

@@ -348,6 +348,16 @@ def read_ahead(descriptor: int, position: int, size: int) -> None:
             _os.posix_fadvise(descriptor, position, size, _os.POSIX_FADV_WILLNEED)
 
 
+def drop_cached_pages(descriptor: int, position: int, size: int) -> None:
+    """Advise the kernel to forget these synced bytes of a file. Raises OSError.
+
+    This does nothing where `read_without_waiting` does not work, because a later read of these
+    bytes would then block the event loop.
+    """
+    if hasattr(os, "posix_fadvise") and read_without_waiting(descriptor, [bytearray(1)], 0) != 0:
+        _os.posix_fadvise(descriptor, position, size, _os.POSIX_FADV_DONTNEED)
+
+
 def write_directly(descriptor: int, data: memoryview, position: int) -> int:
     """Write the whole pages of `data` without a copy in the page cache. This does not sync.
 
