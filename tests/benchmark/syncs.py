@@ -13,6 +13,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import confluent_kafka
@@ -25,6 +26,7 @@ from tests.benchmark.measure import SyncedCluster
 from tests.benchmark.recorded import Figures, Parser
 from tests.support.archive.restores import restore
 from tests.support.slow_syncs import build_library, slow_down_syncs
+from tests.support.waiting import wait_until
 
 Timings = Iterator[tuple[str, float]]
 """The name and the seconds of each operation."""
@@ -38,14 +40,14 @@ DISKS = {
 }
 """Whether a column has write caching, and the delay of its syncs in ms."""
 WIDE = 100
-"""The partitions of a large operation."""
+"""The partitions of a large operation, unless PARTITIONS is set."""
 _REPEATS = 15
 _RECORD = bytes(200)
-_SECONDS_MAX = 120
+_SECONDS_MAX = 300
 
 
-def transactions(cluster: Cluster) -> Timings:
-    topic = cluster.fresh_topic(partitions=WIDE)
+def transactions(cluster: Cluster, wide: int) -> Timings:
+    topic = cluster.fresh_topic(partitions=wide)
     settings = {"transactional.id": "bench", "linger.ms": 0, "log_level": 0}
     producer = confluent_kafka.Producer({**cluster.client_config, **settings})
     producer.init_transactions(_SECONDS_MAX)
@@ -57,12 +59,12 @@ def transactions(cluster: Cluster) -> Timings:
         producer.commit_transaction(_SECONDS_MAX)
 
     yield "a transaction of 1 record", _median_seconds(lambda: commit(1))
-    yield f"the first on {WIDE} new partitions", _seconds(lambda: commit(WIDE))
-    yield f"a transaction on {WIDE} partitions", _median_seconds(lambda: commit(WIDE))
+    yield f"the first on {wide} new partitions", _seconds(lambda: commit(wide))
+    yield f"a transaction on {wide} partitions", _median_seconds(lambda: commit(wide))
 
 
-def offset_commits(cluster: Cluster) -> Timings:
-    topic = cluster.fresh_topic(partitions=WIDE)
+def offset_commits(cluster: Cluster, wide: int) -> Timings:
+    topic = cluster.fresh_topic(partitions=wide)
     consumer = confluent_kafka.Consumer({**cluster.client_config, "group.id": "bench"})
 
     def commit(partitions: int) -> None:
@@ -71,10 +73,10 @@ def offset_commits(cluster: Cluster) -> Timings:
 
     with contextlib.closing(consumer):
         yield "a commit of 1 offset", _median_seconds(lambda: commit(1))
-        yield f"a commit of {WIDE} offsets", _median_seconds(lambda: commit(WIDE))
+        yield f"a commit of {wide} offsets", _median_seconds(lambda: commit(wide))
 
 
-def share_acknowledgements(cluster: Cluster) -> Timings:
+def share_acknowledgements(cluster: Cluster, wide: int) -> Timings:
     for count in (1, 500):
         topic = cluster.fresh_topic(partitions=1)
         batches = {"batch.num.messages": str(count), "linger.ms": "100"}
@@ -93,8 +95,8 @@ def share_acknowledgements(cluster: Cluster) -> Timings:
             yield f"acquire and acknowledge {count}", _median_seconds(acknowledge)
 
 
-def sends(cluster: Cluster) -> Timings:
-    topic = cluster.fresh_topic(partitions=WIDE)
+def sends(cluster: Cluster, wide: int) -> Timings:
+    topic = cluster.fresh_topic(partitions=wide)
     app = App("bench", bootstrap=cluster.bootstrap)
 
     async def send(count: int) -> None:
@@ -107,18 +109,53 @@ def sends(cluster: Cluster) -> Timings:
         runner.run(app.__aexit__(None, None, None))
 
 
-def moves(cluster: Cluster) -> Timings:
-    for partitions, megabytes in ((1, 1), (WIDE, 1), (1, 200)):
+def moves(cluster: Cluster, wide: int) -> Timings:
+    for partitions, megabytes in ((1, 1), (wide, max(wide // 100, 1)), (1, 200)):
         topic = _filled_topic(cluster, partitions, megabytes, replicas=1)
         name = f"move {megabytes} MB in {partitions} partitions"
         yield name, _seconds(lambda topic=topic: _move(cluster, topic))
 
 
-def restores(cluster: Cluster) -> Timings:
-    for partitions, megabytes in ((1, 1), (WIDE, 100)):
+def disk_moves(cluster: Cluster, wide: int) -> Timings:
+    topic = _filled_topic(cluster, wide, 10, replicas=1)
+    with Admin(cluster.bootstrap, timeout_seconds=_SECONDS_MAX) as admin:
+
+        def source_log_count() -> int:
+            return len(admin.describe_log_directories([1])[1][0].sizes)
+
+        def move() -> None:
+            target = admin.describe_log_directories([1])[1][1].path
+            admin.move_between_disks(1, {(topic, index): target for index in range(wide)})
+            wait_until(lambda: not source_log_count(), seconds_max=_SECONDS_MAX)
+
+        yield f"move half of {wide} partitions to the other disk", _seconds(move)
+
+
+def deletions(cluster: Cluster, wide: int) -> Timings:
+    topic = _filled_topic(cluster, wide, 10, replicas=3)
+    with Admin(cluster.bootstrap, timeout_seconds=_SECONDS_MAX) as admin:
+
+        def delete() -> None:
+            admin.delete_topics([topic])
+            wait_until(
+                lambda: not any(cluster.directory.glob(f"*/log/{topic}-*[0-9]")),
+                seconds_max=_SECONDS_MAX,
+            )
+
+        def undelete() -> None:
+            admin.undelete_topic(*admin.list_deleted_topics())
+            _fill(cluster, topic, 10)
+
+        yield f"delete {wide} partitions", _seconds(delete)
+        yield "undelete them, and write 10 MB", _seconds(undelete)
+
+
+def restores(cluster: Cluster, wide: int) -> Timings:
+    for partitions, megabytes in ((1, 1), (wide, 100)):
         topic = _filled_topic(cluster, partitions, megabytes, replicas=3)
         with Admin(cluster.bootstrap, timeout_seconds=_SECONDS_MAX) as admin:
-            admin.create_restore_point(topic)
+            back_up = partial(admin.create_restore_point, topic)
+            yield f"back up {megabytes} MB in {partitions} partitions", _seconds(back_up)
         fields = {"point_name": topic, "topic": topic, "new_name": f"{topic}-copy"}
         name = f"restore {megabytes} MB in {partitions} partitions"
         yield name, _seconds(lambda fields=fields: restore(cluster, is_download=True, **fields))
@@ -130,15 +167,21 @@ OPERATIONS = {
     "shares": share_acknowledgements,
     "sends": sends,
     "moves": moves,
+    "disks": disk_moves,
+    "deletions": deletions,
     "restores": restores,
 }
 
 
 def _filled_topic(cluster: Cluster, partitions: int, megabytes: int, replicas: int) -> str:
     topic = cluster.fresh_topic(partitions=partitions, replication_factor=replicas)
+    _fill(cluster, topic, megabytes)
+    return topic
+
+
+def _fill(cluster: Cluster, topic: str, megabytes: int) -> None:
     spread = {"sticky.partitioning.linger.ms": "0"}
     librdkafka.produce(cluster.bootstrap, topic, 1_000, megabytes * 1_000, spread)
-    return topic
 
 
 def _move(cluster: Cluster, topic: str) -> None:
@@ -161,11 +204,15 @@ def _median_seconds(operation: Callable[[], object]) -> float:
 
 
 @contextlib.contextmanager
-def _cluster(is_caching: bool, delay_ms: int, has_archive: bool) -> Iterator[Cluster]:
+def _cluster(is_caching: bool, delay_ms: int, operation: str) -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory(prefix="ottla-bench-") as name:
         os.environ["LD_PRELOAD"] = str(build_library(Path(name)))
-        archive = Path(name, "archive") if has_archive else None
-        cluster = (Cluster if is_caching else SyncedCluster)(3, archive=archive)
+        archive = Path(name, "archive") if operation == "restores" else None
+        brokers, settings = 3, {"ottla.topic.undelete.ms": 86_400_000}
+        if operation == "disks":
+            brokers, settings = 1, {"log.dirs": f"{name}/a,{name}/b"}
+        kind = Cluster if is_caching else SyncedCluster
+        cluster = kind(brokers, settings=settings, archive=archive)
         with cluster:
             del os.environ["LD_PRELOAD"]
             for node in cluster.node_ids:
@@ -176,14 +223,19 @@ def _cluster(is_caching: bool, delay_ms: int, has_archive: bool) -> Iterator[Clu
 def main() -> None:
     parser = Parser("syncs", __doc__)
     parser.add_argument("--only", default=",".join(OPERATIONS), help="names, with commas")
+    parser.add_argument("--partitions", type=int, default=WIDE)
+    parser.add_argument("--short", action="store_true", help="leave out the slow disks")
     options = parser.parse_args()
+    columns = [
+        column for column, (_, delay_ms) in DISKS.items() if not (options.short and delay_ms)
+    ]
     figures = Figures()
     for number in range(options.rounds):
         for name in options.only.split(","):
-            for column in reversed(DISKS) if number % 2 else DISKS:
+            for column in reversed(columns) if number % 2 else columns:
                 os.sync()
-                with _cluster(*DISKS[column], has_archive=name == "restores") as cluster:
-                    for row, seconds in OPERATIONS[name](cluster):
+                with _cluster(*DISKS[column], name) as cluster:
+                    for row, seconds in OPERATIONS[name](cluster, options.partitions):
                         figures.note(row, 1_000 * seconds, "ms", column)
     parser.report(options, "syncs", figures)
 
