@@ -113,6 +113,7 @@ class AppendJournal:
         self._live_from = 0
         self._entries_end = 0
         self._head = 0
+        self._head_at_erase = 0
         self._files_by_folder: dict[str, dict[QueuedFile, _NewestEntry]] = {}
 
     @property
@@ -179,7 +180,7 @@ class AppendJournal:
             self.remove()
             raise
         self._file, self._header, self._head = file, header, BLOCK_BYTES
-        self._erased_below = self._live_from = self._entries_end = 0
+        self._erased_below = self._live_from = self._entries_end = self._head_at_erase = 0
         self.state = JournalState.PAUSED
 
     def remove(self) -> None:
@@ -252,8 +253,14 @@ class AppendJournal:
             }
 
     def erase(self) -> None:
-        """Overwrite the retired rounds with zeros. Raises OSError."""
-        end = self._live_from
+        """Overwrite the retired rounds with zeros. Raises OSError.
+
+        This does nothing if new rounds have filled the whole ring since the last call. They will
+        probably overwrite the retired rounds soon, and otherwise the next call does.
+        """
+        end, previous_head, self._head_at_erase = self._live_from, self._head_at_erase, self._head
+        if self._head - previous_head >= self._header.ring_bytes:
+            return
         while self._erased_below < end:
             with self._lock:
                 # Newer rounds have overwritten all that is more than one ring behind the head.

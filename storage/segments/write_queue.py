@@ -53,6 +53,11 @@ JOURNALED_BYTES_MAX: Final = 64 * 1024
 
 More bytes cost less to sync in their own file than to write twice.
 """
+JOURNALED_WRITE_BACK_BYTES: Final = 256 * 1024
+"""Replaces WRITE_BACK_BYTES while the journal takes a file's appends.
+
+Otherwise the next sync of the files writes megabytes at once, and the journal's rounds wait.
+"""
 
 
 _UnwrittenChunk: TypeAlias = tuple[int, Buffer]
@@ -85,6 +90,7 @@ class QueuedFile:
         "synced_size",
         "unsynced",
         "unwritten",
+        "write_back_bytes",
         "written",
         "written_back",
     )
@@ -120,7 +126,8 @@ class QueuedFile:
         self._sync_lock = threading.Lock()
         self._sync_error: OSError | None = None
         self._queue = queue
-        self.written_back = size - size % WRITE_BACK_BYTES
+        self.write_back_bytes = WRITE_BACK_BYTES
+        self.written_back = size - size % JOURNALED_WRITE_BACK_BYTES
         """The position up to which write-back was requested.
 
         It is aligned, because an append may have to wait while its page is being written to the
@@ -177,19 +184,19 @@ class QueuedFile:
         self._queue.add(cut)
 
     def write_back(self) -> None:
-        """Pass the next WRITE_BACK_BYTES to the disk if the file has them, and wait for it."""
+        """Pass the next `write_back_bytes` to the disk if the file has them, and wait for it."""
         # This is only advice. A sync reports the disk's errors.
         with self._write_back_lock, contextlib.suppress(OSError):
             if self.pending_write_back_count:
-                start = self.written_back
-                self.written_back += WRITE_BACK_BYTES
-                error = write_back(self.fileno(), start, WRITE_BACK_BYTES)
+                start, size = self.written_back, self.write_back_bytes
+                self.written_back += size
+                error = write_back(self.fileno(), start, size)
                 self._write_back_error = self._write_back_error or error
 
     @property
     def pending_write_back_count(self) -> int:
         """How many calls of `write_back` have something to do."""
-        due = (self.written - self.written_back) // WRITE_BACK_BYTES
+        due = (self.written - self.written_back) // self.write_back_bytes
         return due if due > 0 else 0
 
     def fileno(self) -> int:
@@ -204,7 +211,7 @@ class QueuedFile:
         repeat the error (SAFETY.md, rule 18).
         """
         size = self.written
-        for _ in range(1, self.pending_write_back_count):
+        for _ in range(1, (size - self.written_back) // WRITE_BACK_BYTES):
             self.write_back()
         with self._sync_lock:
             try:
@@ -226,6 +233,7 @@ class QueuedFile:
         if (error := self._sync_error or self._write_back_error) is not None:
             raise error
         self.synced_size = max(self.synced_size, size)
+        self.written_back = max(self.written_back, size - size % JOURNALED_WRITE_BACK_BYTES)
 
     def note_durable(self, size: int) -> None:
         """Note that the first `size` bytes survive a power cut, and forget their copies."""
@@ -542,9 +550,12 @@ class WriteQueue:
                 )
                 if self.is_last_write_kept:
                     queued.unsynced.append((position, data, end_offset))
+                    queued.write_back_bytes = JOURNALED_WRITE_BACK_BYTES
+                else:
+                    queued.write_back_bytes = WRITE_BACK_BYTES
                 queued.unwritten.popleft()
                 self._on_batches_written(end_offset)
-                if queued.written - queued.written_back >= WRITE_BACK_BYTES:
+                if queued.written - queued.written_back >= queued.write_back_bytes:
                     self.write_back_file = queued
         self.done_bytes += len(data)
         self.shortage = None
