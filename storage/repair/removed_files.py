@@ -29,7 +29,7 @@ from storage.repair.ranges import rewrite
 from storage.segments.cut_files import RemovedBytesSaver, copy_bytes
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.segment import Segment
-from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
+from storage.vfs import OpenMode, Vfs, VfsFile, is_missing, replace_file, write_all
 
 logger = logging.getLogger(__name__)
 
@@ -46,7 +46,7 @@ def is_active_file_removed(vfs: Vfs, log: Log) -> bool:
         return (
             log.health.usable
             and active.files.is_created
-            and not vfs.exists(active.file_path(names.LOG_SUFFIX))
+            and is_missing(vfs, active.file_path(names.LOG_SUFFIX))
         )
     except OSError:
         return False

@@ -43,7 +43,7 @@ from storage.segments.segment_summary import RolledSegmentsSummary
 from storage.segments.slices import LogSlice
 from storage.segments.truncation import truncate
 from storage.segments.write_queue import WriteQueue
-from storage.vfs import Vfs
+from storage.vfs import Vfs, is_missing
 
 QueuedStep: TypeAlias = Callable[[], object]
 
@@ -181,7 +181,7 @@ class SegmentList:
                 for segment in self.rolled()
                 if segment.files.log is not None
                 and segment.size
-                and not self._vfs.exists(segment.file_path(names.LOG_SUFFIX))
+                and is_missing(self._vfs, segment.file_path(names.LOG_SUFFIX))
             ]
         except OSError:  # the next write or read reports a failed disk
             return []

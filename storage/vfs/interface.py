@@ -250,6 +250,17 @@ def pwrite_all(file: VfsFile, data: Buffer, position: int) -> None:
         rest, position = rest[count:], position + count
 
 
+def is_missing(vfs: Vfs, path: str) -> bool:
+    """Whether a file is gone. Unlike `exists`, this raises the OSError of a disk that fails."""
+    if vfs.exists(path):
+        return False
+    try:
+        vfs.open(path, OpenMode.READ).close()
+    except FileNotFoundError, NotADirectoryError:
+        return True
+    return False
+
+
 def read_file(vfs: Vfs, path: str) -> bytes:
     """Return the whole content of a small file."""
     file = vfs.open(path, OpenMode.READ)

@@ -52,7 +52,9 @@ HEAVY_SEED = int(os.environ.get("POWER_SEED") or random.SystemRandom().randrange
 MANY_LOGS = 1_000
 USER_DEFAULTS = {"ottla.topic.undelete.ms": 86_400_000}
 """The settings for which `Cluster` has another default than a user's cluster."""
-LOSS_REPORT = re.compile(r"\b(lost|loss|damaged|discarded|unproven|not kept)\b", re.IGNORECASE)
+LOSS_REPORT = re.compile(
+    r"\b(lost|loss|damaged|discarded|unproven|not kept|somebody removed)\b", re.IGNORECASE
+)
 ON_BOTH_FILE_SYSTEMS = pytest.mark.parametrize("kind", [Ext4, Xfs], ids=["ext4", "xfs"])
 
 Places = dict[tuple[int, int], int]

@@ -14,6 +14,7 @@ from storage.log.expiry import delete_old_segments
 from storage.manager.housekeeping import IDLE_FILE_CLOSE_MS
 from storage.manifest.trust import LogTrust
 from storage.repair.ranges import give_up, repair
+from storage.repair.removed_files import is_active_file_removed
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, OsVfs
 from tests.support.storage.compaction import COMPACTED, compact
@@ -313,3 +314,13 @@ def test_segments_that_retention_deleted_just_before_a_kill_are_not_missed(is_un
         assert not log.checkpointer.has_files_awaiting_unlink
     for _ in range(2):
         assert disk.process_crash().facts.trust is LogTrust.SOUND
+
+
+def test_a_disk_that_fails_is_not_mistaken_for_removed_files(monkeypatch):
+    disk = Disk()
+    log = disk.open()
+    fill(log, 7)
+    monkeypatch.setattr(disk.vfs, "exists", lambda _: False)  # as `os.path.exists` after an EIO
+    disk.vfs.fail("open", errno.EIO, times=2)
+    assert not is_active_file_removed(disk.vfs, log)
+    assert log.segment_list.find_open_without_path() == []
