@@ -328,9 +328,9 @@ class _ThreadedBatchRunner[T]:
         if self._add_count == 1 and self._rounds_until_immediate_start:
             self._rounds_until_immediate_start -= 1
         self._add_count = 0
-        self._start_round_if_items_wait()
+        self.start_if_items_wait()
 
-    def _start_round_if_items_wait(self) -> None:
+    def start_if_items_wait(self) -> None:
         if self.waiting and not self.is_busy:
             self.start()
 
@@ -369,7 +369,7 @@ class _ThreadedBatchRunner[T]:
             self.ended.set()
             self.ended = None
         if self.waiting:
-            self._loop.call_soon(self._start_round_if_items_wait)
+            self._loop.call_soon(self.start_if_items_wait)
 
 
 class _WriteBackScheduler:
@@ -456,6 +456,10 @@ class _SyncScheduler:
         if not self._rounds.waiting:
             self._requested_ms.append(self._clock.now_ms())
         self._rounds.add(log)
+
+    def start_now(self) -> None:
+        """Begin the next round without waiting for the end of the loop's turn."""
+        self._rounds.start_if_items_wait()
 
     def take_sample(self) -> tuple[int, int]:
         """Return the longest wait since the last call, and the age of the running system call."""
@@ -683,6 +687,7 @@ class DirectoryWriter:
                 self.unwritten_bytes -= writes.counted_bytes
                 writes.counted_bytes = 0
                 log.on_written(False)
+        self._journal_syncs.start_now()  # a turn of a busy loop takes longer than the round
 
     def _finish_with_pending_work(self, log: WritableLog) -> None:
         """Finish a round for a log with queued steps, a refused write or a due write-back."""

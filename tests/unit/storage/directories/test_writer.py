@@ -170,6 +170,7 @@ def written_back(monkeypatch) -> list[tuple[str, int]]:
     """(path, position) of each write-back, which has 100,000 bytes."""
     calls = []
     monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 100_000)
+    monkeypatch.setattr(write_queue, "JOURNALED_WRITE_BACK_BYTES", 100_000)
     monkeypatch.setattr(write_queue.QueuedFile, "fileno", lambda file: file.path)
     monkeypatch.setattr(write_queue, "write_back", lambda *call: calls.append(call[:2]))
     return calls
