@@ -25,7 +25,7 @@ from storage.vfs.interface import SyncTarget, Vfs
 
 logger = logging.getLogger(__name__)
 
-WHOLE_SYNC_TARGETS_MIN: Final = 24
+WHOLE_SYNC_TARGETS_MIN: Final = 8
 DIRTY_BYTES_PER_TARGET_MAX: Final = 256 << 10
 """A flush of a device takes about as long as a write of this size."""
 _WRITE_BACKS_MAX: Final = 32
