@@ -277,3 +277,16 @@ def test_the_only_replica_reuses_no_offset_of_batches_that_the_journal_cannot_re
     disk.start()
     disk.manager.open_log("t", 0, TOPIC_ID, CONFIG, is_replicated=False)
     assert disk.manager.absent.resume_offset(TOPIC_ID, 0) > 4
+
+
+def test_a_busy_journal_is_erased_one_interval_later():
+    disk, log = journaled()
+    for _ in range(2):
+        for _ in range(40):
+            append(log, keyed((b"key", b"4111 1111 1111 1111")))
+            assert sync(log) == []
+        disk.keep_house()
+    disk.keep_house(SETTLE_INTERVAL_MS)
+    assert b"4111 1111" in read_file(disk.vfs, JOURNAL)
+    disk.keep_house(SETTLE_INTERVAL_MS)
+    assert b"4111 1111" not in bytes(disk.vfs._find(JOURNAL).durable)

@@ -344,3 +344,19 @@ def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_togeth
         assert jobs == [(1, 0), (1, 1), (0, 1), *[(0, 1)] * 4, (1, 0)]
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize(("is_journaled", "positions"), [(True, [0, 1_000]), (False, [])])
+def test_journaled_appends_are_written_back_in_small_pieces(
+    is_journaled, positions, written_back, monkeypatch, tmp_path
+) -> None:
+    monkeypatch.setattr(write_queue, "JOURNALED_WRITE_BACK_BYTES", 1_000)
+    queue = write_queue.WriteQueue(on_batches_written=int, on_changed=int, fail=print)
+    queue.keeps_unsynced = is_journaled
+    file = write_queue.QueuedFile(queue, "f", OsVfs().open(str(tmp_path / "f"), OpenMode.CREATE))
+    queue.append(file, 0, bytes(2_500), 1)
+    queue.run()
+    assert (queue.write_back_file is file) == is_journaled
+    while file.pending_write_back_count:
+        file.write_back()
+    assert [position for _, position in written_back] == positions
