@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 from ottla.core.system.operating_system import drop_cached_pages
 from storage.log.log import Log
 from storage.log.reader import TAIL_BYTES
+from storage.producers.snapshots import INTERVAL_BYTES_PER_PRODUCER
 from storage.segments.write_queue import QueuedFile
 
 STEP_BYTES: Final = 16 << 20
@@ -47,7 +48,8 @@ def choose_logs(logs: Iterable[Log], now_ms: int) -> list[Log]:
         if log.writes.appended_bytes < TAIL_BYTES + STEP_BYTES or not _may_drop_pages(log, now_ms):
             continue
         ranges = _cached_ranges(log, log.log_end_offset)
-        if sum(end - start for _, start, end in ranges) >= STEP_BYTES:
+        step_bytes = max(STEP_BYTES, len(log.producers) * INTERVAL_BYTES_PER_PRODUCER)
+        if sum(end - start for _, start, end in ranges) >= step_bytes:
             chosen.append(log)
             if log.index_point < log.log_end_offset:
                 log.snapshots.request_snapshot()

@@ -23,7 +23,7 @@ from storage.producers.state import ProducerState
 _log = logging.getLogger(__name__)
 
 SNAPSHOT_INTERVAL_BYTES = 16 << 20
-_INTERVAL_BYTES_PER_PRODUCER = 4096  # keeps snapshots far cheaper than appends
+INTERVAL_BYTES_PER_PRODUCER = 4096  # keeps snapshots far cheaper than appends
 _KEPT_BELOW_RECOVERY_POINT = 2
 _KEPT_ABOVE_RECOVERY_POINT = 4
 
@@ -57,7 +57,7 @@ class ProducerSnapshots:
         """
         count = len(producers)
         if not count or self.bytes_since_snapshot <= max(
-            SNAPSHOT_INTERVAL_BYTES, count * _INTERVAL_BYTES_PER_PRODUCER
+            SNAPSHOT_INTERVAL_BYTES, count * INTERVAL_BYTES_PER_PRODUCER
         ):
             return False
         self.take(producers, offset)

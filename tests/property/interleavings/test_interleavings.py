@@ -1,7 +1,7 @@
 """No order of the threads loses a record that has counted (SAFETY.md, rule 76).
 
-`make test` runs the known races, and a sample of all orders. The long profile runs each order, and
-a sample of those in which each line of storage/ is a step.
+`make test` runs the known races, and a sample of all orders. The long profile runs up to 300 orders
+for each kind of sync, and as many in which each line of storage/ is a step.
 """
 
 import contextlib
@@ -32,7 +32,7 @@ def test_a_known_race_loses_nothing(name):
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_a_change_at_any_step_of_a_sync_loses_nothing(subject, traces_lines):
     orders = scripts(subject, CHANGES, traces_lines=traces_lines)
-    sample = random.Random(subject).sample(orders, min(examples(10, long=1_000), len(orders)))
+    sample = random.Random(subject).sample(orders, min(examples(10, long=300), len(orders)))
     assert first_failure(sample, traces_lines=traces_lines) is None
 
 

@@ -12,7 +12,7 @@ from tests.support.storage import memory_vfs
 from tests.support.storage.disk import SMALL, Disk, append, batch
 
 CONFIG = replace(SMALL, segment_bytes=50_000, flush_messages=1)
-TAIL_BYTES, STEP_BYTES, HEAD_BYTES = 8_000, 4_000, 1_200
+TAIL_BYTES, STEP_BYTES, HEAD_BYTES = 8_000, 4_096, 1_200
 
 
 class Follower:
