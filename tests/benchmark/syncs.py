@@ -126,7 +126,13 @@ def disk_moves(cluster: Cluster, wide: int) -> Timings:
         def move() -> None:
             target = admin.describe_log_directories([1])[1][1].path
             admin.move_between_disks(1, {(topic, index): target for index in range(wide)})
-            wait_until(lambda: not source_log_count(), seconds_max=_SECONDS_MAX)
+            # Each look lists all logs, so frequent looks would slow the moves down.
+            pause_seconds = wide / 1_000
+            wait_until(
+                lambda: not source_log_count(),
+                seconds_max=_SECONDS_MAX,
+                pause_seconds=pause_seconds,
+            )
 
         yield f"move half of {wide} partitions to the other disk", _seconds(move)
 
