@@ -39,7 +39,7 @@ class ProducerSnapshots:
     def __init__(self, checkpoints: Checkpoints, key: LogKey) -> None:
         self._checkpoints = checkpoints
         self._key = key
-        self._kept_offset = 0
+        self._kept_offset: int | None = None
         self.bytes_since_snapshot = 0  # bytes appended since the last snapshot
 
     def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
@@ -73,7 +73,7 @@ class ProducerSnapshots:
         below = [offset for offset in offsets if offset <= recovery_point]
         above = [offset for offset in offsets if offset > recovery_point]
         kept = {*below[-_KEPT_BELOW_RECOVERY_POINT:], *above[-_KEPT_ABOVE_RECOVERY_POINT:]}
-        kept.add(self._kept_offset)
+        kept.update(offset for offset in offsets if offset == self._kept_offset)
         kept.update(offset for offset in above if offset in segment_starts)
         self._checkpoints.drop_snapshots(self._key, [o for o in offsets if o not in kept])
 

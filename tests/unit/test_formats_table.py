@@ -20,6 +20,7 @@ WRITTEN = {
     "`meta.properties`": marks.FORMAT_VERSION,
     "`stop.mark`": marks.FORMAT_VERSION,
     "`appends.journal`": journal_format.FORMAT_VERSION,
+    "`*.unreplayed`": journal_format.FORMAT_VERSION,
     "`checkpoints.lmdb`": checkpoints.FORMAT_VERSION,
     "`partition.metadata`": marks.PARTITION_METADATA_VERSION,
     "`moving`": marks.MOVING_FILE_VERSION,
