@@ -166,7 +166,7 @@ def test_a_start_after_a_failed_start_keeps_all_that_has_counted_and_its_arrival
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("module", [journal_replay, tail_scan, manifest_file, opener, used_logs])
+@pytest.mark.parametrize("module", [journal_replay, tail_scan, opener, used_logs])
 def test_a_place_that_trusts_the_page_cache_is_found(module, monkeypatch):
     monkeypatch.setattr(module, "confirm_or_rewrite", lambda *_, **__: None)
     with pytest.raises((AssertionError, ProtocolError)):

@@ -1,6 +1,7 @@
 """The manifest's format, and its two slots through crashes and on a full disk."""
 
 import contextlib
+import errno
 from dataclasses import replace
 
 import pytest
@@ -145,6 +146,23 @@ def test_a_power_cut_at_any_step_leaves_the_old_manifest_or_the_new_one(count, i
             assert read(vfs) in allowed
             outcomes.add(read(vfs).generation)
     assert {2, 4} <= outcomes
+
+
+def test_a_slot_whose_sync_has_failed_is_on_the_disk_before_the_other_one_is_overwritten():
+    for seed in range(20):
+        for step in range(6):
+            vfs, file = written(listing(1, 0), listing(2, 1), seed=seed)
+            vfs.fail("fsync", errno.EIO)
+            with pytest.raises(OSError, match="Input/output"):
+                run_alone(vfs, file.write(listing(3, 9), is_durable=True))
+            vfs.process_crash()
+            file = ManifestFile(vfs, "/")
+            assert file.read() == listing(3, 9)
+            vfs.crash_after(step)
+            with contextlib.suppress(SimulatedCrash):
+                run_alone(vfs, file.write(listing(4, 9), is_durable=True))
+            vfs.power_cut()
+            assert read(vfs) in (listing(2, 1), listing(3, 9), listing(4, 9))
 
 
 def test_a_full_disk_takes_another_manifest():
