@@ -67,7 +67,9 @@ class Broker:
         self.counted = [log.synced_end_offset for log in self.logs]
 
     def first_manifests(self):
-        self.disk.keep_house()
+        for _ in range(0, self.count, GROUP_SIZE_MAX):
+            self.disk.keep_house()
+        assert all(log.recorder.has_manifest or not log.health.usable for log in self.logs)
 
     def settle(self):
         self.write()
@@ -83,7 +85,7 @@ class Broker:
         self.disk.vfs.process_crash()
         self.disk.start()
         self.open_logs()
-        self.disk.keep_house()
+        self.first_manifests()
         self.write()
 
     def stop(self):
