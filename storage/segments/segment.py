@@ -566,7 +566,10 @@ class Segment:
             return plan
         indexes, checksum = self.transactions.plan_save()
         if self.sealed or with_indexes:
-            indexes += self.indexes.plan_save(is_done=self.sealed) + self.checksums.plan_save()
+            # Recovery seals the active segment too. It keeps its indexes in memory, because only
+            # the files of rolled segments are closed again (open_segments.py).
+            is_rolled = self.sealed and self.boundaries is None
+            indexes += self.indexes.plan_save(is_done=is_rolled) + self.checksums.plan_save()
         if self.sealed and self.arrivals.last_ms != self.arrivals.saved_ms:
             indexes.append(self._plan_saving_arrival())
         return plan._replace(indexes=indexes, entry=self.entry._replace(transactions=checksum))

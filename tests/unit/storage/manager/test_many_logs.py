@@ -2,9 +2,11 @@
 
 import errno
 import fcntl
+import gc
 import math
 import os
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -13,13 +15,14 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError, ProtocolError
 from ottla.core.system import operating_system
 from storage.directories.directory import StopState
-from storage.log.sync_round import FileRound, JournalRound
+from storage.log.sync_plan import SyncScope
+from storage.log.sync_round import FileRound, JournalRound, flush_now
 from storage.manager.journal_upkeep import SETTLE_INTERVAL_MS
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
 from storage.vfs.syncing import GROUP_SIZE_MAX
-from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, fill, run_round
-from tests.support.storage.memory_vfs import MemoryVfs
+from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, fill, read_all, run_round
+from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 
 CONFIG = replace(SMALL, flush_messages=1)
 
@@ -134,6 +137,21 @@ def test_a_failed_barrier_loses_nothing_that_has_counted(number, operation, monk
     assert all(
         log.log_end_offset >= end for log, end in zip(broker.logs, broker.counted, strict=True)
     )
+
+
+def test_a_log_that_is_read_after_a_crash_keeps_one_file_open():
+    broker = Broker(3)
+    for _ in range(20):
+        broker.write()
+    broker.disk.vfs.process_crash()
+    broker.disk.start()
+    broker.open_logs()
+    assert not flush_now(broker.logs, SyncScope.INDEXES)
+    assert [len(read_all(log)) for log in broker.logs] == [20] * 3
+    gc.collect()
+    open_files = [file for file in gc.get_objects() if isinstance(file, MemoryFile)]
+    last = tuple(log.active_segment.path for log in broker.logs)
+    assert {Path(file.path).suffix for file in open_files if file.path.startswith(last)} == {".log"}
 
 
 def test_macos_needs_one_full_sync_for_each_phase(tmp_path, monkeypatch):
