@@ -367,7 +367,7 @@ class Cluster(Faults, Helpers):
         An option that is None has the cluster's default.
         """
         name = f"{prefix}-{secrets.token_hex(6)}"
-        with self._admin() as admin:
+        with self._admin(15.0 + (partitions or 0) / 50) as admin:
             admin.create_topic(
                 name,
                 -1 if partitions is None else partitions,
