@@ -1,4 +1,4 @@
-"""Redirects uncaught exceptions and gRPC's output from standard error to the process log.
+"""Redirects uncaught exceptions and gRPC's output to the process log, and prints for the user.
 
 If the log's format is JSON, a log collector may fail on any line that is not JSON.
 """
@@ -77,3 +77,9 @@ def log_grpc_output() -> None:
     os.dup2(writing, 2)
     os.close(writing)
     threading.Thread(target=copy, name="stderr", daemon=True).start()
+
+
+def announce(line: str) -> None:
+    """Print a line that the log has too. A full disk or a closed pipe does not stop the node."""
+    with contextlib.suppress(OSError):
+        print(f"{line}\n", end="", flush=True)  # noqa: T201

@@ -15,7 +15,6 @@ import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from functools import partial
 
 from broker.api import resolved
 from broker.api.discovery.endpoints import has_left
@@ -39,6 +38,7 @@ from broker.coordinators.transactions.producer_limit import ProducerStateLimit
 from broker.http.gateway.gateway import Gateway
 from broker.http.readiness import FENCED_REASON, broker_not_ready_reasons, replica_not_ready_reasons
 from broker.node.load import BrokerLoadMonitor, CpuReader
+from broker.node.output import announce
 from broker.node.recovery.copy_writer import MetadataCopyWriter
 from broker.node.recovery.returning_logs import rename_logs_on_first_metadata
 from broker.node.roles.parts import STOPPING_STAGE, RunningBroker, SharedNodeComponents
@@ -309,9 +309,9 @@ class BrokerRole:
             str(listener) for listener in self._parts.settings.addresses.listeners
         )
         logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, listener_text)
-        line = f"ottla-server node {self._parts.settings.node_id} serves {listener_text}\n"
+        line = f"ottla-server node {self._parts.settings.node_id} serves {listener_text}"
         if not self._parts.settings.process_log.is_json_output:
-            self._parts.start(group, asyncio.to_thread(partial(print, line, end="", flush=True)))
+            self._parts.start(group, asyncio.to_thread(announce, line))
         self._parts.readiness.stage = None
         await stop.wait()
         self._parts.readiness.stage = STOPPING_STAGE

@@ -308,8 +308,9 @@ def _cluster_to_start(
     if becomes_secure:
         _create_administrator(cluster)
         plan = replace(plan, secure=True)
-    cluster.plan = plan
-    cluster.save()
+    if plan != cluster.plan:
+        cluster.plan = plan
+        cluster.save()
     return cluster
 
 

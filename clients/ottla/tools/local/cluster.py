@@ -284,7 +284,7 @@ class LocalCluster:
             write_secure_files(self.directory, self.plan)
         prepared = self._prepare_start(node, arguments, tied=tied or tied_to is not None)
         process = self._processes[node_id] = start_node(node_id, *prepared, tied_to)
-        self.save()
+        self._save_processes()
         return process
 
     def start_all(self, *, tied: bool = False, arguments: Sequence[str] = ()) -> None:
@@ -311,7 +311,7 @@ class LocalCluster:
                     process = launcher.start_node(node.node_id, *prepared, is_first_start=is_first)
                 self._processes[node.node_id] = process
         finally:
-            self.save()
+            self._save_processes()
 
     def write_prometheus_config(self) -> None:
         """Write the file for Prometheus, and keep it out of git. Raises OSError if that fails."""
@@ -330,8 +330,9 @@ class LocalCluster:
         Later starts omit `--initialize`, so a node treats an empty folder as lost data instead of
         as a new cluster.
         """
-        self._initialised = {node.node_id for node in self.plan.nodes}
-        self.save()
+        if (node_ids := {node.node_id for node in self.plan.nodes}) != self._initialised:
+            self._initialised = node_ids
+            self.save()
 
     def wait_ready(
         self,
@@ -523,7 +524,14 @@ class LocalCluster:
         if not process.wait_ended(_KILL_SECONDS_MAX):
             raise OttlaError(f"node {node_id} (process {process.identity.pid}) does not end")
         process.close()
-        self.save()
+        self._save_processes()
+
+    def _save_processes(self) -> None:
+        """Record the processes, unless the disk refuses it. `process` also finds a node by its
+        lock, and a cluster on a full disk must run so that its records can be deleted.
+        """
+        with contextlib.suppress(ConfigError):
+            self.save()
 
     def _inode(self) -> int | None:
         try:
