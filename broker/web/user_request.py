@@ -11,6 +11,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from broker.http.site import messages
@@ -26,6 +27,7 @@ from broker.web.exchange import Exchange
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import TopicDescription
 from ottla.client.options import ClientOptions
+from ottla.client.producing.tombstones import TombstoneCheck
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 
@@ -59,6 +61,9 @@ class UserRequest:
         )
         self.cluster = LocalBrokerFirstCluster(self.options)
         self.admin = NodeAdmin(self.cluster)
+        self.tombstones = TombstoneCheck(
+            partial(LocalBrokerFirstCluster, self.options), self.options.clock
+        )
         self._rights: dict[tuple[Operation, ResourceType, str | None], bool] = {}
         self._metadata_offset = exchange.metadata_offset
 

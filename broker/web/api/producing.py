@@ -29,6 +29,9 @@ from broker.web.api.models import (
 from broker.web.api.operation import Operation, ValidatedApiRequest
 from broker.web.records.schemas import encode, encoder_for
 from broker.web.records.writing import NewRecord, UnfinishedWrite
+from broker.web.user_request import UserRequest
+from ottla.client.producing.tombstones import refusal_text
+from ottla.core.security import acls
 from ottla.schemas.encoder import Encoder
 
 HEADERS_MAX: Final = 100
@@ -162,7 +165,28 @@ def produce_many(call: ValidatedApiRequest[None, Batch]) -> Places:
             encode(key_encoder, key, f"{where}.key"),
         )
         records.append(NewRecord(value, key, headers, item.partition, item.timestamp))
+    _check_tombstones(call.user, call.path["topic"], records)
     return Places(_write(call, records))
+
+
+def _check_tombstones(user: UserRequest, topic: str, records: list[NewRecord]) -> None:
+    """Raise Problem 422 if a tombstone could miss its key. A missing right skips the check."""
+    keys = {
+        number: record.key
+        for number, record in enumerate(records)
+        if record.value is None and record.key is not None and record.partition is None
+    }
+    rights = acls.Operation.WRITE, acls.Operation.READ, acls.Operation.DESCRIBE_CONFIGS
+    if not keys or not all(user.may(right, acls.ResourceType.TOPIC, topic) for right in rights):
+        return
+    verdict = user.tombstones.verdict(topic)
+    for number, key in keys.items():
+        if (other_hash := verdict.hash_missed_by(key)) is not None:
+            raise Problem(
+                422,
+                f"records[{number}]: {refusal_text(topic, other_hash)}; nothing was stored; set "
+                "the field `partition` to the partition that has the key",
+            )
 
 
 def _write(call: ValidatedApiRequest[Any, Any], records: list[NewRecord]) -> list[Place]:

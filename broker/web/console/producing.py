@@ -33,6 +33,7 @@ from broker.web.console.page import (
 from broker.web.records.reading import UserTopicReader
 from broker.web.records.schemas import encode, encoder_for, find_version_following_alias
 from broker.web.records.writing import NewRecord, UnfinishedWrite, partition_with_leader
+from ottla.client.configs import is_compacted
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import ConfigError
 from ottla.core.security.acls import Operation, ResourceType
@@ -41,7 +42,7 @@ from ottla.dead_letters.headers import Header
 from ottla.schemas.state import Version
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, unframe
 from ottla.tools.search.json_text import is_json
-from ottla.tools.search.key_index import KeyIndex, is_compacted
+from ottla.tools.search.key_index import KeyIndex
 
 HEADERS_MAX: Final = 100
 EDITABLE_VALUE_BYTES_MAX: Final = BODY_BYTES_MAX // 2

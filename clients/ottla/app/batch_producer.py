@@ -22,6 +22,7 @@ from confluent_kafka import KafkaError, KafkaException, Message, Producer, Topic
 from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
 from ottla.app.errors import SendError, describe_delivery
 from ottla.app.outputs import Output, Outputs, timestamp_of
+from ottla.app.tombstones import TombstoneGuard
 from ottla.core.errors import OttlaError
 
 TRANSACTION_TIMEOUT_MS: Final = 10_000
@@ -53,9 +54,14 @@ class Undelivered(OttlaError):
     """
 
     def __init__(
-        self, topic: str | None, errors: list[KafkaError], outputs: Sequence[Output]
+        self,
+        topic: str | None,
+        errors: list[KafkaError],
+        outputs: Sequence[Output],
+        reason: str | None = None,
     ) -> None:
-        super().__init__(f"cannot write to the topic {topic}: {describe_delivery(errors[0])}")
+        reason = reason or describe_delivery(errors[0])
+        super().__init__(f"cannot write to the topic {topic}: {reason}")
         self.codes = {error.code() for error in errors}
         self.outputs = outputs
 
@@ -89,6 +95,7 @@ class BatchProducer:
             timeout_ms = int(settings.setdefault("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS))
             settings["socket.timeout.ms"] = min(int(settings["socket.timeout.ms"]), timeout_ms)
             self._offsets_timeout_seconds = min(self._offsets_timeout_seconds, timeout_ms / 1000)
+        self._tombstones = TombstoneGuard(settings, self._describe)
         failures: list[tuple[KafkaError, Message]] = []
         settings["on_delivery"] = lambda error, message: failures.append((error, message))
         self._failures = failures
@@ -106,6 +113,7 @@ class BatchProducer:
         replaced. The producer must then be closed.
         """
         self._failures.clear()
+        self._check_tombstones(outputs)
         self._check_schema_ids(outputs)
         try:
             self._enqueue(outputs)
@@ -179,6 +187,21 @@ class BatchProducer:
             if self._is_in_transaction:  # otherwise readers wait for the transaction's time-out
                 self._producer.abort_transaction(_CALL_TIMEOUT_SECONDS)
         del self._producer  # disconnects here, and not in a thread that collects garbage
+
+    def _describe(self, topic: str) -> Any:
+        return self._producer.list_topics(topic, _CALL_TIMEOUT_SECONDS)
+
+    def _check_tombstones(self, outputs: Sequence[Output]) -> None:
+        """Raise Undelivered for all outputs if a tombstone among them could miss its key."""
+        if isinstance(outputs, Outputs) and None not in outputs.values:
+            return
+        for _, topic, value, key, _, partition in outputs:
+            if self._tombstones.applies_to(value, key, partition):
+                try:
+                    self._tombstones.check(topic, key)
+                except SendError as error:
+                    errors = [KafkaError(error.code or KafkaError.UNKNOWN)]
+                    raise Undelivered(topic, errors, outputs, str(error)) from None
 
     def _enqueue(self, outputs: Sequence[Output]) -> None:
         """Pass the outputs to librdkafka, and flush whenever its queue is full."""

@@ -30,6 +30,11 @@ _library_logger = logging.getLogger("ottla.app.librdkafka")
 _library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
 _library_logger.addFilter(RepeatFilter())
 
+
+class DefaultPartitioner(str):
+    """The name of a partitioner that the user has not chosen. Its tombstones are checked."""
+
+
 _TOKEN_REFRESH_SECONDS: Final = 60
 """How long a token from a file is used before the file is read again."""
 _COMMON_DEFAULTS: Final = {
@@ -41,7 +46,7 @@ _COMMON_DEFAULTS: Final = {
     "metadata.max.age.ms": 900_000,
 }
 _PRODUCER_DEFAULTS: Final = {
-    "partitioner": "murmur2_random",  # the partitioner of the Java client
+    "partitioner": DefaultPartitioner("murmur2_random"),  # the partitioner of the Java client
     "message.max.bytes": 64 * 2**20,  # high, so that the topic's limit applies
 }
 _CONSUMER_DEFAULTS: Final = {

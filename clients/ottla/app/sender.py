@@ -26,9 +26,11 @@ from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
 from ottla.app.errors import SendError, describe_delivery, describe_key
 from ottla.app.outputs import timestamp_of
 from ottla.app.records import HeaderList, Sent
+from ottla.app.tombstones import TombstoneGuard
 from ottla.core.errors import ConfigError
 
 _POLL_SECONDS: Final = 0.05
+_METADATA_TIMEOUT_SECONDS: Final = 2.0
 _GREENLET_POLL_SECONDS: Final = 0.001
 _DELIVERY_TIMEOUT_MARGIN_SECONDS: Final = 5.0
 """How long a caller waits beyond the time-out, which librdkafka normally reports."""
@@ -76,7 +78,8 @@ class Sender:
         self._watch = ClusterWatch.of(self._settings)
         self._queued_ids: dict[Future[Sent], int] = {}
         """For each queued record with a schema id, the value of `replacements` at its send."""
-        seconds = delivery_seconds(self._settings)
+        self._tombstones = TombstoneGuard(self._settings, self._describe)
+        self._delivery_seconds = seconds = delivery_seconds(self._settings)
         self.wait_seconds_max = seconds and seconds + _DELIVERY_TIMEOUT_MARGIN_SECONDS
         """How long to wait for the future of a send."""
         watch_forks(self)
@@ -90,8 +93,11 @@ class Sender:
         partition: int | None = None,
         timestamp_ms: int | None = None,
         on_done: Callable[[Future[Sent]], object] | None = None,
+        is_checked: bool = False,
     ) -> Future[Sent]:
-        """Queue a record without blocking. The future fails with SendError.
+        """Queue a record. The future fails with SendError.
+
+        Unless it `is_checked`, a tombstone may block for its check, which raises SendError.
 
         Wait for the result through `on_done`, and not through the future's methods. Those methods
         take a lock that the reporting thread needs too. If a signal handler interrupted such a
@@ -127,6 +133,8 @@ class Sender:
         if sys.is_finalizing():
             fail(SHUTTING_DOWN)
             return future
+        if not is_checked and self._tombstones.applies_to(value, key, partition):
+            self._tombstones.check(topic, key, self._delivery_seconds)
         index = -1 if partition is None else partition
         timestamp = timestamp_ms or timestamp_of(headers)
         with self._lock:
@@ -164,7 +172,8 @@ class Sender:
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(reported.set)
 
-        sent = self.send(topic, value, key, headers, partition, on_done=wake)
+        await self._tombstones.check_in_turn(topic, value, key, partition, self._delivery_seconds)
+        sent = self.send(topic, value, key, headers, partition, on_done=wake, is_checked=True)
         await reported.wait()
         return sent.result()
 
@@ -207,6 +216,11 @@ class Sender:
             self._retire(producer)
             if thread is not None and thread is not threading.current_thread():
                 thread.join(_DELIVERY_TIMEOUT_MARGIN_SECONDS)
+
+    def _describe(self, topic: str) -> Any:
+        with self._lock:
+            producer = self._ensure_producer()
+        return producer.list_topics(topic, _METADATA_TIMEOUT_SECONDS)
 
     def _after_fork(self) -> None:
         self._lock = threading.RLock()

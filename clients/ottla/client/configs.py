@@ -224,3 +224,21 @@ def _to_config_entry(config: DescribeConfigsResourceResult) -> ConfigEntry:
 
 def _source_name(number: int) -> str:
     return _CONFIG_SOURCE_NAMES.get(number, "unknown")
+
+
+def is_compacted(cluster: Cluster, topic: str) -> bool | None:
+    """Return whether a topic exists and is compacted.
+
+    Returns None if the user may not read the topic's settings.
+    """
+    resource = ConfigResource(ResourceKind.TOPIC, topic)
+    try:
+        entries = describe_configs(cluster, resource, ["cleanup.policy"])
+    except ProtocolError as error:
+        if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            return None
+        if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            return False
+        raise
+    settings = {entry.name: entry.value or "" for entry in entries}
+    return "compact" in settings.get("cleanup.policy", "")

@@ -15,12 +15,14 @@ import ssl
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Literal
 
 from ottla.client.connections.cluster import ClientContext, Cluster
 from ottla.client.connections.connection import Connection, Pending
 from ottla.client.connections.leaders import TopicPartition, partition_subject
 from ottla.client.errors import (
+    ClientError,
     ConnectionLostError,
     DeadlineError,
     DeliveryError,
@@ -37,9 +39,10 @@ from ottla.client.producing.accumulator import (
     Partitioner,
     produce_request,
 )
+from ottla.client.producing.tombstones import TombstoneCheck, refusal_text
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.hashing import KeyPartitioner, partition_for_key
+from ottla.core.hashing import KeyPartitioner, partition_for_key, partitioner_named
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
 from ottla.protocol.messages.init_producer_id_response import InitProducerIdResponse
@@ -86,7 +89,10 @@ class Producer(ClientContext):
       retries included.
 
     `source` is the random generator that chooses partitions for records without a key.
-    `partitioner` maps a key to a partition.
+    `partitioner` maps a key to a partition. It is a function, or the name of a hash:
+    "murmur2_random" (Java), "consistent_random" (librdkafka) or "fnv1a_random" (Sarama). Without
+    it, Java's hash applies, and `send` refuses a tombstone if the keys of its compacted topic
+    follow one of the other hashes.
     """
 
     transactional_id: str | None = None
@@ -107,7 +113,7 @@ class Producer(ClientContext):
         on_retry: Callable[[str], None] = ignore,
         options: ClientOptions | None = None,
         source: random.Random | None = None,
-        partitioner: KeyPartitioner = partition_for_key,
+        partitioner: KeyPartitioner | str | None = None,
     ) -> None:
         self._options = options or ClientOptions.make(
             timeout_seconds, ssl_context, on_retry, security
@@ -120,7 +126,13 @@ class Producer(ClientContext):
         self._buffer_bytes = buffer_bytes
         self._delivery_ms = round(delivery_seconds * 1000)
         self._accumulator = Accumulator(batch_bytes, linger_ms)
-        self._partitioner = Partitioner(source or random.Random(), partitioner)
+        if isinstance(partitioner, str):
+            partitioner = partitioner_named(partitioner)
+        self._partitioner = Partitioner(source or random.Random(), partitioner or partition_for_key)
+        self._tombstones: TombstoneCheck | None = None
+        if partitioner is None:
+            connect = partial(_connect_again, bootstrap, self._cluster)
+            self._tombstones = TombstoneCheck(connect, self._options.clock)
         # At most one request is in flight for each leader. The key is the leader's broker id.
         self._in_flight: dict[int, _InFlightProduce] = {}
         self._producer: tuple[int, int] | None = None  # producer id, producer epoch
@@ -160,10 +172,13 @@ class Producer(ClientContext):
         The producer calls `on_delivery` with the outcome, during this or a later call. If a record
         without `on_delivery` fails, the next `flush` raises DeliveryError.
 
-        Raises ProtocolError if the topic does not exist, DeadlineError or NoClusterError.
+        Raises ProtocolError if the topic does not exist, DeadlineError or NoClusterError. Raises
+        ClientError for a tombstone that could miss its key.
         """
         metadata = self._cluster.topic(topic, create=True, wait_ms=TOPIC_WAIT_MS)
         if partition is None:
+            if value is None and key is not None:
+                self._check_tombstone(topic, key)
             partition = self._partitioner.choose(metadata, key)
         elif not 0 <= partition < len(metadata.partitions):
             raise protocol_error(
@@ -230,6 +245,15 @@ class Producer(ClientContext):
     def close(self) -> None:
         """Flush and close the connections."""
         self.__exit__(None, None, None)
+
+    def _check_tombstone(self, topic: str, key: bytes) -> None:
+        if self._tombstones is None:
+            return
+        if (other_hash := self._tombstones.verdict(topic).hash_missed_by(key)) is not None:
+            raise ClientError(
+                f"{refusal_text(topic, other_hash)}; create the producer with partitioner="
+                f"'{other_hash.setting}', or send with partition="
+            )
 
     def _send_and_wait(self, *, flushing: bool, wait_ms: int) -> None:
         """Send the batches that can be sent, then wait for responses or for the next retry."""
@@ -467,3 +491,10 @@ class Producer(ClientContext):
             # The broker may or may not have appended the failed batch, so the next sequence number
             # is unknown. Start again with a new producer id.
             self._producer = None
+
+
+def _connect_again(bootstrap: str, cluster: Cluster) -> Cluster:
+    """Return new connections to a cluster, which work even if the bootstrap brokers are down."""
+    other = Cluster(bootstrap, cluster.options)
+    other.brokers = dict(cluster.brokers)
+    return other

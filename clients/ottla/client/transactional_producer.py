@@ -37,7 +37,7 @@ from ottla.client.producing.transaction_state import (
 )
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.hashing import KeyPartitioner, partition_for_key
+from ottla.core.hashing import KeyPartitioner
 from ottla.protocol.api import ApiKey
 from ottla.record.batch import NO_SEQUENCE
 from ottla.record.build import Headers
@@ -75,7 +75,7 @@ class TransactionalProducer(Producer):
         on_retry: Callable[[str], None] = ignore,
         options: ClientOptions | None = None,
         source: random.Random | None = None,
-        partitioner: KeyPartitioner = partition_for_key,
+        partitioner: KeyPartitioner | str | None = None,
     ) -> None:
         super().__init__(
             bootstrap,

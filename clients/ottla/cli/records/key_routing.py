@@ -89,7 +89,7 @@ class KeyRouting:
 
     @cached_property
     def _is_compacted(self) -> bool | None:
-        from ottla.tools.search.key_index import is_compacted
+        from ottla.client.configs import is_compacted
 
         return is_compacted(self._cluster, self.topic)
 

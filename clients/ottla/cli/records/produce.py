@@ -38,7 +38,6 @@ from ottla.cli.records.record_input import RecordReader
 from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.hashing import KeyPartitioner, librdkafka_partition_for_key, partition_for_key
 from ottla.core.text.terminal_input import (
     TYPED_LINE_BYTES_MAX,
     TruncatedLineError,
@@ -78,10 +77,6 @@ class PartitionerChoice(StrEnum):
     LIBRDKAFKA = "consistent_random"
 
 
-_PARTITIONERS: dict[PartitionerChoice, KeyPartitioner] = {
-    PartitionerChoice.JAVA: partition_for_key,
-    PartitionerChoice.LIBRDKAFKA: librdkafka_partition_for_key,
-}
 _ACKS: dict[AcksChoice, Acks] = {
     AcksChoice.ALL: "all",
     AcksChoice.LEADER: 1,
@@ -367,7 +362,7 @@ def produce(
                 acks,
                 compression,
                 transactional_id,
-                _PARTITIONERS[partitioner or PartitionerChoice.JAVA],
+                partitioner or PartitionerChoice.JAVA,
             ) as producer,
         ):
             if watch is not None:
@@ -557,7 +552,7 @@ def _create_producer(
     acks: AcksChoice,
     compression: CompressionChoice,
     transactional_id: str | None,
-    partitioner: KeyPartitioner,
+    partitioner: PartitionerChoice,
 ) -> Producer:
     """Return a producer.
 

@@ -13,35 +13,15 @@ from collections.abc import Callable, Iterator
 from copy import copy
 from typing import Final
 
-from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
-from ottla.client.connections.cluster import Cluster
 from ottla.client.model import IsolationLevel
-from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.hashing import librdkafka_partition_for_key, partition_for_key
+from ottla.core.errors import ConfigError
+from ottla.core.hashing import JAVA_HASH, best_fitting_hash
 from ottla.tools.search.scan import WINDOW_BYTES_MAX, Scan
 from ottla.tools.search.topic_log import TopicLog
 
 _SAMPLE_RECORDS: Final = 200
 """How many of the newest records decide which partitioner the topic's producers use."""
 _SAMPLE_BYTES: Final = 1024 * 1024
-
-
-def is_compacted(cluster: Cluster, topic: str) -> bool | None:
-    """Return whether a topic exists and is compacted.
-
-    Returns None if the user may not read the topic's settings.
-    """
-    resource = ConfigResource(ResourceKind.TOPIC, topic)
-    try:
-        entries = describe_configs(cluster, resource, ["cleanup.policy"])
-    except ProtocolError as error:
-        if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-            return None
-        if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            return False
-        raise
-    settings = {entry.name: entry.value or "" for entry in entries}
-    return "compact" in settings.get("cleanup.policy", "")
 
 
 class KeyIndex:
@@ -58,7 +38,7 @@ class KeyIndex:
             "WITHOUT ROWID"
         )
         self.partition_count = 0
-        self._uses_librdkafka_hash = False
+        self._hash = JAVA_HASH
 
     def close(self) -> None:
         self._database.close()
@@ -91,14 +71,9 @@ class KeyIndex:
                 self._store(rows)
                 searched += count
                 on_progress(searched, total)
-        votes = 0
-        for record in Scan(log, ranges, newest_first=True).step(
-            _SAMPLE_RECORDS, bytes_max=_SAMPLE_BYTES
-        ):
-            if key := record.key:
-                votes += librdkafka_partition_for_key(key, self.partition_count) == record.partition
-                votes -= partition_for_key(key, self.partition_count) == record.partition
-        self._uses_librdkafka_hash = votes > 0
+        newest = Scan(log, ranges, newest_first=True).step(_SAMPLE_RECORDS, bytes_max=_SAMPLE_BYTES)
+        placements = {(record.key, record.partition) for record in newest if record.key}
+        self._hash = best_fitting_hash(placements, self.partition_count)
 
     def partitions_of(self, key: bytes) -> dict[int, bool]:
         """Return the partitions that have the key, and whether its last record there is a value."""
@@ -137,9 +112,8 @@ class KeyIndex:
         return [hashed if hashed in places else min(places)]
 
     def _hashed_partition(self, key: bytes) -> int:
-        if self._uses_librdkafka_hash and key:
-            return librdkafka_partition_for_key(key, self.partition_count) or 0
-        return partition_for_key(key, self.partition_count)
+        known_hash = self._hash if key else JAVA_HASH  # librdkafka does not hash an empty key
+        return known_hash.partitioner(key, self.partition_count) or 0
 
     def _store(self, rows: list[tuple[bytes, int, bool]]) -> None:
         try:
