@@ -45,6 +45,7 @@ from ottla.schemas.state import (
     full_name,
     is_context,
 )
+lazy from ottla.schemas.protobuf import ProtobufSchema
 
 INCOMPATIBILITY_REASONS_MAX: Final = 20
 """The most reasons in one refusal."""
@@ -469,6 +470,13 @@ def _compare(
 ) -> list[Incompatibility]:
     """Compare a new schema with an old version. `newest` is the latest of the compared versions."""
     if isinstance(new, AvroSchema) and isinstance(old, AvroSchema):
+        return new.version_incompatibilities(old, newest, forward=forward, lenient=lenient)
+    # Compare the kind first, so that a registry without Protobuf schemas does not import protobuf.
+    if (
+        new.kind == "PROTOBUF"
+        and isinstance(new, ProtobufSchema)
+        and isinstance(old, ProtobufSchema)
+    ):
         return new.version_incompatibilities(old, newest, forward=forward, lenient=lenient)
     reader, writer = (old, new) if forward else (new, old)
     faults = reader.incompatibilities(writer)

@@ -2,7 +2,8 @@
 *reader*). The rules are those of "Schema Resolution" in the specification. Pure.
 
 As in Confluent's registry, names are compared without their namespace. Unlike there, logical types
-count: a reader that applies its own scale or unit to the writer's number gets another value.
+count: a reader that applies its own scale or unit to the writer's number gets another value. A
+promotion that rounds, such as `long` to `double`, is refused too.
 
 The `parts` of a `Type` are the branches of a union, or the item type of an array or a map.
 """
@@ -14,7 +15,12 @@ from itertools import islice
 from typing import Final
 
 from ottla.schemas.avro_types import Field, Type
-from ottla.schemas.formats import INCOMPATIBILITIES_MAX, TOO_COMPLEX, Incompatibility
+from ottla.schemas.formats import (
+    INCOMPATIBILITIES_MAX,
+    NUMBER_TYPE_NARROWED,
+    TOO_COMPLEX,
+    Incompatibility,
+)
 
 STEPS_MAX: Final = 500_000
 """The most work in one comparison. Beyond it, the result is `TOO_COMPLEX`."""
@@ -25,6 +31,8 @@ _PROMOTIONS: Final = {
     "string": ("bytes",),
     "bytes": ("string",),
 }
+_ROUNDING_PROMOTIONS: Final = {("int", "float"), ("long", "float"), ("long", "double")}
+"""The writer's and the reader's kind. A float has 24 significant bits, and a double has 53."""
 _TIME_TYPES: Final = (
     "date",
     "time-millis",
@@ -43,9 +51,10 @@ _LOGICAL_TYPES_BY_KIND: Final = {
 }
 """The logical types that change what the stored data means. Readers ignore unknown ones."""
 _LOGICAL_TYPE_MISMATCH: Final = "LOGICAL_TYPE_MISMATCH"
+_CHANGED_VALUE_CODES: Final = (_LOGICAL_TYPE_MISMATCH, NUMBER_TYPE_NARROWED)
 
 _Tolerance = Callable[[Type, Type], bool]
-"""Returns whether to accept a reader's and a writer's type although their logical types differ."""
+"""Returns whether to accept a reader's and a writer's type although values would change."""
 
 
 def version_incompatibilities(
@@ -53,7 +62,7 @@ def version_incompatibilities(
 ) -> list[Incompatibility]:
     """Compare a subject's new version with an old one. With `forward`, the old one is the reader.
 
-    With `lenient`, logical types are ignored. Otherwise a change of a logical type is accepted only
+    With `lenient`, logical types and rounding are ignored. Otherwise such a change is accepted only
     if the version `latest` has already made it. No schema could match both sides of such a history.
     """
     earlier_changes: set[tuple[Type, str]] = set()
@@ -94,7 +103,8 @@ class _Comparison:
     def __init__(self, tolerates: _Tolerance) -> None:
         self._tolerates = tolerates
         self._results: dict[tuple[Type, Type], list[Incompatibility]] = {}
-        # For each union of the reader, its branches by their names and aliases.
+        # For each union of the reader, its branches by their names and aliases, and by the kinds
+        # that they promote, as in "from int".
         self._branches: dict[Type, dict[str, list[Type]]] = {}
         self._steps = 0
 
@@ -133,7 +143,7 @@ class _Comparison:
         else:
             if reader.full_name:
                 yield from self._compare_named_types(reader, writer)
-            problem = _logical_type_problem(reader, writer)
+            problem = _rounding_problem(reader, writer) or _logical_type_problem(reader, writer)
             if problem and not self._tolerates(reader, writer):
                 yield problem
 
@@ -145,18 +155,19 @@ class _Comparison:
         if reader not in self._branches:
             self._branches[reader] = {}
             for part in reader.parts:
-                for key in (str(part), *part.aliases):
+                promoted = (f"from {kind}" for kind, to in _PROMOTIONS.items() if part.kind in to)
+                for key in (str(part), *part.aliases, *promoted):
                     self._branches[reader].setdefault(key, []).append(part)
-        keys = (str(writer), writer.full_name, *_PROMOTIONS.get(writer.kind, ()))
         first_problems = None
-        for key in keys:
+        # A reader prefers the writer's own type, and then its first branch that is a promotion.
+        for key in (str(writer), writer.full_name, f"from {writer.kind}"):
             branches = self._branches[reader].get(key, ())
             self._steps += len(branches) // 16
             for branch in sorted(branches, key=lambda part: part.full_name != writer.full_name):
                 problems = self.compare(branch, writer)
-                # A reader selects its branch without regard to logical types, so it never reaches a
-                # later branch that would fit better.
-                if all(problem.code == _LOGICAL_TYPE_MISMATCH for problem in problems):
+                # A reader selects its branch without regard to logical types and rounding, so it
+                # never reaches a later branch that would fit better.
+                if all(problem.code in _CHANGED_VALUE_CODES for problem in problems):
                     return problems
                 first_problems = first_problems or problems
         return first_problems or [
@@ -218,6 +229,21 @@ def _meaning(node: Type) -> str:
     if logical == "decimal":
         return f"a decimal with the scale {str(node.source.get('scale', 0))[:20]}"
     return str(logical)
+
+
+def _rounding_problem(reader: Type, writer: Type) -> Incompatibility | None:
+    """Return the problem if the reader rounds some of the writer's numbers, or else None."""
+    if (writer.kind, reader.kind) not in _ROUNDING_PROMOTIONS:
+        return None
+    lenient = "or set the subject's compatibilityPolicy to LENIENT"
+    return Incompatibility(
+        "",
+        f"the reader's schema has {reader}, which rounds large values of {writer} "
+        "of the writer's schema",
+        f"keep {writer}, or use a union that includes it, {lenient}",
+        NUMBER_TYPE_NARROWED,
+        f"keep {reader} and put {writer} into a new field with a default, {lenient}",
+    )
 
 
 def _logical_type_problem(reader: Type, writer: Type) -> Incompatibility | None:

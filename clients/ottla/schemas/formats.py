@@ -100,6 +100,9 @@ class Incompatibility:
         return f"{self.field}: {text}" + (f" ({self.code})" if self.code else "")
 
 
+NUMBER_TYPE_NARROWED: Final = "NUMBER_TYPE_NARROWED"
+"""The code for a reader's number type that cannot hold every written value. Only Ottla has it."""
+
 TOO_COMPLEX: Final = Incompatibility(
     "schema",
     "comparing the reader's schema with the writer's schema takes too many steps",

@@ -21,7 +21,7 @@ from ottla.schemas.formats import (
     InvalidSchema,
     Schema,
 )
-from ottla.schemas.protobuf_compatibility import incompatibilities
+from ottla.schemas.protobuf_compatibility import incompatibilities, version_incompatibilities
 from ottla.schemas.protobuf_compiler import TOO_LARGE
 from ottla.schemas.protobuf_files import Files
 from ottla.schemas.protobuf_repair import compact
@@ -74,6 +74,19 @@ class ProtobufSchema(Schema):
         if not isinstance(writer, ProtobufSchema):
             return self._format_mismatch(writer)
         return list(islice(incompatibilities(self._file, writer._file), INCOMPATIBILITIES_MAX))
+
+    def version_incompatibilities(
+        self, old: ProtobufSchema, latest: Schema, *, forward: bool, lenient: bool
+    ) -> list[Incompatibility]:
+        """Compare this schema, as the version after `latest`, with the version `old`.
+
+        `protobuf_compatibility.version_incompatibilities` describes the rules.
+        """
+        latest_file = latest._file if isinstance(latest, ProtobufSchema) else old._file
+        problems = version_incompatibilities(
+            self._file, old._file, latest_file, forward=forward, lenient=lenient
+        )
+        return list(islice(problems, INCOMPATIBILITIES_MAX))
 
     def encode(self, value: Any) -> bytes:
         return self._values.encode(value)

@@ -4,17 +4,20 @@
 The rules are those of "Updating A Message Type" in Protobuf's language guide, with the additions
 and the rule names of Confluent's registry. Fields are matched by number, and messages by name.
 Imported messages are compared if a field uses them.
+
+Unlike there, a reader's number type must hold every value of the writer's. Protobuf would otherwise
+cut the number, change its sign, or replace it with an enum's default.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor, FileDescriptor
 from google.protobuf.descriptor_pb2 import DescriptorProto
 
-from ottla.schemas.formats import Incompatibility
+from ottla.schemas.formats import NUMBER_TYPE_NARROWED, Incompatibility
 from ottla.schemas.protobuf_text import type_word
 
 _INTERCHANGEABLE_TYPES: Final = (
@@ -26,11 +29,57 @@ _INTERCHANGEABLE_TYPES: Final = (
     ("float",),
     ("double",),
 )
+_NUMBERS_BY_TYPE: Final = {
+    "bool": range(2),
+    **dict.fromkeys(("int32", "sint32", "sfixed32", "enum"), range(-(2**31), 2**31)),
+    **dict.fromkeys(("int64", "sint64", "sfixed64"), range(-(2**63), 2**63)),
+    **dict.fromkeys(("uint32", "fixed32"), range(2**32)),
+    **dict.fromkeys(("uint64", "fixed64"), range(2**64)),
+}
 _NEW_FIELD_ADVICE: Final = "or reserve the number and add a field with a new one"
 _Pairs = list[tuple[Descriptor, Descriptor]]
+_Tolerance = Callable[[FieldDescriptor, FieldDescriptor], bool]
+"""Returns whether to accept a reader's and a writer's field although numbers would change."""
 
 
-def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterator[Incompatibility]:
+def version_incompatibilities(
+    new: FileDescriptor,
+    old: FileDescriptor,
+    latest: FileDescriptor,
+    *,
+    forward: bool,
+    lenient: bool,
+) -> Iterator[Incompatibility]:
+    """Compare a subject's new version with an old one. With `forward`, the old one is the reader.
+
+    With `lenient`, a reader's number type may be narrower than the writer's. Otherwise that is
+    accepted only for a field in which the version `latest` already differs from `old` in this way.
+    """
+    changed_fields: set[str] = set()
+
+    def compare(version: FileDescriptor, tolerates: _Tolerance) -> Iterator[Incompatibility]:
+        reader, writer = (old, version) if forward else (version, old)
+        return incompatibilities(reader, writer, tolerates)
+
+    def old_name(reader: FieldDescriptor, writer: FieldDescriptor) -> str:
+        return str((reader if forward else writer).full_name)
+
+    def remember(reader: FieldDescriptor, writer: FieldDescriptor) -> bool:
+        changed_fields.add(old_name(reader, writer))
+        return True
+
+    if not lenient and latest is not old:
+        list(compare(latest, remember))
+    return compare(
+        new, lambda reader, writer: lenient or old_name(reader, writer) in changed_fields
+    )
+
+
+def incompatibilities(
+    reader: FileDescriptor,
+    writer: FileDescriptor,
+    tolerates: _Tolerance = lambda reader, writer: False,
+) -> Iterator[Incompatibility]:
     if reader.package != writer.package:
         yield Incompatibility(
             "package",
@@ -65,7 +114,7 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
     ) in pairs:  # `_compare_fields` appends the message types of fields to `pairs`.
         if (names := (reader_message.full_name, writer_message.full_name)) not in compared_names:
             compared_names.add(names)
-            yield from _compare_fields(reader_message, writer_message, pairs)
+            yield from _compare_fields(reader_message, writer_message, pairs, tolerates)
             yield from _compare_oneofs(reader_message, writer_message)
 
 
@@ -82,12 +131,16 @@ def is_map_entry(message: Descriptor | None) -> bool:
 
 
 def _compare_fields(
-    reader: Descriptor, writer: Descriptor, pairs: _Pairs
+    reader: Descriptor, writer: Descriptor, pairs: _Pairs, tolerates: _Tolerance
 ) -> Iterator[Incompatibility]:
     moved = []
-    for reader_field in reader.fields:
-        writer_field = writer.fields_by_number.get(reader_field.number)
-        if writer_field and (problem := _compare_field_types(reader_field, writer_field, pairs)):
+    writer_fields = {field.number: field for field in _fields_and_extensions(writer)}
+    for reader_field in _fields_and_extensions(reader):
+        writer_field = writer_fields.get(reader_field.number)
+        problem = _compare_field_types(reader_field, writer_field, pairs) if writer_field else None
+        if problem and not (
+            problem.code == NUMBER_TYPE_NARROWED and tolerates(reader_field, writer_field)
+        ):
             yield problem
         if reader_field.is_required and not (writer_field and writer_field.is_required):
             yield Incompatibility(
@@ -114,6 +167,11 @@ def _compare_fields(
                 "REQUIRED_FIELD_REMOVED",
                 "make the field optional",
             )
+
+
+def _fields_and_extensions(message: Descriptor) -> list[FieldDescriptor]:
+    extensions = message.file.pool.FindAllExtensions(message) if message.extension_ranges else ()
+    return [*message.fields, *extensions]
 
 
 def _check_renumbered_fields(
@@ -183,7 +241,7 @@ def _compare_field_types(
     ):
         code = "FIELD_NUMERIC_LABEL_CHANGED"  # Repeated numbers may be packed.
     else:
-        return None
+        return _narrowing_problem(reader_field, writer_field)
     return Incompatibility(
         _element_path(reader_field),
         f"field {reader_field.number} is {_declared_type(reader_field)} in the reader's schema, "
@@ -192,6 +250,37 @@ def _compare_field_types(
         code,
         f"keep the type {_declared_type(reader_field)}, {_NEW_FIELD_ADVICE}",
     )
+
+
+def _narrowing_problem(reader: FieldDescriptor, writer: FieldDescriptor) -> Incompatibility | None:
+    """Return the problem if the reader's field cannot hold a number of the writer's, or None."""
+    readable, written = _numbers(reader), _numbers(writer)
+    if isinstance(readable, range) and isinstance(written, range):
+        candidates: Iterable[int] = (written[0], written[-1])
+    else:
+        candidates = written  # One side is a closed enum, whose size bounds the search.
+    lost = next((number for number in candidates if number not in readable), None)
+    if lost is None:
+        return None
+    advice = f"{_NEW_FIELD_ADVICE}, or set the subject's compatibilityPolicy to LENIENT"
+    return Incompatibility(
+        _element_path(reader),
+        f"field {reader.number} is {_declared_type(reader)} in the reader's schema, which cannot "
+        f"hold the value {lost} of {_declared_type(writer)} in the writer's schema",
+        f"keep the type {_declared_type(writer)} with all its values, {advice}",
+        NUMBER_TYPE_NARROWED,
+        f"keep the type {_declared_type(reader)} without new values, {advice}",
+    )
+
+
+def _numbers(field: FieldDescriptor) -> range | set[int]:
+    """Return the integers that a field can hold. The set is empty for other types.
+
+    A closed enum, as in proto2, holds only its declared values. An open enum holds any int32.
+    """
+    if field.enum_type and field.enum_type.is_closed:
+        return {value.number for value in field.enum_type.values}
+    return _NUMBERS_BY_TYPE.get(type_word(field.type), set())
 
 
 def _compare_oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]:

@@ -118,12 +118,12 @@ def test_a_schema_is_checked_again_if_its_subject_has_changed_since_the_check(ht
         return re.search(r'name="checked" value="([^"]*)"', page.text)[1]
 
     send(http, "register", "raced")
-    checked = checked_of(send(http, "check", "raced", '"double"'))
+    checked = checked_of(send(http, "check", "raced", '["long", "null"]'))
     send(http, "register", "raced", '"long"')
-    page = send(http, "register", "raced", '"double"', checked=checked)
+    page = send(http, "register", "raced", '["long", "null"]', checked=checked)
     assert (page.status_code, "Changes since version 2" in text_of(page)) == (409, True)
     assert ok(http.get("/subjects/raced/versions")) == [1, 2]
     for result in ("is registered", "already, as version 3"):
         assert result in text_of(
-            send(http, "register", "raced", '"double"', checked=checked_of(page))
+            send(http, "register", "raced", '["long", "null"]', checked=checked_of(page))
         )

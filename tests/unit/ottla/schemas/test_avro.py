@@ -153,7 +153,7 @@ def random_type(rng, name, depth=0):
     return rng.choice([lambda one: one, lambda one: ["null", one]])(record(*fields, name=name))
 
 
-def test_verdicts_are_those_of_apache_avro():
+def test_lenient_verdicts_are_those_of_apache_avro():
     rng = random.Random(1)
     nodes = [json.dumps(random_type(rng, "T")) for _ in range(40)]
     both = [(parse("AVRO", one), avro.schema.parse(one)) for one in nodes]
@@ -163,7 +163,8 @@ def test_verdicts_are_those_of_apache_avro():
                 their_reader, their_writer
             )
             expected = theirs.compatibility is SchemaCompatibilityType.compatible
-            assert (not reader.incompatibilities(writer)) == expected, (
+            found = reader.version_incompatibilities(writer, writer, forward=False, lenient=True)
+            assert (not found) == expected, (
                 reader.text(),
                 writer.text(),
             )
