@@ -147,13 +147,10 @@ def is_same(given, found, is_json):
 @pytest.mark.parametrize("format", [Avro(), None, JsonSchema()], ids=["avro", "json", "schema"])
 def test_a_foreign_reader_gets_the_same_value_or_the_send_raises(server, format, family):
     registry, refusals = SchemaRegistry(), []
-    others = MISFITS
-    if family == "pydantic" and format != Avro():  # the next test has that fault
-        others = [value for value in MISFITS if not isinstance(value, bool)]
     for seed in range(SEEDS):
         random = Random(f"{family} {seed}")
         shape = model_shape(random, family, depth=2)
-        for misfits in [[], others, others] * (VALUES_PER_MODEL // 3):
+        for misfits in [[], MISFITS, MISFITS] * (VALUES_PER_MODEL // 3):
             value, expected = shape.fitting(random, misfits)
             try:
                 data = settled(encode, value, f"t{seed}", format, registry)
@@ -172,11 +169,6 @@ def test_a_foreign_reader_gets_the_same_value_or_the_send_raises(server, format,
         assert format != Avro() or "$." in text, f"seed {seed}: the error has no path: {text}"
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="If a pydantic model has skipped validation, JSON stores 1 for True in an int.",
-)
 def test_json_keeps_or_refuses_a_bool_in_an_int_of_a_pydantic_model():
     value = pydantic.create_model("Event", field=int).model_construct(field=True)
     with suppress(EncodeError):

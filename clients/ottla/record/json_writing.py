@@ -4,6 +4,7 @@ msgspec and pydantic write NaN and infinity as null, and both write the keys 1 a
 name. pydantic writes a secret as asterisks. Each of these leaves a trace in the output, so a value
 is inspected only if its JSON has such a trace. pydantic also omits the fields that a nested model
 has beyond its declared class. That leaves no trace, so the classes of nested models are compared.
+Nor does True in a field for numbers, which pydantic writes as 1, so these fields are searched.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
-from typing import Any, Final, get_args
+from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
@@ -28,11 +29,13 @@ _ASTERISK: Final = ord("*")
 _COLLECTIONS: Final = (list, tuple, set, frozenset, deque)
 _TEXT_TYPE: Final = frozenset({str})
 _PLAIN_TYPES: Final = frozenset({str, int, bool, type(None)})
+_NEVER_BOOL_TYPES: Final = frozenset({str, int, float, type(None)})
 _NOT_FINITE: Final = "JSON has no NaN or infinity; send None or a string instead"
 _SECRET: Final = (
     "a secret would be stored as asterisks; send get_secret_value(), for example from a "
     "field_serializer, or leave the field out with Field(exclude=True)"
 )
+_BOOL_AS_NUMBER: Final = "a bool would be stored as a number; convert it, or declare a bool"
 _SAME_NAME: Final = "two keys or fields have the same name in JSON; rename one of them"
 _UNDECLARED: Final = (
     "the declared class lacks fields of this model, which would be lost; declare a union of the "
@@ -98,6 +101,7 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
     )
     can_repeat_names = not nodes or any(map(_can_repeat_names, nodes))
     has_nested_models = bool(_model_fields(kind))
+    has_numbers = any(node["type"] in ("int", "float") for node in nodes)
     find_misreading = misreading_finder(kind)
 
     def write(value: Any) -> bytes:
@@ -108,6 +112,8 @@ def _pydantic_writer(kind: Any) -> Callable[[Any], bytes]:
             _check_model(value, data)
         if has_nested_models and (undeclared := _undeclared_models(value, (), ())):
             _check_fields(undeclared, data)
+        if has_numbers and (paths := _bools(value, ())):
+            _check_bools(paths, data)
         if find_misreading and (misreading := find_misreading(value, data)):
             raise UnwritableError(*misreading)
         return data
@@ -182,6 +188,64 @@ def _check_fields(models: list[tuple[Path, Any]], data: bytes) -> None:
         own = json.loads(to_json(model))
         if isinstance(own, dict) and not any(own.keys() <= item.keys() for item in written):
             raise UnwritableError(_UNDECLARED, path)
+
+
+@lru_cache(maxsize=1024)
+def _number_fields(kind: Any) -> list[tuple[str, Path]]:
+    """Return the attribute and the path of each field of a class that may contain numbers."""
+    if not hasattr(kind, "__pydantic_fields__"):
+        fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+        return [(f.name, ((f.name, None),)) for f in fields if _may_have_numbers(f.type)]
+    return [
+        (name, () if _is_root_model(kind) else ((field.serialization_alias or name, None),))
+        for name, field in kind.__pydantic_fields__.items()
+        if _may_have_numbers(field.annotation)
+    ]
+
+
+def _may_have_numbers(annotation: Any) -> bool:
+    """Return False if the annotation certainly declares no `int` or `float` at any depth."""
+    origin, parts = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        return _may_have_numbers(parts[0])
+    if parts:
+        is_generic_of_user = origin.__module__ not in ("builtins", "typing")
+        return is_generic_of_user or any(map(_may_have_numbers, parts))
+    if not isinstance(annotation, type):  # such as an alias, or an annotation in quotes
+        return True
+    is_record = issubclass(annotation, dict | tuple)  # a TypedDict or a NamedTuple
+    is_number = annotation is not bool and issubclass(annotation, int | float)
+    return is_number or is_record or bool(_model_classes(annotation))
+
+
+def _bools(value: Any, path: Path) -> list[Path]:
+    """Return the path of each bool in the parts of a value that may be declared as numbers."""
+    kind: Any = type(value)
+    found: list[Path] = []
+    if kind is bool:
+        found.append(path)
+    elif fields := _number_fields(kind):
+        for attribute, step in fields:
+            if type(item := getattr(value, attribute, None)) not in _NEVER_BOOL_TYPES:
+                found += _bools(item, path + step)
+    elif isinstance(value, dict):
+        for position, (key, item) in enumerate(value.items()):
+            if type(item) not in _NEVER_BOOL_TYPES:
+                found += _bools(item, (*path, (key, position)))
+    elif isinstance(value, _COLLECTIONS) and not _NEVER_BOOL_TYPES.issuperset(map(type, value)):
+        is_set = isinstance(value, set | frozenset)
+        for position, item in enumerate(value):
+            found += _bools(item, (*path, (None, None if is_set else position)))
+    return found
+
+
+def _check_bools(paths: list[Path], data: bytes) -> None:
+    """Raise UnwritableError if `data` has a number instead of a bool at one of these paths."""
+    parsed = json.loads(data)
+    for path in paths:
+        written = set(map(type, _find(parsed, path)))
+        if bool not in written and written & {int, float}:
+            raise UnwritableError(_BOOL_AS_NUMBER, path)
 
 
 def _is_root_model(model: object) -> bool:

@@ -17,7 +17,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from fastavro import parse_schema
 
 from ottla.app.codecs.avro_schema import derive_schema
-from ottla.app.codecs.avro_values import Values, with_names
+from ottla.app.codecs.avro_values import Values, numbers_by_field, with_names
 from ottla.app.codecs.avro_writing import Writer
 from ottla.schemas.avro_decoding import Reader, check_depth, compile_reader
 from ottla.schemas.avro_types import resolve
@@ -34,6 +34,8 @@ class _WriterSchema:
     has_bytes: bool
     """Whether a value occupies at least one byte."""
     has_union_of_records: bool
+    numbers: dict[str, set[str]]
+    """The result of `numbers_by_field`."""
 
 
 class AvroSerde:
@@ -56,7 +58,7 @@ class AvroSerde:
         """Decode a value, which begins with a magic byte and a schema id of four bytes."""
         writer = self._writer_schema(schema_id)
         if len(data) == 5 and writer.parsed in ("bytes", {"type": "bytes"}):
-            return self._values.from_avro(b"", has_names=False)
+            return self._values.from_avro(b"", has_names=False, numbers=writer.numbers)
         if not writer.has_bytes:
             data += b"\0"  # confluent-kafka refuses an empty value, and ignores bytes after a value
         if writer.depth_reader is not None:
@@ -67,12 +69,14 @@ class AvroSerde:
         schema, named = self._reader_schema or (writer.parsed, writer.named)
         has_union = writer.has_union_of_records or isinstance(schema, list)
         if not (values.needs_names or (has_union and values.has_classes)):
-            return values.from_avro(self._deserializer(data), has_names=False)
+            return values.from_avro(
+                self._deserializer(data), has_names=False, numbers=writer.numbers
+            )
         value = self._naming_deserializer(data)
         if isinstance(value, dict) and "name" in writer.parsed:
             value = writer.parsed["name"], value  # fastavro names only the members of a union
         value = with_names(value, schema, named)
-        return values.from_avro(value, has_names=True)
+        return values.from_avro(value, has_names=True, numbers=writer.numbers)
 
     def serializer(self, settings: dict[str, Any]) -> Any:
         if self._reader_schema:
@@ -101,7 +105,10 @@ class AvroSerde:
         reader = None
         if checker.is_recursive:
             reader = compile_reader(resolve(texts[-1], texts[:-1]).root)
-        return _WriterSchema(parsed, named, reader, has_bytes, checker.has_union_of_records)
+        numbers = numbers_by_field(parsed, named)
+        return _WriterSchema(
+            parsed, named, reader, has_bytes, checker.has_union_of_records, numbers
+        )
 
     def _parse(self, schema: Any, named: dict[str, Any], texts: list[str]) -> Any:
         """Parse a schema and its references, and add their named types to `named`.

@@ -8,14 +8,16 @@ For most types, msgspec or pydantic does all the work. The others need a walk ov
 - pydantic may write a field under one alias, and read it under another.
 - pydantic does not find an enum's member in a `Literal` by its value.
 - Text for `bytes` is UTF-8 in Avro, but base64 in msgspec. Text for `int | Decimal` is a decimal.
+- pydantic guesses the unit of a number that it receives for a date or a time.
 - A `str` may have been written as bytes or a UUID. Only a refused value needs this walk.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
@@ -41,9 +43,28 @@ _STRICT_MODE_ERRORS: Final = frozenset(
     | {"set_type", "frozen_set_type", "tuple_type"}
 )
 """The errors of pydantic's strict mode for the classes that Avro has no type for."""
+_ROOT_PLACE: Final = "the value"
 _BYTES: Final = (nodes.BytesType, nodes.ByteArrayType, nodes.MemoryViewType)
 _NUMBERS: Final = (nodes.IntType, nodes.FloatType, nodes.BoolType)
 _NEVER_TEXT: Final = (*_NUMBERS, nodes.NoneType, nodes.CollectionType, nodes.DictType)
+_TIME_BY_NODE_TYPE: Final[dict[type, type]] = {
+    nodes.DateTimeType: datetime,
+    nodes.DateType: date,
+    nodes.TimeType: time,
+    nodes.TimeDeltaType: timedelta,
+}
+_CONVERTED_TIMES: Final = (
+    "date",
+    *(
+        f"{kind}-{unit}"
+        for kind in ("time", "timestamp", "local-timestamp")
+        for unit in ("millis", "micros")
+    ),
+)
+"""The logical types for which fastavro returns a date or a time instead of the number."""
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH_MS_MAX: Final = 253_402_300_800_000
+"""The end of the year 9999. A larger number is no `datetime` in seconds or in milliseconds."""
 
 
 class NamedRecord(dict[str, Any]):
@@ -62,7 +83,7 @@ class Values:
 
     def __init__(self, kind: Any) -> None:
         self._node = node_of(kind)
-        places = list(_walk(self._node, set(), "the value"))
+        places = list(_walk(self._node, set(), _ROOT_PLACE))
         parts = [members_of(node) for node, _ in places]
         try:
             self._validate = model_of(kind).from_builtins
@@ -72,13 +93,48 @@ class Values:
         """Whether `from_avro` needs each record as a `NamedRecord`."""
         self.has_classes = any(record_class(member) for members in parts for member in members)
         self._needs_walk = any(map(_is_special, parts))
+        self._time_fields = {name for node, name in places if _time_class(members_of(node))}
 
-    def from_avro(self, data: Any, has_names: bool) -> Any:
-        """Return the typed value. `has_names` is whether each record is a `NamedRecord`."""
-        if not (has_names or self._needs_walk):
+    def from_avro(self, data: Any, has_names: bool, numbers: Mapping[str, set[str]]) -> Any:
+        """Return the typed value. `has_names` is whether each record is a `NamedRecord`.
+
+        `numbers` is the result of `numbers_by_field` for the writer's schema.
+        """
+        needs_walk = has_names or self._needs_walk
+        for place in self._time_fields:
+            written = numbers.get(place.rpartition(".")[2])
+            if written and not written <= {"int", "long", "float", "double"}:
+                raise ValueError(f"{place} is written as {max(written)}; declare it as an int")
+            needs_walk = needs_walk or written != set()
+        if not needs_walk:
             with suppress(ValueError, MsgspecError):
                 return _validated(self._validate, data)
         return _validated(self._validate, _from_avro(self._node, data))
+
+
+def numbers_by_field(schema: Any, named: dict[str, Any]) -> dict[str, set[str]]:
+    """Return the types that fastavro reads as bare numbers, for each name of a schema's fields.
+
+    `schema` is a parsed schema, and `named` has its named types.
+    """
+
+    def numbers(part: Any) -> set[str]:
+        match part:
+            case list():
+                return set().union(*map(numbers, part))
+            case {"logicalType": logical} if logical in _CONVERTED_TIMES:
+                return set()
+            case {"logicalType": "timestamp-nanos" | "local-timestamp-nanos" as logical}:
+                return {logical}
+            case {"items": inner} | {"values": inner} | {"type": inner}:
+                return numbers(inner)
+        return {part} if part in ("int", "long", "float", "double") else set()
+
+    found = {_ROOT_PLACE: numbers(schema)}
+    for record in named.values():
+        for field in record.get("fields", ()):
+            found.setdefault(field["name"], set()).update(numbers(field["type"]))
+    return found
 
 
 def with_names(data: Any, schema: Any, named: dict[str, Any]) -> Any:
@@ -210,6 +266,35 @@ def _resolved_text(member: nodes.Type | None, data: str | bytes | UUID) -> Any:
     return data
 
 
+def _time_class(members: list[nodes.Type]) -> type | None:
+    """Return the class of a date or time among the members, unless one of them is for numbers."""
+    if any(isinstance(m, nodes.IntType | nodes.FloatType | nodes.AnyType) for m in members):
+        return None
+    for member in members:
+        cls = _TIME_BY_NODE_TYPE.get(type(member))
+        custom: Any = getattr(member, "cls", None)
+        if getattr(custom, "__module__", "") == "pydantic.types":
+            name = custom.__name__  # such as AwareDatetime or PastDate
+            cls = datetime if name.endswith("Datetime") else date if name.endswith("Date") else None
+        if cls is not None:
+            return cls
+    return None
+
+
+def _time_of_number(cls: type, number: float) -> datetime:
+    """Read a number as the `timestamp-micros` that a `datetime` has in a derived schema.
+
+    The writer has named no unit. Raises ValueError if the number could be a time in another unit.
+    """
+    if cls is datetime and type(number) is int and (number == 0 or abs(number) >= _EPOCH_MS_MAX):
+        with suppress(OverflowError):  # nanoseconds
+            return _EPOCH + timedelta(microseconds=number)
+    raise ValueError(
+        f"a {cls.__name__} is written as a number of an unknown unit; declare the field as "
+        f"'int | {cls.__name__}', and convert the number"
+    )
+
+
 def _from_avro(node: nodes.Type, data: Any) -> Any:
     members = members_of(node)
     if isinstance(data, NamedRecord):
@@ -234,6 +319,8 @@ def _from_avro(node: nodes.Type, data: Any) -> Any:
                 return choice
     if isinstance(data, str | bytes | UUID):
         return _resolved_text(_text_member(members), data)
+    if type(data) in (int, float) and (time_class := _time_class(members)):
+        return _time_of_number(time_class, data)
     return data
 
 

@@ -2,15 +2,16 @@
 
 import enum
 import json
+import re
 from dataclasses import make_dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 from uuid import UUID
 
 import msgspec
 import pytest
-from pydantic import BaseModel, Field, Json, create_model
+from pydantic import AwareDatetime, BaseModel, Field, Json, PastDate, RootModel, create_model
 
 from ottla.app.codecs import Avro, EncodeError, JsonSchema, UndecodableError, codec_for, encode
 from tests.support.app.codec_registry import server as server
@@ -92,14 +93,70 @@ def test_json_stores_what_the_model_reads_back(value):
     assert codec_for(type(value)).decode(encode(value)) == value
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=UndecodableError,
-    reason="After an Avro field changes between `int` and `datetime`, earlier records become dead"
-    " letters, or pydantic guesses the number's unit.",
+@pytest.mark.parametrize("build", [data_class, struct, model])
+def test_avro_reads_a_long_as_a_datetime(server, build):
+    assert received(build(int)(x=1767225600 * 10**6), Avro(), build(datetime)) == NOW
+
+
+@pytest.mark.parametrize("build", [data_class, model])
+@pytest.mark.parametrize("number", [5, 1767225600, 1767225600 * 10**3, 1767225600 * 10**9, 1.5])
+def test_avro_does_not_guess_the_unit_of_a_number(server, build, number):
+    with pytest.raises(UndecodableError, match="unknown unit"):
+        received(build(type(number))(x=number), Avro(), build(datetime | None))
+
+
+@pytest.mark.parametrize("kind", [date, time, timedelta, AwareDatetime, PastDate])
+def test_avro_does_not_guess_the_unit_for_any_nested_time(server, kind):
+    sent = model(dict[str, list[int]])(x={"a": [0, 86400]})
+    with pytest.raises(UndecodableError, match="unknown unit"):
+        received(sent, Avro(), model(dict[str, list[kind]]))
+
+
+@pytest.mark.parametrize("build", [data_class, model])
+def test_avro_reads_both_sides_of_a_changed_time_field_with_a_union(server, build):
+    for sent in (1767225600, NOW):
+        assert received(build(type(sent))(x=sent), Avro(), build(int | datetime)) == sent
+    with pytest.raises(UndecodableError):
+        received(build(datetime)(x=NOW), Avro(), build(int))
+
+
+def test_avro_does_not_read_nanoseconds_as_microseconds(server):
+    field = {"name": "x", "type": {"type": "long", "logicalType": "timestamp-nanos"}}
+    schema = json.dumps({"type": "record", "name": "Event", "fields": [field]})
+    with pytest.raises(UndecodableError, match="timestamp-nanos"):
+        received(model(datetime)(x=datetime(1970, 2, 1, tzinfo=UTC)), Avro(schema))
+
+
+class Counts(TypedDict):
+    n: int
+
+
+@pytest.mark.parametrize(
+    ("kind", "sent", "path"),
+    [
+        (int, True, ""),
+        (float | None, False, ""),
+        (int | str, True, ""),
+        (Annotated[int, Field(gt=0)] | None, True, ""),
+        (list[int], [1, True], "[1]"),
+        (set[int], {True}, "[*]"),
+        (dict[str, tuple[bool, int]], {"a": (True, True)}, ".a[1]"),
+        (Counts, {"n": True}, ".n"),
+        (Fee, Fee.model_construct(cents=True), ".Cents"),
+        (RootModel[int], RootModel[int].model_construct(True), ""),
+        (plain := data_class(int), plain(True), ".x"),
+    ],
 )
-def test_avro_reads_a_long_as_a_datetime(server):
-    assert received(data_class(int)(1767225600 * 10**6), Avro(), data_class(datetime)) == NOW
+def test_json_refuses_a_bool_that_pydantic_would_write_as_a_number(kind, sent, path):
+    value = model(kind).model_construct(x=sent)
+    for outer in (value, [value]):
+        with pytest.raises(EncodeError, match=re.escape(f".x{path}: a bool")):
+            encode(outer)
+
+
+def test_json_stores_a_bool_that_is_declared_beside_a_number():
+    value = model(tuple[int | bool, bool, int])(x=(True, False, 1))
+    assert encode(value) == b'{"x":[true,false,1]}'
 
 
 @pytest.mark.xfail(
