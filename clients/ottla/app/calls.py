@@ -256,10 +256,10 @@ class Caller:
                         token = current_stage.set(stage := Stage(listener, message))
                         try:
                             result = await function(value) if is_async else function(value)
+                            staged = stage.finish()
                         except BaseException:
                             stage.discard()
                             raise
-                        staged = stage.end()
                         current_stage.reset(token)
                     else:
                         result = await function(value) if is_async else function(value)
@@ -324,7 +324,7 @@ class Caller:
                 result = chain.listener.function(value) if chain.is_bare else chain.call(value)
                 if self.is_async or not chain.is_bare:
                     result = await result
-                outputs = stage.end()
+                outputs = stage.finish()
                 if token is not None:
                     current_stage.reset(token)
                 if result is not None:

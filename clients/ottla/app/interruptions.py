@@ -13,6 +13,7 @@ import atexit
 import dis
 import gc
 import signal
+import sys
 import threading
 import weakref
 from collections import OrderedDict
@@ -24,6 +25,7 @@ from types import CodeType, FrameType
 from typing import Any, Final
 
 _ASSIGNMENTS: Final = ("STORE_FAST", "STORE_DEREF", "DELETE_FAST", "DELETE_DEREF")
+_EXCEPTION_CHAIN_DEPTH_MAX: Final = 50
 
 _phases: Final[OrderedDict[str, object]] = OrderedDict(start=None, stop=None)
 """The collector's latest report of each phase. The phase that began last is at the end."""
@@ -59,6 +61,16 @@ def current_collection() -> object:
     """
     report = getattr(_phases_of_thread, "start", None)
     return report if report is _phases["start"] and list(_phases)[-1] == "start" else None
+
+
+def current_generator_exit() -> GeneratorExit | None:
+    """Return the exception that closes a generator, if the caller is part of that cleanup."""
+    error = sys.exception()
+    for _ in range(_EXCEPTION_CHAIN_DEPTH_MAX):
+        if error is None or isinstance(error, GeneratorExit):
+            return error
+        error = error.__context__
+    return None
 
 
 def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> bool:

@@ -119,8 +119,8 @@ def _patch_method(owner: type, name: str, inside_stage: Callable[..., Any] | Non
         # `stage_at` returns None if the caller is a signal handler or a finalizer.
         if (stage := stage_at(sys._getframe().f_back)) is None:
             return _TransactionBoundFunction(original, None)(self, *arguments, **options)
-        if inside_stage is None:
-            return original(self, *arguments, **options)
+        if inside_stage is None:  # in a generator's cleanup, `stage` is not the current stage
+            return _TransactionBoundFunction(original, stage)(self, *arguments, **options)
         return inside_stage(stage, functools.partial(original, self), self, arguments, options)
 
     setattr(owner, name, method)

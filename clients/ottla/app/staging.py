@@ -19,7 +19,12 @@ from types import FrameType
 from typing import Final
 
 from ottla.app.errors import SendError
-from ottla.app.interruptions import callers, current_collection, is_interruption
+from ottla.app.interruptions import (
+    callers,
+    current_collection,
+    current_generator_exit,
+    is_interruption,
+)
 from ottla.app.listener import Listener
 from ottla.app.outputs import Output, Source
 from ottla.app.records import HeaderList
@@ -50,6 +55,10 @@ class Stage:
     A task or thread that outlives the call cannot send.
     """
     outputs: list[Output] = field(default_factory=list)
+    generator_exit: GeneratorExit | None = field(default_factory=current_generator_exit)
+    """The exception of the closing generator inside which the transaction began, if any."""
+    failure: str | None = None
+    """Why the transaction must not commit, although its call or block may succeed."""
 
     def add(self, sends: Sequence[Send]) -> None:
         """Buffer all the sends, or raise SendError. Any thread may call this."""
@@ -63,6 +72,16 @@ class Stage:
         with _lock:
             self.source = None
         return self.outputs
+
+    def finish(self) -> list[Output]:
+        """End a call or block that has succeeded, and return the sends to commit.
+
+        Raises SendError if the transaction must not commit.
+        """
+        outputs = self.end()
+        if self.failure is not None:
+            raise SendError(f"the transaction is not committed: {self.failure}")
+        return outputs
 
     def discard(self) -> None:
         """Refuse further sends, and log how many records the abort discards for each topic."""
@@ -135,6 +154,27 @@ class Block(Stage):
         )
 
 
+class _GeneratorCleanup(Stage):
+    """Refuses the sends of a generator that is closed early inside the transaction `outer`.
+
+    Python does not show whether the transaction closes a generator of its own, or only drops the
+    last reference to an unrelated one. So the record belongs neither inside nor outside. Python
+    ignores the exceptions of a dropped generator, so a refused send also fails the transaction.
+    """
+
+    def __init__(self, outer: Stage) -> None:
+        super().__init__(None)
+        self.outer = outer
+
+    def add(self, sends: Sequence[Send]) -> None:
+        self.outer.failure = (
+            f"the send to topic {sends[0][0]} comes from a generator that is closed early, and may "
+            "not belong to the transaction; send after the loop over the generator, or outside the "
+            "transaction with contextvars.Context().run(app.send_sync, ...)"
+        )
+        raise SendError(self.outer.failure)
+
+
 OTHER_PROCESS: Final = Stage(None)
 """The stage of a child process that a transaction has started. It rejects all sends."""
 
@@ -156,7 +196,11 @@ def stage_at(caller: FrameType | None) -> Stage | None:
     collection = stage.collection if isinstance(stage, Block) else None
     if (running := current_collection()) is not None and running is not collection:
         return None
-    return None if is_interruption(caller, origin) else stage
+    if is_interruption(caller, origin):
+        return None
+    if current_generator_exit() not in (None, stage.generator_exit):
+        return _GeneratorCleanup(stage)
+    return stage
 
 
 def stage_of(stage: Stage | None, app: object, listeners: Sequence[Listener]) -> Stage | None:
@@ -168,6 +212,11 @@ def stage_of(stage: Stage | None, app: object, listeners: Sequence[Listener]) ->
         if stage.app is app:
             return stage
         stage = stage.outer
+    if isinstance(stage, _GeneratorCleanup):
+        outer = stage_of(stage.outer, app, listeners)
+        if outer is None or outer.source is None or isinstance(outer, _GeneratorCleanup):
+            return outer
+        return _GeneratorCleanup(outer)
     if stage is None or stage is OTHER_PROCESS or stage.listener in listeners:
         return stage
     return None

@@ -94,7 +94,7 @@ class Transaction:
     def _end(self, has_failed: bool) -> list[Output]:
         """Close the block, and return what remains to be committed."""
         assert self._block is not None
-        outputs = self._block.end()
+        self._block.end()
         try:
             current_stage.reset(self._token)
         except ValueError:
@@ -105,14 +105,15 @@ class Transaction:
                     "it; in a dependency of FastAPI, use 'async def' and 'async with'"
                 ) from None
         # A forked child commits nothing, since its parent commits the block.
-        if not outputs or os.getpid() != self._process_id:
+        if os.getpid() != self._process_id:
             return []
         if has_failed:
             self._block.discard()
             return []
-        if self._outer is None:
-            return outputs
         try:
+            outputs = self._block.finish()
+            if self._outer is None or not outputs:
+                return outputs
             self._outer.add([output[1:] for output in outputs])
         except SendError:
             self._block.discard()

@@ -417,25 +417,92 @@ def test_ordinary_calls_that_resemble_an_interruption_join_the_transaction(app, 
     assert (wire.plain, wire.commits) == ([], [["inside"] * 3])
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="A record from the finally block of a generator is discarded with a transaction that "
-    "drops the generator's last reference and then aborts.",
-)
-def test_the_record_of_a_dropped_generator_survives_the_transaction(app, wire):
+def started_generator(cleanup):
     def generator():
         try:
             yield
         finally:
-            app.send_sync("t", "outside")
+            cleanup()
 
-    generators = [generator()]
-    next(generators[0])
-    with contextlib.suppress(LookupError), app.transaction():
-        generators.clear()
-        raise LookupError
-    assert wire.plain == ["outside"]
+    next(started := generator())
+    return started
+
+
+@pytest.mark.parametrize("ends", [list.clear, lambda generators: generators[0].close()])
+@pytest.mark.parametrize("way", ["directly", "thread", "new loop", "block", "while handling"])
+def test_a_generator_that_closes_early_cannot_send_and_fails_the_transaction(app, wire, ends, way):
+    refusals = []
+
+    def send():
+        with pytest.raises(SendError, match="generator") as refusal:
+            app.send_sync("t", "cleanup")
+        refusals.append(refusal)
+
+    async def send_in_task():
+        send()
+
+    def send_in_block():
+        with pytest.raises(SendError, match="generator") as refusal, app.transaction():
+            app.send_sync("t", "cleanup")
+        refusals.append(refusal)
+
+    def send_while_handling():
+        try:
+            raise LookupError
+        except LookupError:
+            send()
+
+    ways = {
+        "directly": send,
+        "thread": lambda: in_thread(send),
+        "new loop": lambda: asyncio.run(send_in_task()),
+        "block": send_in_block,
+        "while handling": send_while_handling,
+    }
+    generators = [started_generator(ways[way])]
+    with pytest.raises(SendError, match="not committed.*generator"), app.transaction():  # noqa: PT012
+        app.send_sync("t", "inside")
+        ends(generators)
+    assert (len(refusals), wire.plain, wire.commits) == (1, [], [])
+
+
+def test_an_async_generator_that_closes_early_fails_the_call_of_a_listener(app, wire):
+    app.listener("orders", exactly_once=True)(lambda value: None)
+    stage = staging.Stage(app.listeners[0], [])
+
+    async def generator():
+        try:
+            yield
+        finally:
+            await app.send("t", "cleanup")
+
+    async def call():
+        staging.current_stage.set(stage)
+        await anext(started := generator())
+        with pytest.raises(SendError, match="generator"):
+            await started.aclose()
+
+    asyncio.run(call())
+    with pytest.raises(SendError, match="not committed"):
+        stage.finish()
+
+
+def test_a_generator_that_runs_to_its_end_joins_the_transaction(app, wire):
+    with app.transaction():
+        list(started_generator(lambda: app.send_sync("t", "inside")))
+    assert (wire.plain, wire.commits) == ([], [["inside"]])
+
+
+def test_a_closing_generator_can_send_outside_the_transaction(app, wire):
+    def commit():
+        with app.transaction():
+            app.send_sync("t", "own")
+
+    started_generator(commit).close()
+    with app.transaction():
+        started_generator(lambda: contextvars.Context().run(app.send_sync, "t", "outside")).close()
+        app.send_sync("t", "inside")
+    assert (wire.plain, wire.commits) == (["outside"], [["own"], ["inside"]])
 
 
 def test_a_collection_on_another_thread_takes_no_send_out_of_the_transaction(app, wire):
