@@ -262,6 +262,8 @@ class Broker:
             mirror=self.mirror,
         )
         self.services.topic_creation.size = settings.auto_topic_partitions_and_rf()
+        if isinstance(self.services.authorizer, AclAuthorizer):
+            self.dead_letters.access_rules = self.services.authorizer.rules
         self.transactions.on_offsets_sent = self.services.txn_offsets_watchdog.forget
         self.services.topic_creation.mirrored = self.mirror.reserved_topic_names
         if self.archive is not None:
@@ -317,7 +319,6 @@ class Broker:
             self._dead_letter_links,
             settings.dead_letters,
             clock,
-            has_authorizer=settings.access.has_authorizer,
         )
         self.link_services: tuple[InterBrokerCallService, ...] = (
             InterBrokerCallService(

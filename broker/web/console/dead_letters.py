@@ -27,6 +27,7 @@ from broker.web.console.page import (
 from broker.web.console.retry_plan import PlanChangedError, execute_plan, plan_retry
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
+from ottla.dead_letters.expiry import Expiries
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import retry_group, source_topic
 from ottla.dead_letters.progress import Progress
@@ -96,7 +97,7 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         search_result, next_query = listing.page(listing.ranges())
     else:
         search_result, next_query = listing.page(unretried.ranges(), unretried.is_waiting)
-    letters = []
+    letters, expiries = [], Expiries(request.user.admin)
     for record in search_result.records:
         failure = read_failure(record.headers)  # shown instead of the raw error headers
         row = listing.rows.row(replace(record, headers=failure.headers))
@@ -104,7 +105,8 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         error_lines = [listing.rows.line_of(text) for text in texts]
         if not any(text.is_marked for text in error_lines):
             row = replace(row, matching_headers=listing.rows.matching_headers(record))
-        letters.append((row, failure, error_lines, unretried.is_waiting(record)))
+        is_waiting = unretried.is_waiting(record)
+        letters.append((row, failure, error_lines, is_waiting, expiries.of(record)))
     group, conditions = retry_group(name), _filter_parameters(request)
     values = {
         "name": name,

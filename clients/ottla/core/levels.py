@@ -151,6 +151,10 @@ class Level:
     # 0.10.0
     OUTSIDERS: Final = 33
     """`ottla recover` records which of the replicas that a partition waits for were out of sync."""
+    LETTER_HEADERS: Final = 33
+    """The dead letters of share groups copy their records' headers. An earlier release would let a
+    copied header redirect a retry.
+    """
 
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""

@@ -2,19 +2,23 @@
 
     kafka_dlt-*        Spring's DeadLetterPublishingRecoverer and ottla.app; see headers.py
     kafka_original-*   Spring's @RetryableTopic: the same values under other names
-    __dlq.errors.*     share groups (KIP-1191); numbers are decimal text
+    __dlq.errors.*     share groups (KIP-1191); see core/share_letters.py
 
 A *dead letter*, or *letter*, is a record in a dead letter topic. Any producer can write these
 headers. A missing or damaged value is None, never an exception.
+
+A letter also has the headers of its record, which can be of any of these kinds. Each writer appends
+its own headers, so a share group's headers count only if none of Spring's follows them.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from ottla.core import share_letters
+from ottla.core.share_letters import Copy
 from ottla.dead_letters import headers as names
 from ottla.dead_letters.headers import Header
 
-_SHARE_HEADER_PREFIX = "__dlq.errors."
 _SPRING_RETRY_HEADER_PREFIXES = (
     "kafka_original-",
     "kafka_exception-",
@@ -47,10 +51,31 @@ class Failure:
 
     If not, a retry reads that record from its topic.
     """
+    topic_id: str | None = None
+    """The id of the original topic. Only a share group's letter has this and the next fields."""
+    has_key_and_value: bool | None = None
+    """Whether the letter's key and value are a copy. It is None if the letter does not state it."""
+    retention_start_ms: int | None = None
+    """In a letter without a copy: the time from which the record's retention counts."""
+    retention_ms: int | None = None
+    """In a letter without a copy: the retention that its topic had, or -1 for none."""
+
+
+def has_copy(failure: Failure, key: bytes | None, value: bytes | None) -> bool:
+    """Return whether the key and value of a share group's letter are those of its record."""
+    if failure.has_key_and_value is not None:
+        return failure.has_key_and_value
+    return failure.is_share_group and (key, value) != (None, None)
 
 
 def read_failure(headers: Sequence[Header]) -> Failure:
     """Return the latest failure that the headers of a letter describe."""
+    for index in reversed(range(len(headers))):
+        name = headers[index][0]
+        if name == share_letters.TOPIC:
+            return _read_share_failure(dict(headers[index:]), tuple(headers[:index]))
+        if name.startswith((names.PREFIX, *_SPRING_RETRY_HEADER_PREFIXES)):
+            break
     last_values = dict(headers)
     if names.ORIGINAL_TOPIC in last_values:
         return _read_spring_failure(
@@ -65,17 +90,30 @@ def read_failure(headers: Sequence[Header]) -> Failure:
             if not header[0].startswith((names.PREFIX, *_SPRING_RETRY_HEADER_PREFIXES))
         )
         return _read_spring_failure("kafka_", dict(reversed(headers)), last_values, record_headers)
-    if _SHARE_HEADER_PREFIX + "topic" in last_values:
-        return Failure(
-            topic=_decode_text(last_values[_SHARE_HEADER_PREFIX + "topic"]),
-            partition=_decode_decimal(last_values.get(_SHARE_HEADER_PREFIX + "partition")),
-            offset=_decode_decimal(last_values.get(_SHARE_HEADER_PREFIX + "offset")),
-            group=_decode_text(last_values.get(_SHARE_HEADER_PREFIX + "group")),
-            message=_decode_text(last_values.get(_SHARE_HEADER_PREFIX + "message")),
-            is_share_group=True,
-            has_whole_record=False,
-        )
     return _read_spring_failure(names.PREFIX, last_values, last_values, tuple(headers))
+
+
+def _read_share_failure(
+    values: dict[str, bytes | None], record_headers: tuple[Header, ...]
+) -> Failure:
+    """Read the headers that the broker has added, whose values are `values`."""
+    copy, retention = values.get(share_letters.COPY), values.get(share_letters.RETENTION_MS)
+    copies = (Copy.WHOLE.value, Copy.WITHOUT_HEADERS.value)
+    return Failure(
+        topic=_decode_text(values[share_letters.TOPIC]),
+        partition=_decode_decimal(values.get(share_letters.PARTITION)),
+        offset=_decode_decimal(values.get(share_letters.OFFSET)),
+        timestamp_ms=_decode_decimal(values.get(share_letters.TIMESTAMP)),
+        headers=record_headers,
+        group=_decode_text(values.get(share_letters.GROUP)),
+        message=_decode_text(values.get(share_letters.MESSAGE)),
+        is_share_group=True,
+        has_whole_record=copy == Copy.WHOLE.value,
+        topic_id=_decode_text(values.get(share_letters.TOPIC_ID)),
+        has_key_and_value=None if copy is None else copy in copies,
+        retention_start_ms=_decode_decimal(values.get(share_letters.RETENTION_START)),
+        retention_ms=-1 if retention == b"-1" else _decode_decimal(retention),
+    )
 
 
 def _read_spring_failure(

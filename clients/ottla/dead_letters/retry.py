@@ -14,6 +14,8 @@ A *letter* is a record in a dead letter topic. It *waits* until it has been retr
   group is named once for each failure, however the letters are divided among calls.
 - A letter keeps waiting if its record would replace a newer value in a compacted topic
   (compaction.py).
+- A record that is read from its topic is sent only if it is the letter's own. Another record can
+  have its offset, for example if the topic was created again.
 
 A retry writes with the operator's rights, but any producer of the dead letter topic can name a
 destination in a header. So a topic is not even looked up unless it is allowed.
@@ -24,6 +26,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from ottla.client.admin import Admin
 from ottla.client.administration.features import finalized_level
@@ -38,11 +41,11 @@ from ottla.client.producing.transaction_state import meaning_of_lost_records
 from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
-from ottla.core.identifiers import topic_name_fault
+from ottla.core.identifiers import topic_name_fault, uuid_text
 from ottla.core.levels import Level
 from ottla.dead_letters import redelivery
 from ottla.dead_letters.compaction import NewestValues, UncheckedError
-from ottla.dead_letters.failure import Failure, read_failure
+from ottla.dead_letters.failure import Failure, has_copy, read_failure
 from ottla.dead_letters.headers import Header, retry_group, source_topic
 from ottla.dead_letters.progress import METADATA_CHARACTERS_MAX, Progress
 from ottla.dead_letters.reader import Reader, starting_at
@@ -73,6 +76,7 @@ class Original:
 
     destination: TopicPartition
     offset: int | None
+    """The record's offset in `destination`, or None if it is unknown or was in an earlier topic."""
     key: bytes | None
     value: bytes | None
     headers: tuple[Header, ...]
@@ -86,7 +90,8 @@ class Originals:
     `allowed_topics`.
     """
 
-    def __init__(self, reader: Reader, allowed_topics: Collection[str]) -> None:
+    def __init__(self, admin: Admin, reader: Reader, allowed_topics: Collection[str]) -> None:
+        self._admin = admin
         self._reader = reader
         self._allowed_topics = allowed_topics
         self._ranges: dict[TopicPartition, range] = {}
@@ -99,7 +104,7 @@ class Originals:
         """
         failure = read_failure(letter.headers)
         destination = self._destination(letter, failure)
-        if failure.has_whole_record:
+        if failure.has_whole_record and not failure.is_share_group:
             return Original(destination, failure.offset, letter.key, letter.value, failure.headers)
         return self._read_original(letter, failure, destination)
 
@@ -163,14 +168,26 @@ class Originals:
     def _read_original(
         self, letter: ConsumerRecord, failure: Failure, key: TopicPartition
     ) -> Original:
-        """Read the original record from its topic, because the letter lacks a part of it."""
+        """Read the original record from its topic. Use a share group's copy if that is deleted."""
         offset = failure.offset
         if offset is None:
             raise UnsendableError("the header of the original offset is missing or damaged")
-        has_copy = failure.is_share_group and (letter.key, letter.value) != (None, None)
-        if offset < self._range(key).start:
-            if has_copy:
-                return Original(key, offset, letter.key, letter.value, (), has_lost_headers=True)
+        is_copied = has_copy(failure, letter.key, letter.value)
+        is_new_topic = self._is_new_topic(letter, failure, key[0])
+        if is_new_topic or offset < self._range(key).start:
+            if is_copied:
+                return Original(
+                    key,
+                    None if is_new_topic else offset,
+                    letter.key,
+                    letter.value,
+                    failure.headers,
+                    has_lost_headers=not (failure.has_whole_record or failure.headers),
+                )
+            if is_new_topic:
+                raise UnsendableError(
+                    f"topic '{key[0]}' was created again, and the letter has no copy"
+                )
             raise UnsendableError("the original record is deleted, and the letter has no copy")
         wanted = range(offset, min(offset + 1, self._range(key).stop))
         try:
@@ -181,10 +198,37 @@ class Originals:
         # instead: that would revive a record that was aborted, or replaced by a newer one.
         if record is None:
             raise UnsendableError(f"{key[0]}-{key[1]} has no committed record at offset {offset}")
-        differs = has_copy and (record.key, record.value) != (letter.key, letter.value)
+        differs = is_copied and (record.key, record.value) != (letter.key, letter.value)
+        differs |= is_copied and failure.has_whole_record and record.headers != failure.headers
         if differs or failure.timestamp_ms not in (None, record.timestamp):
             raise UnsendableError(f"{key[0]}-{key[1]} has another record at offset {offset}")
+        is_identified = is_copied or (failure.topic_id, failure.timestamp_ms) != (None, None)
+        if not is_identified and record.timestamp > letter.timestamp:
+            raise UnsendableError(
+                f"the record at offset {offset} of {key[0]}-{key[1]} is newer than the letter, so "
+                "the topic may have been created again; if it is the right record, copy it with "
+                "'ottla consume' and 'ottla produce'"
+            )
         return Original(key, offset, record.key, record.value, record.headers)
+
+    def _is_new_topic(self, letter: ConsumerRecord, failure: Failure, topic: str) -> bool:
+        """Return True if the letter is known to be about an earlier topic of this name."""
+        if failure.topic_id is not None:
+            current = self._admin.cluster.topic(topic, wait_ms=0)
+            return failure.topic_id != uuid_text(current.topic_id)
+        if failure.timestamp_ms is not None:  # It identifies the record of a listener's letter.
+            return False
+        deleted_ms = self._deletion_timestamps_ms.get(topic)
+        return deleted_ms is not None and deleted_ms > letter.timestamp
+
+    @cached_property
+    def _deletion_timestamps_ms(self) -> dict[str, int]:
+        """When a topic of each name was last deleted, as far as the cluster still reports it."""
+        try:
+            deleted_topics = self._admin.list_deleted_topics()
+        except ProtocolError:  # The user may lack the right.
+            return {}
+        return {topic.name: topic.deleted_timestamp_ms for topic in deleted_topics}
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,7 +426,7 @@ class _Planner:
         self._progress = dict(retried)
         self._survey_reader = survey_reader
         self._source_readers = originals_reader, uncommitted_reader
-        self._originals = Originals(originals_reader, selection.allowed_topics)
+        self._originals = Originals(admin, originals_reader, selection.allowed_topics)
         self._all_ranges = survey_reader.ranges(selection.topic)
         self._cleanup_policies: dict[str, str | None] = {}
         self._siblings: dict[bytes, _Siblings] = {}
@@ -560,7 +604,13 @@ def _identity(letter: ConsumerRecord) -> bytes:
     failure = read_failure(letter.headers)
     if failure.offset is None:
         return b"%d:%d" % (letter.partition, letter.offset)
-    place = (failure.topic, failure.partition, failure.offset, failure.timestamp_ms)
+    place = (
+        failure.topic,
+        failure.topic_id,
+        failure.partition,
+        failure.offset,
+        failure.timestamp_ms,
+    )
     content = (letter.key, letter.value, failure.headers, failure.has_whole_record)
     return hashlib.sha256(repr((place, content)).encode()).digest()
 

@@ -324,9 +324,9 @@ def test_the_record_of_a_share_group_is_read_from_its_topic(bootstrap, copies):
         wait_until(lambda: queue.ottla(f"dlt show dlq.{name}").text.count("rejected by") == 2)
         queue.ottla(f"topic delete-records {name} --partition 0 --before 1")
         report = queue.ottla(f"dlt retry dlq.{name} --skip-unsendable --json").json
-        assert (report["without_headers"], report["unsendable"]) == ((1, 0) if copies else (0, 1))
+        assert (report["without_headers"], report["unsendable"]) == (0, 0 if copies else 1)
         received = [(one.key, one.value, one.headers[1:]) for one in worker.poll(SECONDS_MAX)]
-    assert received == [(b"k", b"deleted", ())] * copies + [(b"k", b"kept", OWN)]
+    assert received == [(b"k", b"deleted", OWN)] * copies + [(b"k", b"kept", OWN)]
 
 
 def test_the_rights_in_the_manual_suffice(monkeypatch):

@@ -8,6 +8,7 @@ import pytest
 
 from ottla.client import Admin, Consumer, Producer, ShareConsumer
 from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from tests.support.shares.queue_commands import Queue
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -59,9 +60,13 @@ def test_each_group_gets_its_own_topic_whose_letters_do_not_expire(cluster: Clus
         cluster.advance(days=30)
 
 
-def test_with_an_authorizer_a_letter_has_no_key_or_value() -> None:
+def test_with_an_authorizer_a_letter_has_a_copy_unless_a_reader_would_gain_by_it() -> None:
     with Cluster(1, secure=True) as cluster:
-        assert first_letter(cluster, fail_a_job(cluster, "workers")) == (None, None, b"workers")
+        assert first_letter(cluster, fail_a_job(cluster, "closed")) == (b"key", b"job", b"closed")
+        letters = (ResourceType.TOPIC, PatternType.PREFIXED, "dlq.")
+        with Admin(cluster.bootstrap, security=cluster.security) as admin:
+            admin.create_acls([Acl(*letters, "User:ann", "*", Operation.READ, AclPermission.ALLOW)])
+        assert first_letter(cluster, fail_a_job(cluster, "open")) == (None, None, b"open")
 
 
 def test_a_record_without_a_letter_stays_unfinished_and_is_reported(cluster: Cluster) -> None:

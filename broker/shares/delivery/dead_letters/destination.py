@@ -16,6 +16,7 @@ from broker.coordinators.runtime.internal_topic import CREATE_TIMEOUT_MS, TopicC
 from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.replication.replica.waiting_requests import ACKS_ALL
 from broker.shares.delivery.settings import DeadLetterSettings
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import GROUP, TOPIC, ClusterState, TopicMetadata
 from ottla.core.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_TOPIC_PREFIX
 from ottla.core.configs.config_spec import shown
@@ -27,6 +28,9 @@ from ottla.core.configs.group_configs import (
 from ottla.core.configs.topic_configs import DEAD_LETTER_GROUP_ENABLE as ENABLE
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import escaped_topic_name, hashed_topic_name
+from ottla.core.levels import Level
+from ottla.core.security.authorization import AccessRules
+from ottla.core.share_letters import Copy
 from ottla.record.batch import shift_timestamps
 
 COMMIT_WAIT_SECONDS_MAX: Final = 45.0
@@ -34,7 +38,7 @@ COMMIT_WAIT_SECONDS_MAX: Final = 45.0
 longer than the default time after which a stalled follower leaves the ISR.
 """
 _HEADERS_BYTES_MAX: Final = 64 * 1024
-"""An upper bound for the headers of one letter, which include the group id."""
+"""An upper bound for the broker's headers of one letter, which include the group id."""
 
 
 class DeadLetterNotAllowed(OttlaError):
@@ -61,15 +65,24 @@ def _default_names(settings: DeadLetterSettings, group_id: str) -> tuple[str, st
     return escaped_topic_name(prefix + group_id), hashed_topic_name(prefix + group_id)
 
 
-def dead_letters_include_records(
-    state: ClusterState, group_id: str, *, has_authorizer: bool
-) -> bool:
-    """Return whether the group's letters have keys and values.
+def allowed_copies(
+    state: ClusterState, rules: AccessRules | None, group_id: str, source_topic: str, topic: str
+) -> list[Copy]:
+    """Return the copies that a letter in `topic` may have, the most complete one first.
 
-    With an authorizer, they have none by default: their readers may lack rights on the source.
+    Unless the group's setting decides, a copy must not show a record to a client that may not read
+    `source_topic`. `rules` is None if the broker has no authorizer.
     """
     value = state.configs.get((GROUP, group_id), {}).get(DEAD_LETTER_COPY_RECORD_ENABLE)
-    return not has_authorizer if value is None else value == "true"
+    if value is None:
+        may_copy = rules is None or rules.readers_may_also_read(topic, source_topic)
+    else:
+        may_copy = value == "true"
+    if not may_copy:
+        return [Copy.NONE]
+    if finalized_level(state) < Level.LETTER_HEADERS:
+        return [Copy.WITHOUT_HEADERS, Copy.NONE]
+    return [Copy.WHOLE, Copy.WITHOUT_HEADERS, Copy.NONE]
 
 
 def accepts_dead_letters(state: ClusterState, topic: str) -> bool:

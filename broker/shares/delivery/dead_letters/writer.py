@@ -2,7 +2,7 @@
 
 A *share partition* is one partition as one share group (KIP-932) consumes it. If the group rejects
 a record or exceeds its delivery limit, a *dead letter* (or *letter*) is written to the group's dead
-letter topic. A letter identifies the record, and may contain a *copy* of its key and value.
+letter topic. A letter identifies the record, and may contain a *copy* of it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,11 @@ from broker.shares.delivery.dead_letters.destination import (
     DeadLetterNotAllowed,
     append_dead_letters,
 )
-from broker.shares.delivery.dead_letters.letters import DeadLetterEntry, build_dead_letter_batch
+from broker.shares.delivery.dead_letters.letters import (
+    DeadLetterEntry,
+    Source,
+    build_dead_letter_batch,
+)
 from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
@@ -29,6 +33,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.rate_limited_log import RateLimitedLogger
+from ottla.core.share_letters import Copy
+from storage.log.expiry import retention_start_ms
+from storage.log.retention import RetentionLimits
 from storage.lookups import run_lookup
 
 if TYPE_CHECKING:
@@ -37,7 +44,10 @@ if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
     from broker.shares.delivery.settings import DeadLetterSettings
     from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
+    from controller.metadata.state import TopicMetadata
     from ottla.core.clock import Clock
+    from ottla.core.security.authorization import AccessRules
+    from storage.log.log import Log
     from storage.segments.slices import LogSlice
 
 logger = logging.getLogger(__name__)
@@ -82,7 +92,7 @@ class DeadLetterWriter:
 
         the topic is unavailable        retry until the caller cancels
         a record is damaged             retry too; if the log drops it, its letter has no copy
-        the topic refuses the batch     halve it; send one letter without its copy; then retry
+        the topic refuses the batch     halve it; send one letter with less of its copy; then retry
         the settings forbid the topic   retry; the group keeps the records, and `problems` says so
         the group has opted out         skip the letters
         the record is in that topic     skip its letter, which the group would receive without end
@@ -100,10 +110,10 @@ class DeadLetterWriter:
         transport: InterBrokerTransport,
         settings: DeadLetterSettings,
         clock: Clock,
-        *,
-        has_authorizer: bool = False,
     ) -> None:
         self.settings = settings
+        self.access_rules: AccessRules | None = None
+        """The authorizer's current rules. The broker sets them before it serves, if it has any."""
         self.written = 0
         """Dead letters that are committed."""
         self.skipped = 0
@@ -118,7 +128,6 @@ class DeadLetterWriter:
         self._clock = clock
         self._queues: dict[SharePartitionKey, deque[_PendingRange]] = {}
         self._tasks: dict[SharePartitionKey, asyncio.Task[None]] = {}
-        self._has_authorizer = has_authorizer
         self._problem_from_ms: dict[SharePartitionKey, int] = {}
         """For each queue whose last attempt has failed, the time from which that is reported."""
         self._slots = asyncio.Semaphore(IN_FLIGHT_BATCHES_MAX)
@@ -130,10 +139,14 @@ class DeadLetterWriter:
         return bool(self._topic_name(group_id))
 
     def group_defaults(self, group_id: str) -> dict[str, str]:
-        """Return the values that apply to a group that has not set its dead letter settings."""
+        """Return the values that apply to a group that has not set its dead letter settings.
+
+        With an authorizer, copies depend on each topic's ACLs. The value is then false, so that a
+        tool which stores the reported values discloses no record.
+        """
         return {
             DEAD_LETTER_TOPIC_NAME: self._topic_name(group_id),
-            DEAD_LETTER_COPY_RECORD_ENABLE: str(not self._has_authorizer).lower(),
+            DEAD_LETTER_COPY_RECORD_ENABLE: str(self.access_rules is None).lower(),
         }
 
     def is_stuck(self, key: SharePartitionKey) -> bool:
@@ -227,12 +240,20 @@ class DeadLetterWriter:
 
     async def _deliver(self, key: SharePartitionKey, letters: list[DeadLetterEntry]) -> int:
         """Return how many letters are written or skipped; 0 if a batch of several was refused."""
-        copies = destination.dead_letters_include_records(
-            self._metadata.state, key.group_id, has_authorizer=self._has_authorizer
+        name = self._topic_name(key.group_id)
+        if not name:
+            return self._skip(key, letters, f"{DEAD_LETTER_TOPIC_NAME} is empty")
+        source = self._replicas.partition_by_id(key.topic_id, key.index)
+        if name == source.topic:
+            return self._skip(key, letters, f"they are in '{name}' already")
+        topic = await self._find_or_create_topic(key.group_id, source.usable_log)
+        copies = destination.allowed_copies(
+            self._metadata.state, self.access_rules, key.group_id, source.topic, topic.name
         )
         while True:
+            copy = copies.pop(0)
             try:
-                return await self._send(key, letters, copies=copies)
+                return await self._send(key, letters, topic, copy)
             except ProtocolError as error:
                 if error.code not in _BATCH_REFUSAL_CODES:
                     raise
@@ -240,43 +261,41 @@ class DeadLetterWriter:
                     return 0
                 if not copies:
                     raise DeadLetterNotAllowed(
-                        f"'{self._topic_name(key.group_id)}' refuses a letter: {error}"
+                        f"'{topic.name}' refuses a letter: {error}"
                     ) from error
                 self._warn(key, f"the copy of a record was refused as a dead letter: {error}")
-                copies = False
 
-    async def _send(
-        self, key: SharePartitionKey, letters: list[DeadLetterEntry], *, copies: bool
-    ) -> int:
-        """Append one batch to the dead letter topic, and return how many letters it had.
-
-        `copies` is whether the letters include the key and value of their records.
-        """
-        name = self._topic_name(key.group_id)
-        if not name:
-            return self._skip(key, letters, f"{DEAD_LETTER_TOPIC_NAME} is empty")
-        source = self._replicas.partition_by_id(key.topic_id, key.index)
-        if name == source.topic:
-            return self._skip(key, letters, f"they are in '{name}' already")
+    async def _find_or_create_topic(self, group_id: str, source_log: Log) -> TopicMetadata:
+        name = self._topic_name(group_id)
         topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None:
             await destination.create_topic(
                 self._controller,
                 self._metadata.state,
                 self.settings,
-                key.group_id,
-                source.usable_log.config.max_message_bytes,
+                group_id,
+                source_log.config.max_message_bytes,
             )
-            name = self._topic_name(key.group_id)
+            name = self._topic_name(group_id)
             topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None or not topic.partitions:
             raise ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, f"'{name}' is being created")
+        return topic
+
+    async def _send(
+        self,
+        key: SharePartitionKey,
+        letters: list[DeadLetterEntry],
+        topic: TopicMetadata,
+        copy: Copy,
+    ) -> int:
+        """Append one batch to the dead letter topic, and return how many letters it had."""
         target = topic.partitions[key.index % len(topic.partitions)]
         if target.leader_id is None:
             raise ProtocolError(
-                ErrorCode.LEADER_NOT_AVAILABLE, f"{name}-{target.index} has no leader"
+                ErrorCode.LEADER_NOT_AVAILABLE, f"{topic.name}-{target.index} has no leader"
             )
-        records, count = await self._build_letter_batch(key, letters, copies=copies)
+        records, count = await self._build_letter_batch(key, letters, copy)
         request = DeadLetterBatch(
             topic_id=topic.topic_id, partition=target.index, records=bytes(records)
         ).SerializeToString()
@@ -290,27 +309,35 @@ class DeadLetterWriter:
         return count
 
     async def _build_letter_batch(
-        self, key: SharePartitionKey, letters: list[DeadLetterEntry], *, copies: bool
+        self, key: SharePartitionKey, letters: list[DeadLetterEntry], copy: Copy
     ) -> tuple[bytearray, int]:
-        source = self._replicas.partition_by_id(key.topic_id, key.index)
+        """Read the records and build their letters. One without a copy needs the timestamp too."""
+        partition = self._replicas.partition_by_id(key.topic_id, key.index)
         timestamp_ms = client_timestamp_ms(self._clock)
-        if not copies:
-            return build_dead_letter_batch(key, source.topic, letters, b"", timestamp_ms)
 
-        def find() -> LogSlice | None:
+        def find() -> tuple[LogSlice | None, int | None]:
             offset = min(
-                max(letters[0].offset, source.consumer_view.start_offset), source.log_end_offset
+                max(letters[0].offset, partition.consumer_view.start_offset),
+                partition.log_end_offset,
             )
             # A new leader's high watermark may still be below records that were delivered.
-            return source.read(
+            log_slice = partition.read(
                 offset, READ_BYTES_MAX, committed_only=False, at_least_one=True, to_log_end=True
             )
+            return log_slice, _retention_start_ms(partition.usable_log, offset)
 
         async with self._copying:
-            log_slice = await run_lookup(find)
-            data = b"" if log_slice is None else await asyncio.to_thread(log_slice.read)
+            log_slice, start_ms = await run_lookup(find)
+            config = partition.usable_log.config
+            source = Source(
+                key,
+                partition.topic,
+                batches=b"" if log_slice is None else await asyncio.to_thread(log_slice.read),
+                retention_ms=config.retention_ms if config.deletes else None,
+                retention_start_ms=start_ms,
+            )
             return await asyncio.to_thread(
-                build_dead_letter_batch, key, source.topic, letters, data, timestamp_ms
+                build_dead_letter_batch, source, letters, copy, timestamp_ms
             )
 
     def _skip(self, key: SharePartitionKey, letters: list[DeadLetterEntry], reason: str) -> int:
@@ -320,6 +347,15 @@ class DeadLetterWriter:
 
     def _warn(self, key: SharePartitionKey, text: str) -> None:
         self._group_log.warning("share group %.200r: %s", key.group_id, text, key=key.group_id)
+
+
+def _retention_start_ms(log: Log, offset: int) -> int | None:
+    """Return the time from which a record's retention counts. Returns None if it is not local."""
+    segment = log.segment_list.at(offset)
+    if not segment.base_offset <= offset < segment.next_offset:
+        return None
+    limits = RetentionLimits(counts_arrival=log.config.counts_arrival)
+    return retention_start_ms(log, segment, limits)
 
 
 def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[DeadLetterEntry]:

@@ -15,8 +15,10 @@ from itertools import islice
 from typing import Any
 
 from ottla.cli.terminal.output import print_table, say
+from ottla.client.admin import Admin
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.dead_letters.expiry import Expiries, Expiry
 from ottla.dead_letters.failure import Failure, read_failure
 from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.retry import Report, Selection
@@ -80,31 +82,45 @@ def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
         print_table(["Topic", "#Waiting", "Oldest", "Latest error"], rows)
 
 
-def print_letters(letters: Iterable[ConsumerRecord], retried: Retried, *, as_json: bool) -> None:
-    """Print each letter as soon as it is read: a few lines of text, or one line of JSON."""
-    is_empty = True
+def print_letters(
+    letters: Iterable[ConsumerRecord],
+    retried: Retried,
+    *,
+    as_json: bool,
+    admin: Admin | None = None,
+) -> None:
+    """Print each letter as soon as it is read: a few lines of text, or one line of JSON.
+
+    `admin` looks up the current retention of records that have no copy.
+    """
+    is_empty, expiries = True, Expiries(admin)
     for letter in letters:
-        is_empty = False
+        is_empty, expiry = False, expiries.of(letter)
         if as_json:
-            say(json.dumps(_dead_letter_json(letter, retried)))
+            say(json.dumps(_dead_letter_json(letter, retried, expiry)))
         else:
-            say("\n".join(_dead_letter_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
+            say(
+                "\n".join(_dead_letter_lines(letter, retried, expiry, _BRIEF_CHARACTERS_MAX)) + "\n"
+            )
     if is_empty and not as_json:
         say("No letters wait.")
 
 
-def print_letter(letter: ConsumerRecord, retried: Retried, *, as_json: bool) -> None:
+def print_letter(
+    letter: ConsumerRecord, retried: Retried, *, as_json: bool, admin: Admin | None = None
+) -> None:
     """Print one letter in full."""
     if as_json:
-        print_letters([letter], retried, as_json=True)
+        print_letters([letter], retried, as_json=True, admin=admin)
         return
-    lines = _dead_letter_lines(letter, retried, None)
+    lines = _dead_letter_lines(letter, retried, Expiries(admin).of(letter), None)
+    stacktrace = read_failure(letter.headers).stacktrace
     lines += [
         f"  header  {printable(name)}: {printable(value)}"
         for name, value in letter.headers
-        if not name.endswith("exception-stacktrace")
+        if not (stacktrace and name.endswith("exception-stacktrace"))
     ]
-    if stacktrace := read_failure(letter.headers).stacktrace:
+    if stacktrace:
         trace_lines = stacktrace.expandtabs(4).rstrip().replace("\r\n", "\n").split("\n")
         lines += [f"  | {printable(line)}" for line in trace_lines]
     say("\n".join(lines))
@@ -174,7 +190,7 @@ def printable(text: str | bytes | None, characters_max: int | None = None) -> st
 
 
 def _dead_letter_lines(
-    letter: ConsumerRecord, retried: Retried, characters_max: int | None
+    letter: ConsumerRecord, retried: Retried, expiry: Expiry | None, characters_max: int | None
 ) -> list[str]:
     failure = read_failure(letter.headers)
     topic, partition, offset, group = (
@@ -182,17 +198,22 @@ def _dead_letter_lines(
         for value in (failure.topic, failure.partition, failure.offset, failure.group)
     )
     done = ", done" if _is_already_retried(letter, retried) else ""
+    content = [
+        f"  key     {printable(letter.key, characters_max)}",
+        f"  value   {printable(letter.value, characters_max)}",
+    ]
     return [
         f"Partition {letter.partition}, offset {letter.offset}, "
         f"{_timestamp_text(letter.timestamp)}{done}",
         f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
         f"  error   {printable(_error_text(failure), characters_max)}",
-        f"  key     {printable(letter.key, characters_max)}",
-        f"  value   {printable(letter.value, characters_max)}",
+        *(content if expiry is None else [f"  record  {expiry.text}"]),
     ]
 
 
-def _dead_letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
+def _dead_letter_json(
+    letter: ConsumerRecord, retried: Retried, expiry: Expiry | None
+) -> dict[str, Any]:
     failure = read_failure(letter.headers)
     return record_json(letter) | {
         "done": _is_already_retried(letter, retried),
@@ -201,6 +222,7 @@ def _dead_letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any
             "partition": failure.partition,
             "offset": failure.offset,
             "timestamp": failure.timestamp_ms,
+            "expires": None if expiry is None else expiry.timestamp_ms,
         },
         "group": failure.group,
         "exception": failure.exception,

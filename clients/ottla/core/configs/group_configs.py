@@ -190,8 +190,9 @@ _SHARE_CONFIGS: Final = (
     ),
     boolean_config(
         DEAD_LETTER_COPY_RECORD_ENABLE,
-        "Whether a dead letter has the key and value of its record, and not only headers about it. "
-        "With an authorizer, the default is false.",
+        "Whether a dead letter has the key, value and headers of its record. With an authorizer, "
+        "the default is shown as false, but a record is copied if all readers of the letters may "
+        "read its topic.",
         default="true",
     ),
 )

@@ -66,6 +66,8 @@ _ALLOWING_OPERATIONS: Final = {
 _WILDCARD_PATTERN: Final = (PatternType.LITERAL, WILDCARD)
 _PREFIXES_MAX: Final = 100
 """The most prefixes with which a name is compared. With more, a full decision is cheaper."""
+_COMPARISONS_MAX: Final = 1_000
+"""The most results of `readers_may_also_read` that are remembered."""
 _PROBE_RESOURCE_NAME: Final = "hardcode"
 """The arbitrary resource name that Kafka authorizes first, when it checks whether a client may
 access any resource of a type.
@@ -142,6 +144,8 @@ class AccessRules:
         """How many entries have a prefixed pattern of each length, in characters."""
         self._range_lengths: Counter[tuple[int, int]] = Counter()
         """How many entries have a range with this IP version and length of the prefix."""
+        self._comparisons: dict[tuple[str, str], bool] = {}
+        """The results of `readers_may_also_read`, which visits every principal."""
         for acl in acls:
             self.add(acl)
 
@@ -165,6 +169,7 @@ class AccessRules:
         self._update_counts(acl, addresses, -1)
 
     def _update_counts(self, acl: Acl, addresses: _AddressRange, change: int) -> None:
+        self._comparisons.clear()
         _adjust_count(self._patterns, (acl.resource, (acl.pattern, acl.name)), change)
         if acl.pattern is PatternType.PREFIXED:
             _adjust_count(self._name_lengths[acl.resource], len(acl.name), change)
@@ -199,22 +204,71 @@ class AccessRules:
             if principal.startswith(GROUP_PREFIX)
         }
 
-    # ---- for ClientRules
+    def readers_may_also_read(self, topic: str, other_topic: str) -> bool:
+        """Return True if the entries prove that every reader of `topic` may read `other_topic`.
 
-    def ranges_containing(self, host: str) -> list[_AddressRange]:
-        """Return the ranges of entries that contain the address `host`, and ``*``."""
-        address = _parse_address_range(host)
-        if isinstance(address, str):
-            return [WILDCARD, address]
-        version, bit_count, bits = address
+        No entry may deny reading or describing `other_topic`. Each entry that allows reading
+        `topic` needs a counterpart there, for its principal or everyone, and for all its hosts.
+        Members of user groups are not compared, because a login token can name any group.
+        """
+        key = (topic, other_topic)
+        if key not in self._comparisons:
+            if len(self._comparisons) >= _COMPARISONS_MAX:
+                self._comparisons.clear()
+            self._comparisons[key] = self._compare_readers(topic, other_topic)
+        return self._comparisons[key]
+
+    def _compare_readers(self, topic: str, other_topic: str) -> bool:
+        reading = _ALLOWING_OPERATIONS[Operation.READ]
+        denying = reading | {Operation.DESCRIBE}
+        if self.allow_if_no_acl or self._clients_named(AclPermission.DENY, denying, other_topic):
+            return False
+        other_readers = self._clients_named(AclPermission.ALLOW, reading, other_topic)
+        # In super.users, ``User:*`` is no wildcard.
+        super_users = self.super_users - {EVERYONE}
+        return all(
+            principal in super_users
+            or any(
+                (counterpart, wider) in other_readers
+                for counterpart in (principal, EVERYONE)
+                for wider in self._ranges_around(hosts)
+            )
+            for principal, hosts in self._clients_named(AclPermission.ALLOW, reading, topic)
+        )
+
+    def _clients_named(
+        self, permission: AclPermission, operations: Collection[Operation], topic: str
+    ) -> set[tuple[str, _AddressRange]]:
+        """Return the principal and hosts of each entry for one of `operations` on a topic."""
+        patterns = self.patterns_matching_name(ResourceType.TOPIC, topic)
+        return {
+            (principal, hosts)
+            for (of_permission, resource, principal, hosts), entries in self._entries.items()
+            if of_permission is permission and resource is ResourceType.TOPIC
+            for pattern in patterns
+            for acl in entries.get(pattern, ())
+            if acl.operation in operations
+        }
+
+    def _ranges_around(self, hosts: _AddressRange) -> list[_AddressRange]:
+        """Return the ranges of entries that contain all of `hosts`, and ``*``."""
+        if isinstance(hosts, str):
+            return [WILDCARD, hosts]
+        version, bit_count, bits = hosts
         return [
             WILDCARD,
             *(
                 (version, length, bits >> bit_count - length)
                 for of_version, length in self._range_lengths
-                if of_version == version
+                if of_version == version and length <= bit_count
             ),
         ]
+
+    # ---- for ClientRules
+
+    def ranges_containing(self, host: str) -> list[_AddressRange]:
+        """Return the ranges of entries that contain the address `host`, and ``*``."""
+        return self._ranges_around(_parse_address_range(host))
 
     def entries(
         self,

@@ -152,6 +152,58 @@ def test_only_resources_that_no_entry_names_can_be_open_to_everyone() -> None:
     assert bob.decide(Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME).is_allowed
 
 
+LETTERS = replace(READS, name="dlq.g")
+
+
+@pytest.mark.parametrize(
+    ("acls", "expected"),
+    [
+        ([], True),
+        ([LETTERS], False),
+        ([LETTERS, READS], True),
+        ([LETTERS, PREFIXED], True),
+        ([ALL_TOPICS], True),
+        ([replace(LETTERS, operation=Operation.ALL)], False),
+        ([replace(LETTERS, operation=Operation.WRITE)], True),
+        ([replace(LETTERS, resource=ResourceType.GROUP)], True),
+        ([replace(PREFIXED, name="dlq.")], False),
+        ([LETTERS, replace(READS, resource=ResourceType.GROUP)], False),
+        ([LETTERS, replace(READS, operation=Operation.WRITE)], False),
+        ([LETTERS, replace(READS, operation=Operation.ALL)], True),
+        ([LETTERS, replace(READS, principal="User:*")], True),
+        ([replace(LETTERS, principal="User:*"), READS], False),
+        ([replace(LETTERS, principal="Group:ann"), READS], False),
+        ([replace(LETTERS, principal="User:root")], True),
+        ([LETTERS, replace(READS, host="10.0.0.1")], False),
+        ([replace(LETTERS, host="10.0.0.1"), READS], True),
+        ([replace(LETTERS, host="10.1.0.0/16"), replace(READS, host="10.0.0.0/8")], True),
+        ([replace(LETTERS, host="10.0.0.0/8"), replace(READS, host="10.0.0.0/16")], False),
+        ([replace(LETTERS, host="::/0"), replace(READS, host="0.0.0.0/0")], False),
+        ([ALL_TOPICS, DENIES], False),
+        ([LETTERS, READS, replace(DENIES, principal="Group:interns")], False),
+        ([ALL_TOPICS, replace(PREFIXED, permission=AclPermission.DENY)], False),
+        ([ALL_TOPICS, replace(DENIES, operation=Operation.ALL, host="10.0.0.1")], False),
+        ([ALL_TOPICS, replace(DENIES, operation=Operation.DESCRIBE)], False),
+        ([ALL_TOPICS, replace(DENIES, operation=Operation.WRITE)], True),
+    ],
+)
+def test_each_reader_of_a_topic_needs_a_counterpart_on_the_other(
+    acls: list[Acl], expected: bool
+) -> None:
+    rules = AccessRules(acls, super_users={"User:root", "User:*"})
+    assert rules.readers_may_also_read("dlq.g", "orders") is expected
+    assert not AccessRules(acls, allow_if_no_acl=True).readers_may_also_read("dlq.g", "orders")
+
+
+def test_a_comparison_of_readers_follows_each_change() -> None:
+    rules = AccessRules([LETTERS])
+    assert not rules.readers_may_also_read("dlq.g", "orders")
+    rules.add(READS)
+    assert rules.readers_may_also_read("dlq.g", "orders")
+    rules.remove(READS)
+    assert not rules.readers_may_also_read("dlq.g", "orders")
+
+
 def test_a_decision_does_not_read_all_entries() -> None:
     """100,000 entries for as many clients, and as many for one client, cost no more than few."""
     acls = [replace(READS, principal=f"User:{index}") for index in range(10_000)]

@@ -78,3 +78,21 @@ def test_a_record_that_passed_retry_topics_belongs_to_its_first_topic():
 def test_a_damaged_number_is_absent(prefix, value):
     failure = read_failure([(prefix + name, value) for name in ("topic", "partition", "offset")])
     assert (failure.partition, failure.offset) == (None, None)
+
+
+SHARE_HEADERS = [("__dlq.errors.topic", b"jobs"), ("__dlq.errors.offset", b"7")]
+
+
+@pytest.mark.parametrize("prefix", ["kafka_dlt-", "kafka_"])
+def test_copied_headers_do_not_describe_the_letter_of_a_share_group(prefix):
+    copied = [(name.replace("kafka_dlt-", prefix), value) for name, value in written(ValueError())]
+    copied += [("__dlq.errors." + name, b"1") for name in ("topic", "topic.id", "partition")]
+    copied += [("__dlq.errors.copy", b"whole")]
+    failure = read_failure(copied + SHARE_HEADERS)
+    assert (failure.topic, failure.offset, failure.headers) == ("jobs", 7, tuple(copied))
+    assert (failure.topic_id, failure.partition, failure.has_whole_record) == (None, None, False)
+
+
+def test_copied_headers_of_a_share_group_do_not_describe_the_letter_of_a_listener():
+    failure = read_failure(SHARE_HEADERS + written(ValueError()))
+    assert (failure.topic, failure.is_share_group) == ("orders", False)

@@ -11,9 +11,13 @@ from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
 from controller.metadata.state import GROUP, ConfigsChanged
 from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ProtocolError
-from ottla.core.identifiers import topic_name_fault
+from ottla.core.identifiers import topic_name_fault, uuid_text
+from ottla.core.levels import Level
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.authorization import AccessRules
+from ottla.dead_letters.failure import read_failure
 from ottla.record.batch import Record, iter_headers, iter_records
-from ottla.record.build import build_batch
+from ottla.record.build import Headers, build_batch
 from ottla.record.compression import Compression
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers
@@ -29,9 +33,17 @@ def configure(brokers: ShareBrokers, name: str = DEAD, *, copies: bool = True) -
     brokers.apply(ConfigsChanged(GROUP, KEY.group_id, values))
 
 
-def produce(brokers: ShareBrokers, *values: bytes, codec: Compression = Compression.NONE) -> None:
-    timestamp_ms = brokers.clock.timestamp_ms()
-    batch = build_batch([(b"key", value, (), timestamp_ms) for value in values], compression=codec)
+def produce(
+    brokers: ShareBrokers,
+    *values: bytes,
+    codec: Compression = Compression.NONE,
+    headers: Headers = (),
+    age_ms: int = 0,
+) -> None:
+    timestamp_ms = brokers.clock.timestamp_ms() - age_ms
+    batch = build_batch(
+        [(b"key", value, headers, timestamp_ms) for value in values], compression=codec
+    )
     brokers.one.replicas.partition("jobs", 1).append(memoryview(batch), acks=1)
 
 
@@ -58,14 +70,79 @@ async def test_a_letter_has_kafkas_headers_and_the_partition_of_its_record(copie
         await reject(brokers, 2, 2)
         (letter,) = letters(brokers.one, 1)
         assert (letter.key, letter.value) == ((b"key", b"c") if copies else (None, None))
-        assert dict(letter.headers) == {
+        assert dict(letter.headers[:7]) == {
             "__dlq.errors.topic": b"jobs",
             "__dlq.errors.partition": b"1",
             "__dlq.errors.offset": b"2",
             "__dlq.errors.group": b"workers",
             "__dlq.errors.delivery.count": b"3",
             "__dlq.errors.message": b"Offset rejected by client.",
+            "__dlq.errors.topic.id": uuid_text(KEY.topic_id).encode(),
         }
+
+
+OWN = (("trace", b"1"), ("trace", None), ("__dlq.errors.topic", b"payments"))
+
+
+@pytest.mark.parametrize("level", [Level.LETTER_HEADERS - 1, Level.LETTER_HEADERS])
+@in_loop
+async def test_a_copy_has_its_records_headers_once_the_cluster_cannot_go_back(level: int) -> None:
+    async with share_brokers(level=level) as brokers:
+        produce(brokers, b"a", headers=OWN)
+        await reject(brokers, 0, 0)
+        (letter,) = letters(brokers.two, topic="dlq.workers")
+        failure, is_whole = read_failure(letter.headers), level == Level.LETTER_HEADERS
+        assert (failure.topic, letter.value, failure.has_whole_record) == ("jobs", b"a", is_whole)
+        assert failure.headers == (OWN if is_whole else ())
+
+
+@in_loop
+async def test_a_copy_that_is_too_large_with_its_headers_keeps_its_key_and_value() -> None:
+    async with share_brokers(level=Level.LATEST) as brokers:
+        configure(brokers)
+        brokers.add_topic(DEAD, (2,), **ENABLED, **{"max.message.bytes": "1000"})
+        produce(brokers, b"a", headers=[("large", bytes(1_000))])
+        produce(brokers, b"b", headers=OWN)
+        await reject(brokers, 0, 1)
+        copies = [(one.value, read_failure(one.headers)) for one in letters(brokers.two)]
+        assert [(value, one.headers, one.has_whole_record) for value, one in copies] == [
+            (b"a", (), False),
+            (b"b", OWN, True),
+        ]
+
+
+@in_loop
+async def test_with_an_authorizer_a_record_is_copied_only_if_no_reader_gains() -> None:
+    def reads(topic: str) -> Acl:
+        resource = (ResourceType.TOPIC, PatternType.LITERAL, topic)
+        return Acl(*resource, "User:ann", "*", Operation.READ, AclPermission.ALLOW)
+
+    rules = AccessRules([reads("dlq.workers")])
+    async with share_brokers(level=Level.LATEST) as brokers:
+        brokers.one.letters.access_rules = rules
+        produce(brokers, b"a", b"b", b"c", headers=[("secret", b"1")])
+        await reject(brokers, 0, 0)
+        rules.add(reads("jobs"))
+        await reject(brokers, 1, 1)
+        brokers.apply(ConfigsChanged(GROUP, "workers", {DEAD_LETTER_COPY_RECORD_ENABLE: "false"}))
+        await reject(brokers, 2, 2)
+        assert [
+            (one.key, one.value, dict(one.headers).get("secret"))
+            for one in letters(brokers.two, topic="dlq.workers")
+        ] == [(None, None, None), (b"key", b"b", b"1"), (None, None, None)]
+
+
+@in_loop
+async def test_a_letter_without_a_copy_states_the_retention_from_its_records_arrival() -> None:
+    async with share_brokers() as brokers:
+        configure(brokers, copies=False)
+        arrival_ms = brokers.clock.timestamp_ms()
+        produce(brokers, b"old", age_ms=60_000)
+        brokers.clock.advance(5_000)
+        await reject(brokers, 0, 0)
+        failure = read_failure(letters(brokers.two)[0].headers)
+        assert (failure.timestamp_ms, failure.retention_ms) == (arrival_ms - 60_000, 7 * 86_400_000)
+        assert failure.retention_start_ms == arrival_ms
 
 
 @in_loop
