@@ -6,6 +6,7 @@ of each partition as in `0:17,1:4`, and the client sends it back to continue.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterator
 from typing import Annotated, Any, Final
@@ -15,8 +16,9 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType, field
 
 from broker.web.api.models import Format, Isolation, Limit, Record, Request, StoredHeader, Wait
 from broker.web.api.operation import EVENT_STREAM_MEDIA_TYPE, Operation, ValidatedApiRequest
-from broker.web.records.reading import UserTopicReader, decoder_for
+from broker.web.records.reading import SEARCH_SECONDS, UserTopicReader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.client.consuming.open_transactions import OpenTransactionError
 from ottla.client.model import ISOLATION_LEVELS
 from ottla.core.text.positions import cursor_text, parse_partitions
 from ottla.record.json_format import bytes_field
@@ -34,9 +36,9 @@ _EVENTS_PER_WRITE_MAX: Final = 200
 StartPosition = Annotated[
     str,
     Meta(
-        description="`earliest`, `latest`, an offset, `-100` for the last 100 of each partition, a "
-        "time (ISO 8601, `-2h`, `yesterday`, milliseconds since 1970; UTC without a zone), or a "
-        "cursor such as `0:17,1:4`.",
+        description="`earliest`, `latest`, an offset, `-100` for the last 100 records of each "
+        "partition, a time (ISO 8601, `-2h`, `yesterday`, milliseconds since 1970; UTC without a "
+        "zone), or a cursor such as `0:17,1:4`.",
         examples=["earliest"],
     ),
 ]
@@ -137,7 +139,8 @@ def held_back_notes(reader: UserTopicReader) -> list[str]:
     if not (count := sum(reader.held_back.values())):
         return []
     return [
-        f"an open transaction holds back {count:,} offsets; isolation=read_uncommitted reads them"
+        f"the result is incomplete, because an open transaction holds back {count:,} offsets; "
+        "isolation=read_uncommitted reads them"
     ]
 
 
@@ -160,6 +163,22 @@ class _FilteredReader:
         reader.assign(reader.positions(self._position, ranges))
         self._missing = reader.missing_offsets(self._position.cursor or {}, ranges)
         self._ends = {index: offsets.stop for index, offsets in ranges.items()}
+        self._high_watermarks = reader.high_watermarks
+
+    def unread_count(self) -> int:
+        """Return how many offsets lie between the cursor and the high watermarks of the start."""
+        cursor = self.reader.cursor()
+        return sum(max(0, end - cursor[index]) for index, end in self._high_watermarks.items())
+
+    def search_behind_transactions(self, limit: int) -> list[Record]:
+        """Wait briefly for the transactions that were open at the start, and continue the search.
+
+        Without the wait, a search of a topic with constant transactions would never be complete.
+        """
+        with contextlib.suppress(OpenTransactionError):
+            wait_ms = round(SEARCH_SECONDS * 1000)
+            self.reader.wait_for_transactions(self._high_watermarks, wait_ms, advice="")
+        return self.read_records(limit, 0)
 
     def read_records(self, limit: int, seconds: float) -> list[Record]:
         if self.filter:
@@ -187,8 +206,14 @@ class _FilteredReader:
 def read(call: ValidatedApiRequest[ReadQuery, None]) -> Records:
     filtered_reader = _FilteredReader(call, call.query.start)
     records = filtered_reader.read_records(call.query.limit, call.query.wait)
-    # `left` is the number of offsets that the search has not reached yet.
-    remaining = filtered_reader.reader.left if filtered_reader.filter else UNSET
+    remaining: int | UnsetType = UNSET
+    if filtered_reader.filter:
+        # `left` counts the readable offsets that the search has not reached. Any other unread
+        # offsets are behind an open transaction.
+        reader, free_count = filtered_reader.reader, call.query.limit - len(records)
+        if free_count and not reader.left and filtered_reader.unread_count():
+            records += filtered_reader.search_behind_transactions(free_count)
+        remaining = max(reader.left, filtered_reader.unread_count())
     return Records(
         records,
         cursor_text(filtered_reader.reader.cursor()),

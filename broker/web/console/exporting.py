@@ -56,13 +56,7 @@ def export(request: PageRequest) -> Download:
     if kind not in ("jsonl", "csv"):
         raise Problem(422, f"there is no export as '{kind}'; use jsonl or csv")
     listing = RecordListing(request, request.path["topic"])
-    scan = Scan(listing.reader, listing.ranges(None), listing.filter)
-    if listing.offline:
-        raise Problem(
-            503,
-            f"partition {listing.offline[0]} has no leader, so the export would lack its records; "
-            "try again, or choose other partitions",
-        )
+    scan = Scan(listing.reader, listing.complete_ranges(), listing.filter)
     # Without the byte-order mark, Excel reads UTF-8 as the system's code page.
     first = "\ufeff".encode() + encode_csv_rows([CSV_COLUMNS]) if kind == "csv" else b""
     write = _encode_csv if kind == "csv" else _encode_json_lines

@@ -28,6 +28,7 @@ from ottla.core.text.positions import (
     time_text,
 )
 from ottla.tools.search import Filter, Scan
+from ottla.tools.search.offsets import needed_end
 
 FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
 PARTITIONS_PER_PAGE_MAX: Final = 256
@@ -38,6 +39,8 @@ SEARCH_STEP_SECONDS: Final = 3.0
 """The duration of each later step of a search. Steps are long, because each looks up offsets and
 begins with small fetches.
 """
+EXPORT_WAIT_MS: Final = 5_000
+"""How long an export waits for open transactions. A browser shows nothing meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +134,32 @@ class RecordListing:
         A time in `until` sets no limit, because a record with an earlier timestamp may be at any
         later offset. The filter compares the timestamps.
         """
+        return self._select(self._log_ranges(partitions_max))
+
+    def complete_ranges(self) -> dict[int, range]:
+        """Return the offsets between `from` and `until` for an export, which must lack no record.
+
+        Raises Problem if a partition has no leader, and OpenTransactionError if a transaction that
+        hides records stays open.
+        """
+        log_ranges = self._log_ranges(None)
+        if self.offline:
+            raise Problem(
+                503,
+                f"partition {self.offline[0]} has no leader, so the export would lack its records; "
+                "try again, or choose other partitions",
+            )
+        ends = self.reader.high_watermarks
+        self.reader.wait_for_transactions(
+            {i: needed_end(self._start, self._until, i, end) for i, end in ends.items()},
+            EXPORT_WAIT_MS,
+            advice="the export would lack these records. Try again, set Until to that offset, or "
+            "use 'ottla consume --to-end', which waits longer",
+        )
+        return self._select({i: range(offsets.start, ends[i]) for i, offsets in log_ranges.items()})
+
+    def _log_ranges(self, partitions_max: int | None) -> dict[int, range]:
+        """Return the offsets that can be read in each chosen partition that has a leader."""
         partitions, partitions_text = self.reader.partitions, self._query.get("partition", "")
         if not partitions_text.strip() and partitions_max and len(partitions) > partitions_max:
             self.is_partial = True
@@ -140,7 +169,9 @@ class RecordListing:
                 partitions_text, self.reader.topic, len(partitions), partitions_max
             )
         self.offline = [index for index in indexes if partitions[index].leader_id is None]
-        log_ranges = self.reader.ranges([index for index in indexes if index not in self.offline])
+        return self.reader.ranges([index for index in indexes if index not in self.offline])
+
+    def _select(self, log_ranges: Mapping[int, range]) -> dict[int, range]:
         self._check_from_precedes_until()
         until = None if self._until and self._until.moment else self._until
         return self._limit_ranges(self._start, until, log_ranges)

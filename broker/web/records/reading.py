@@ -15,11 +15,14 @@ from broker.web.clients import OPERATION_MS_MAX
 from broker.web.records.schemas import UserSchemas
 from broker.web.user_request import UserRequest
 from ottla.client.consuming.fetcher import ConsumerRecord, Fetcher
+from ottla.client.consuming.open_transactions import wait_until_stable
 from ottla.client.model import IsolationLevel, OffsetSpec
+from ottla.core.errors import ConfigError
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.positions import Position, parse_position
 from ottla.record.batch import BatchHeader
 from ottla.tools.search import Decoder, Filter, Scan, Schemas, TopicLog
+from ottla.tools.search.offsets import offsets_at
 from ottla.tools.search.scan import size_of
 
 FETCH_BYTES: Final = 512 * 1024
@@ -78,6 +81,31 @@ class UserTopicReader(TopicLog):
         """Parse a position that a user has typed, such as an offset, a time or `earliest`."""
         now_ms = time.time_ns() // 1_000_000
         return parse_position(text, now_ms=now_ms, zone=zone, partitions=len(self.partitions))
+
+    def positions(self, position: Position, ranges: Mapping[int, range]) -> dict[int, int]:
+        """Return the offset of `position` in each partition.
+
+        Raises ConfigError if counting the last records takes longer than OPERATION_MS_MAX.
+        """
+        deadline_ms = self._cluster.now_ms() + OPERATION_MS_MAX
+
+        def check_time(scan: Scan) -> None:
+            if self._cluster.now_ms() > deadline_ms:
+                raise ConfigError(
+                    f"counting the last records takes more than {OPERATION_MS_MAX // 1000} s; "
+                    "choose fewer records or partitions, or name a time or an offset"
+                )
+
+        return offsets_at(self, position, ranges, check_time)
+
+    def wait_for_transactions(self, ends: Mapping[int, int], wait_ms: int, advice: str) -> None:
+        """Wait until this reader can read all records below `ends`.
+
+        Raises OpenTransactionError with `advice` after `wait_ms`.
+        """
+        if self.held_back:
+            keys = {(self.topic, index): end for index, end in ends.items()}
+            wait_until_stable(self._cluster, keys, wait_ms, advice=advice)
 
     def assign(self, positions: Mapping[int, int]) -> None:
         """Begin to read at these offsets."""

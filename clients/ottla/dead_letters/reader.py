@@ -4,7 +4,7 @@ The reader reads committed records in offset ranges that are fixed in advance. A
 ends even if new letters keep arriving.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from ottla.client.connections.cluster import ClientContext, Cluster
 from ottla.client.connections.coordinator import GroupCoordinatorLink
@@ -12,6 +12,7 @@ from ottla.client.connections.leaders import TopicPartition, partition_subject
 from ottla.client.consuming.fetcher import ConsumerRecord, Fetcher
 from ottla.client.consuming.groups import read_commits
 from ottla.client.consuming.offsets import list_offsets
+from ottla.client.consuming.open_transactions import high_watermarks, wait_until_stable
 from ottla.client.errors import DeadlineError
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.options import ClientOptions
@@ -74,6 +75,17 @@ class Reader(ClientContext):
             for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
         )
         return {key: range(starts[key].offset or 0, ends[key].offset or 0) for key in keys}
+
+    def wait_for_transactions(
+        self, topic: str, partition: int | None, on_wait: Callable[[str], None]
+    ) -> None:
+        """Wait until `ranges` covers every letter that the topic has now.
+
+        Raises OpenTransactionError if a transaction stays open. `on_wait` receives a message about
+        a long wait.
+        """
+        keys = [key for key in self.partitions(topic) if partition in (None, key[1])]
+        wait_until_stable(self._cluster, high_watermarks(self._cluster, keys), on_wait=on_wait)
 
     def retried(self, topic: str, *, require_stable: bool = False) -> dict[TopicPartition, int]:
         """Return the offsets below which all letters are retried or skipped.

@@ -16,6 +16,10 @@ from typing import TYPE_CHECKING, Any
 
 from ottla.client.admin import Admin
 from ottla.client.consuming.offsets import TopicPartition, list_offsets
+from ottla.client.consuming.open_transactions import (
+    describe_hidden,
+    high_watermarks,
+)
 from ottla.client.errors import DeadlineError
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.network import SocketNetwork, SocketTransport, Transport
@@ -23,7 +27,7 @@ from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.schemas.wire import unframe
 from ottla.testing.records import Record, decode_json, decode_text
-from ottla.testing.waiting import CLOCK, POLL_SECONDS
+from ottla.testing.waiting import CLOCK, POLL_SECONDS, NotYet
 from ottla.tools.local.control import Control
 from ottla.tools.local.unpatched import connect, monotonic, sleep
 
@@ -96,6 +100,39 @@ class HelperClient(Admin):
             self.control.call_all("complete_transactions")
             stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
         return {partition: end.offset or 0 for partition, end in stable.items()}
+
+    def check_nothing_hidden(self, topics: Iterable[str]) -> None:
+        """Raise NotYet if an open transaction hides records that are not part of an open one.
+
+        The records of open transactions alone do not count. A test may hold a transaction open to
+        check that its records are not visible.
+        """
+        ends = high_watermarks(self.cluster, self.partitions(topics))
+        for key, stable_offset in self.last_stable_offsets(ends).items():
+            offsets = range(stable_offset, ends[key])
+            if offsets and self._has_decided_batch(key, offsets):
+                raise NotYet(describe_hidden({key: offsets}))
+
+    def _has_decided_batch(self, key: TopicPartition, offsets: range) -> bool:
+        """Return whether `offsets` has a batch that does not belong to an open transaction."""
+        from ottla.record.batch import read_header
+        from ottla.tools.search.scan import WINDOW_BYTES_MAX
+        from ottla.tools.search.topic_log import TopicLog
+
+        open_from = {
+            producer.producer_id: producer.transaction_start_offset
+            for producer in self.describe_producers([key])
+        }
+        topic, index = key
+        log = TopicLog(self.cluster, topic, IsolationLevel.READ_UNCOMMITTED)
+        while offsets:
+            fetched = log.fetch(index, offsets, WINDOW_BYTES_MAX)
+            for header in map(read_header, fetched.batches):
+                first_offset = open_from.get(header.producer_id)
+                if first_offset is None or header.base_offset < first_offset:
+                    return True
+            offsets = range(fetched.offsets.stop, offsets.stop)
+        return False
 
     def read(self, ranges: Mapping[TopicPartition, range]) -> Iterator[ConsumerRecord]:
         """Yield the committed records at these offsets, which must be below the last stable

@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from ottla.client.consuming.offsets import TopicPartition
+from ottla.client.consuming.open_transactions import high_watermarks
 from ottla.client.model import IDLE_GROUP_STATES, GroupDescription
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.testing.access import HelperClient
@@ -199,10 +200,14 @@ def check_caught_up(
     ranges = backlog(access, describe_group(access, group_id), starts)
     if not ranges:
         raise NotYet(f"group {group_id!r} has neither partitions nor committed offsets")
+    # A group with read_uncommitted may have committed the records behind an open transaction.
+    ends = high_watermarks(access.cluster, ranges)
+    access.check_nothing_hidden({key[0] for key in ranges if ranges[key].start < ends[key]})
     # A consumer does not commit past transaction markers and aborted records, so its committed
     # offset can stay below the end of the log. Read the remaining offsets to find out whether they
     # contain a real record.
-    for record in access.read(ranges):
+    stable_ends = access.last_stable_offsets(ranges)  # A transaction may have ended meanwhile.
+    for record in access.read({key: range(ranges[key].start, stable_ends[key]) for key in ranges}):
         place = f"offset {record.offset} of {record.topic}-{record.partition}"
         raise NotYet(f"group {group_id!r} has not committed the record at {place}")
 

@@ -183,8 +183,11 @@ class Helpers(ABC):
         def attempt(access: HelperClient) -> list[Record]:
             is_last = CLOCK.now_ms() >= deadline_ms
             matches = search.find(access)
-            if not matches and not is_last:
-                raise NotYet(f"topic {topic!r} is still watched")
+            if not matches:
+                if not is_last:
+                    raise NotYet(f"topic {topic!r} is still watched")
+                access.check_nothing_hidden([topic])
+                matches = search.find(access)  # A transaction may have ended since the search.
             return list(matches.values())
 
         if matches := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
@@ -197,9 +200,12 @@ class Helpers(ABC):
             )
 
     def records(self, topic: str) -> list[Record]:
-        """Return all records that the topic has received in this test so far."""
+        """Return all records that the topic has received in this test so far.
+
+        Waits if an open transaction hides the records of other producers.
+        """
         received = self.__received_records(topic)
-        self.__wait(received.update, TIMEOUT_SECONDS, topic)
+        self.__wait(received.update_to_end, TIMEOUT_SECONDS, topic)
         return list(received.records)
 
     def wait_for_assignment(

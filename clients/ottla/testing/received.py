@@ -44,6 +44,11 @@ class ReceivedRecords:
         with self.lock:
             self._update(access)
 
+    def update_to_end(self, access: HelperClient) -> None:
+        """Append the records that are new. Raises NotYet if an open transaction hides some."""
+        access.check_nothing_hidden([self.topic])
+        self.update(access)
+
     def _update(self, access: HelperClient) -> None:
         ends = access.last_stable_offsets(access.partitions([self.topic]))
         if not ends:

@@ -16,9 +16,9 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import SerializationContext
 
-from ottla.client import Admin, Consumer
+from ottla.client import Admin, Consumer, TransactionalProducer
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.testing import Cluster, isolation
+from ottla.testing import Cluster, helpers, isolation
 from ottla.tools.local.ports import free_ports
 
 AVRO_FIELDS = [{"name": "id", "type": "int"}, {"name": "note", "type": ["null", "string"]}]
@@ -135,6 +135,31 @@ def test_an_open_transaction_does_not_hide_the_records_of_the_next_test(cluster,
     cluster.begin_test()
     cluster.send("invoices", "present")
     assert values(cluster.records("invoices")) == ["present"]
+
+
+def test_no_helper_overlooks_a_record_behind_an_open_transaction(cluster, monkeypatch):
+    topic = cluster.fresh_topic(partitions=1)
+    with Admin(cluster.bootstrap) as admin:
+        admin.set_offsets("billing", {(topic, 0): 0})
+    with TransactionalProducer(cluster.bootstrap, transactional_id="other") as producer:
+        producer.init_transactions()
+        producer.begin()
+        producer.send(topic, b"undecided")
+        producer.flush()
+        assert cluster.records(topic) == []
+        cluster.assert_no_record(topic, seconds=0)
+        cluster.send(topic, "hidden")
+        with monkeypatch.context() as patch:
+            patch.setattr(helpers, "TIMEOUT_SECONDS", 0)
+            for check in (
+                lambda: cluster.records(topic),
+                lambda: cluster.assert_no_record(topic, seconds=0),
+                lambda: cluster.wait_caught_up("billing", timeout=0),
+            ):
+                with pytest.raises(TimeoutError, match="hides the records from offset 0 on"):
+                    check()
+        producer.abort()
+    assert values(cluster.records(topic)) == ["hidden"]
 
 
 def test_a_record_that_arrives_later_fails_the_assertion(cluster):

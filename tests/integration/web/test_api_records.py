@@ -376,7 +376,26 @@ def test_a_search_skips_aborted_records_and_reports_an_open_transaction(cluster,
         ok(http.post(url, content=b"paid 3"))
         found = ok(http.get(url + "&text=paid"))
         assert [one["value"] for one in found["records"]] == ["paid 2"]
-        assert "open transaction holds back 2 offsets" in found["notes"][0]
+        assert "incomplete, because an open transaction holds back 2 offsets" in found["notes"][0]
+        assert found["remaining"] == 2
+        producer.abort()
+        found = ok(http.get(f"{url}&text=paid&from={found['next']}"))
+        assert ([one["value"] for one in found["records"]], found["remaining"]) == (["paid 3"], 0)
+
+
+def test_the_last_n_are_records_and_not_markers(cluster, http, topic):
+    with TransactionalProducer(cluster.bootstrap, transactional_id=topic) as producer:
+        producer.init_transactions()
+        for number in range(6):
+            producer.begin()
+            producer.send(topic, b"%d" % number, partition=0)
+            producer.flush()
+            (producer.abort if number == 4 else producer.commit)()
+    cluster.records(topic)  # waits for the last marker
+    found = ok(http.get(f"/v1/topics/{topic}/records?from=-3"))
+    assert [one["value"] for one in found["records"]] == ["2", "3", "5"]
+    with http.stream("GET", f"/v1/topics/{topic}/events?from=-2&limit=2") as stream:
+        assert [one["data"]["value"] for one in events(stream)] == ["3", "5"]
 
 
 def test_a_time_is_understood_as_everywhere_and_the_response_says_how(http, topic):

@@ -107,8 +107,29 @@ def test_a_page_reports_records_behind_an_open_transaction(cluster, http):
             producer.send(topic, b"paid", b"order-1")
         page = http.get(f"/console/topics/{topic}/records?key=order-1")
         assert "no more" not in text_of(page)
+        assert "This result is incomplete" in text_of(page)
+        assert "No record matches" not in text_of(page)
         assert places(http.get(link_of(page, "Include them"))) == [(0, 1)]
         slow.abort()
+
+
+def test_an_export_fails_before_its_first_byte_while_a_transaction_hides_records(cluster, http):
+    url = filled(cluster, (b"first", None, ()))
+    topic = url.split("/")[3]
+    with TransactionalProducer(cluster.bootstrap, transactional_id=topic) as slow:
+        slow.init_transactions()
+        slow.begin()
+        slow.send(topic, b"pending", partition=1)
+        slow.flush()
+        with Producer(cluster.bootstrap) as producer:
+            producer.send(topic, b"second", partition=1)
+        refused = http.get(f"{url}/export")
+        assert refused.status_code == 503
+        assert "hides the records from offset 1 on" in text_of(refused)
+        assert exported(http, url, until="1") == [(b"first", None, ())]
+        assert len(exported(http, url, uncommitted="on")) == 3
+        slow.abort()
+    assert exported(http, url) == [(b"first", None, ()), (b"second", None, ())]
 
 
 def test_an_export_has_every_match_with_its_stored_bytes(cluster, http):

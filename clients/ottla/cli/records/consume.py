@@ -19,10 +19,11 @@ from ottla.cli.options.exclusive import exclude
 from ottla.cli.options.registry import RegistryOption
 from ottla.cli.records.consume_groups import consume_in_group, consume_shared
 from ottla.cli.records.consume_partitions import (
-    consume_stored,
+    RangeOptions,
+    consume_and_follow,
+    consume_to_end,
     follow_from,
     follow_offsets,
-    partitions_of,
     start_offsets,
 )
 from ottla.cli.records.consume_session import Session, until_interrupted
@@ -43,7 +44,6 @@ from ottla.core.text.text_files import read_text_file
 if TYPE_CHECKING:
     from ottla.cli.records.schema_source import TopicDecoders
     from ottla.client.connections.cluster import Cluster
-    from ottla.client.connections.leaders import TopicPartition
     from ottla.client.model import Isolation
     from ottla.tools.search import Decoder, Filter
 
@@ -132,7 +132,8 @@ def consume(
         typer.Option(
             parser=units.seconds,
             metavar="SECONDS",
-            help="Stop if no record arrives for this long, for example 5 or 2m.",
+            help="Stop if no record arrives for this long, for example 5 or 2m. With --to-end, "
+            "--until or --last, it is the longest wait for open transactions (default: 75 s).",
             rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
@@ -153,8 +154,8 @@ def consume(
     isolation: Annotated[
         IsolationChoice | None,
         typer.Option(
-            help="read_committed, the default, skips aborted transactions, and stops at the first "
-            "open one. read_uncommitted prints the records of both.",
+            help="read_committed, the default, skips aborted transactions, and waits for open "
+            "ones. read_uncommitted prints the records of both.",
             show_default=False,
         ),
     ] = None,
@@ -175,8 +176,8 @@ def consume(
             "--from",
             metavar="PLACE",
             help="Start at a time (-2h, yesterday, '2026-01-31 12:00' in UTC), at an offset, "
-            "before each partition's end (-5), or at an offset for each partition (0:17,1:4). A "
-            "time selects records by their timestamps.",
+            "with each partition's last records (-5), or at an offset for each partition "
+            "(0:17,1:4). A time selects records by their timestamps.",
             rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
@@ -193,7 +194,8 @@ def consume(
         typer.Option(
             "--to-end",
             "-e",
-            help="Stop at the topic's current end. The default start is then the oldest record.",
+            help="Stop at the topic's current end. The default start is then the oldest record. "
+            "Fails if a transaction before that end stays open.",
             rich_help_panel=_RANGE_PANEL,
         ),
     ] = False,
@@ -284,7 +286,8 @@ def consume(
 ) -> None:
     """Print the value of each record on a line.
 
-    The command runs until Ctrl-C, or until an option such as --to-end ends it.
+    The command runs until Ctrl-C, or until an option such as --to-end ends it. If Ctrl-C comes
+    before that end, the exit code is 130.
 
     Examples:
 
@@ -369,6 +372,8 @@ def consume(
         start_position = _parse_position_option("--from", start, partition_counts)
         end_position = _parse_position_option("--until", until, partition_counts)
         timestamps = selected_timestamps(start_position, end_position)
+        if timestamps is not None and timestamps.start > timestamps.stop:
+            raise typer.BadParameter("it is earlier than --from", param_hint="--until")
         if timestamps is not None and timestamps.start == timestamps.stop:
             note(
                 "warning: --from and --until are the same time, which selects no record; "
@@ -417,28 +422,13 @@ def consume(
                 raise typer.BadParameter(
                     f"topic '{name}' has partitions 0–{count - 1}", param_hint="--partition"
                 )
-        has_end = to_end or until is not None or (last is not None and not follow)
-        # Print the stored records first, and then new ones unless the options set an end.
-        if has_end or start is not None or last is not None or (has_filter and from_beginning):
-            starts: dict[TopicPartition, int] = {}
-            for name in selection.names:
-                indexes = partitions_of(session, name, partition)
-                starts |= consume_stored(
-                    session,
-                    name,
-                    indexes,
-                    start_position,
-                    end_position,
-                    offset,
-                    last,
-                    follows=not has_end,
-                )
-                if interrupted or session.left == 0:
-                    break
-            if not has_end:
-                follow_offsets(session, partition, starts, "earliest")
-            elif has_filter and not printer.count and not interrupted and session.left != 0:
+        range_options = RangeOptions(partition, start_position, end_position, offset, last)
+        if to_end or until is not None or (last is not None and not follow):
+            consume_to_end(session, range_options)
+            if has_filter and not printer.count and session.left != 0:
                 note("No record matches.")
+        elif start is not None or last is not None or (has_filter and from_beginning):
+            consume_and_follow(session, range_options)
         elif offset is not None:
             follow_offsets(session, partition, start_offsets(session, partition, offset), None)
         else:

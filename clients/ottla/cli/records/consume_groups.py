@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from ottla.cli.records.consume_session import Session, new_consumer, polls
+from ottla.cli.records.consume_session import Session, new_consumer, polls, wait_for_transactions
 from ottla.cli.terminal.output import flush, note
 
 
 def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
     """Print records as a member of a consumer group.
 
-    With `to_end`, this stops when each assigned partition has reached the end offset that it had at
-    the start.
+    With `to_end`, this stops when each assigned partition has reached the high watermark that it
+    had at the start.
     """
     from ottla.client.administration.group_admin import committed_offsets
-    from ottla.client.consuming.offsets import list_offsets
-    from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
+    from ottla.client.consuming.open_transactions import high_watermarks
 
     reads_stored = from_beginning or to_end
     if not reads_stored and not committed_offsets(session.cluster, group):
@@ -22,19 +21,17 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
             "The group is new, or its offsets have expired, so it reads only new records. "
             "--from-beginning reads the stored ones too."
         )
+    end_offsets: dict[tuple[str, int], int] = {}
+    if to_end:
+        partitions = [
+            (topic, partition.index)
+            for topic in session.topics.names
+            for partition in session.cluster.topic(topic).partitions
+        ]
+        end_offsets = high_watermarks(session.cluster, partitions)
+        wait_for_transactions(session, end_offsets)
     with new_consumer(session, group, "earliest" if reads_stored else "latest") as consumer:
         consumer.subscribe(session.topics.names)
-        end_offsets = {}
-        if to_end:
-            end_queries = {
-                (topic, partition.index): int(OffsetSpec.LATEST)
-                for topic in session.topics.names
-                for partition in session.cluster.topic(topic).partitions
-            }
-            listed_offsets = list_offsets(
-                session.cluster, end_queries, ISOLATION_LEVELS[session.isolation]
-            )
-            end_offsets = {key: result.offset or 0 for key, result in listed_offsets.items()}
         for records in polls(session, consumer.poll):
             for record in records:
                 session.show(record)
@@ -48,6 +45,9 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
                 return
             if not to_end and session.topics.refresh():
                 consumer.subscribe(session.topics.names)
+    # The end was not reached. Raise this after the consumer has committed the printed records.
+    if to_end and session.interrupted:
+        raise KeyboardInterrupt
 
 
 def consume_shared(session: Session, group: str) -> None:

@@ -9,87 +9,151 @@ from __future__ import annotations
 import signal
 import sys
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-import typer
-
-from ottla.cli.records.consume_session import Session, new_consumer, on_interrupt, polls
+from ottla.cli.records.consume_session import (
+    Session,
+    new_consumer,
+    on_interrupt,
+    polls,
+    wait_for_transactions,
+)
 from ottla.cli.terminal.output import flush, note
 from ottla.core.errors import ConfigError
 from ottla.core.text.positions import Position
 
 if TYPE_CHECKING:
+    from ottla.cli.records.stored_records import StoredRecords
     from ottla.client.connections.leaders import TopicPartition
     from ottla.client.consumer import Start
 
 
-def consume_stored(
+@dataclass(frozen=True, slots=True)
+class RangeOptions:
+    """The values of --partition, --from, --until, --offset and --last."""
+
+    partition: int | None
+    start: Position | None
+    until: Position | None
+    offset: int | None
+    last: int | None
+
+
+def consume_to_end(session: Session, options: RangeOptions) -> None:
+    """Print the selected records below the high watermarks that the topics have now.
+
+    The command waits for open transactions before it prints anything, so that a failed copy leaves
+    no part behind. Ctrl-C raises KeyboardInterrupt, because the output is then incomplete.
+    """
+    from ottla.client.consuming.open_transactions import high_watermarks
+    from ottla.tools.search.offsets import needed_end
+
+    partitions = [
+        (topic, index)
+        for topic in session.topics.names
+        for index in partitions_of(session, topic, options.partition)
+    ]
+    ends = high_watermarks(session.cluster, partitions)
+    needed_ends = {
+        (topic, index): needed_end(options.start, options.until, index, end)
+        for (topic, index), end in ends.items()
+    }
+    if _reaches_limit_before_transactions(session, options, needed_ends):
+        _print_stored(session, options, None)
+    else:
+        wait_for_transactions(session, needed_ends)
+        _print_stored(session, options, ends)
+    if session.interrupted and session.left != 0:
+        raise KeyboardInterrupt
+    filters = {session.wanted(topic) for topic in session.topics.names}
+    too_large_count = sum(wanted.too_large for wanted in filters if wanted is not None)
+    if too_large_count and session.left != 0:
+        note(f"{too_large_count:,} values were too large to compare their fields.")
+
+
+def consume_and_follow(session: Session, options: RangeOptions) -> None:
+    """Print the selected stored records, and then new ones."""
+    follow_offsets(session, options.partition, _print_stored(session, options, None), "earliest")
+
+
+def _reaches_limit_before_transactions(
+    session: Session, options: RangeOptions, ends: Mapping[TopicPartition, int]
+) -> bool:
+    """Return whether a transaction is open below `ends`, but --max-messages makes a wait needless.
+
+    That is so if the first topic has enough records that can be read now.
+    """
+    from ottla.client.consuming.open_transactions import hidden_offsets
+
+    counts_from_end = options.last is not None or any(
+        position is not None and position.is_from_end for position in (options.start, options.until)
+    )
+    if session.left is None or counts_from_end or not hidden_offsets(session.cluster, ends):
+        return False
+    stored = _select_stored(session, session.topics.names[0], options, None, warns=False)
+    return stored.has_at_least(session.left)
+
+
+def _print_stored(
+    session: Session, options: RangeOptions, ends: Mapping[TopicPartition, int] | None
+) -> dict[TopicPartition, int]:
+    """Print the selected records below `ends`, or without `ends` those that can be read now.
+
+    Returns the offsets at which the following records begin.
+    """
+    next_offsets: dict[TopicPartition, int] = {}
+    for topic in session.topics.names:
+        stored = _select_stored(session, topic, options, ends, warns=True)
+        for records in stored.read(session.left):
+            for record in records:
+                session.show(record)
+            flush()
+        next_offsets |= {(topic, index): offset for index, offset in stored.next_offsets.items()}
+        if session.interrupted and len(session.topics.names) > 1:
+            note(f"The command was reading topic {topic}.")
+        if session.interrupted or session.left == 0:
+            break
+    return next_offsets
+
+
+def _select_stored(
     session: Session,
     topic: str,
-    indexes: list[int],
-    start: Position | None,
-    until: Position | None,
-    offset: int | None,
-    last: int | None,
+    options: RangeOptions,
+    ends: Mapping[TopicPartition, int] | None,
     *,
-    follows: bool,
-) -> dict[TopicPartition, int]:
-    """Print the selected stored records of a topic, and return each partition's end offset.
-
-    `indexes` are the partitions to read. `start`, `until`, `offset` and `last` are the values of
-    --from, --until, --offset and --last. `follows` is true if the caller goes on to print new
-    records, starting at the returned offsets.
-
-    `session.left` is how many records may still be printed. `log.held_back` counts the offsets of
-    each partition that an open transaction hides.
-    """
+    warns: bool,
+) -> StoredRecords:
+    """Return the records of a topic that the options select, below `ends` if there are any."""
     from ottla.cli.records.stored_records import StoredRecords
     from ottla.client.model import ISOLATION_LEVELS
     from ottla.tools.search import TopicLog
 
-    if (
-        start
-        and until
-        and start.moment
-        and until.moment
-        and start.moment.timestamp_ms > until.moment.timestamp_ms
-    ):
-        raise typer.BadParameter("it is earlier than --from", param_hint="--until")
     log = TopicLog(session.cluster, topic, isolation=ISOLATION_LEVELS[session.isolation])
-    ranges = log.ranges(indexes)
-    if offset is not None:
-        (offset_range,) = ranges.values()
-        if not offset_range.start <= offset <= offset_range.stop + sum(log.held_back.values()):
+    indexes = partitions_of(session, topic, options.partition)
+    ranges = log.ranges([i for i in indexes if ends is None or (topic, i) in ends])
+    start = options.start
+    if options.offset is not None:
+        ((index, offsets),) = ranges.items()
+        if not offsets.start <= options.offset <= log.high_watermarks[index]:
             raise ConfigError(
-                f"partition {indexes[0]} of topic '{topic}' has no offset {offset}; it "
-                f"begins at {offset_range.start} and ends before {offset_range.stop}"
+                f"partition {index} of topic '{topic}' has no offset {options.offset}; it "
+                f"begins at {offsets.start} and ends before {log.high_watermarks[index]}"
             )
-        start = Position("offset", offset=offset)
-    if start is not None and start.cursor is not None:
+        start = Position("offset", offset=options.offset)
+    if warns and start is not None and start.cursor is not None:
         for problem in log.missing_offsets(start.cursor, ranges).values():
             note(f"warning: {problem}")
-    record_filter = session.wanted(topic)
-    stored = StoredRecords(log, ranges, record_filter, lambda: bool(session.interrupted))
-    stored.narrow(start, until)
-    if last is not None:
-        # Nothing has been printed yet, so Ctrl-C may interrupt this search at once.
-        with on_interrupt(signal.default_int_handler):
-            stored.keep_last(last)
-    for records in stored.read(session.left):
-        for record in records:
-            session.show(record)
-        flush()
-    if not follows and not session.interrupted and session.left != 0:
-        if log.held_back:
-            note(
-                f"An open transaction hides {sum(log.held_back.values()):,} later offsets; "
-                "--isolation read_uncommitted reads them."
-            )
-        if record_filter is not None and record_filter.too_large:
-            note(f"{record_filter.too_large:,} values were too large to compare their fields.")
-    if session.interrupted and len(session.topics.names) > 1:
-        note(f"The command was reading topic {topic}.")
-    return {(topic, index): offsets.stop for index, offsets in ranges.items()}
+    if ends is not None:
+        ranges = {i: range(min(r.start, ends[topic, i]), ends[topic, i]) for i, r in ranges.items()}
+    stored = StoredRecords(log, ranges, session.wanted(topic), lambda: bool(session.interrupted))
+    # Nothing of this topic has been printed yet, so Ctrl-C may interrupt these searches at once.
+    with on_interrupt(signal.default_int_handler):
+        stored.narrow(start, options.until)
+        if options.last is not None:
+            stored.keep_last(options.last)
+    return stored
 
 
 def partitions_of(session: Session, topic: str, partition: int | None) -> list[int]:

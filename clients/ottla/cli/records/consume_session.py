@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from types import FrameType
 from typing import TYPE_CHECKING
@@ -19,6 +19,7 @@ from ottla.client.settings.target import Target
 
 if TYPE_CHECKING:
     from ottla.client.connections.cluster import Cluster
+    from ottla.client.connections.leaders import TopicPartition
     from ottla.client.consumer import Consumer, Start
     from ottla.client.model import Isolation
     from ottla.tools.search import Filter
@@ -61,6 +62,29 @@ def new_consumer(session: Session, group: str | None, reset: Start | None) -> Co
         on_warning=lambda message: note(f"warning: {message}"),
         options=session.cluster.options,
     )
+
+
+def wait_for_transactions(session: Session, ends: Mapping[TopicPartition, int]) -> None:
+    """Wait until all records below `ends` can be read with the command's isolation level.
+
+    Raises OpenTransactionError after --timeout or the default time. Ctrl-C raises
+    KeyboardInterrupt, because the command must not succeed without the records.
+    """
+    from ottla.client.consuming.open_transactions import WAIT_MS, wait_until_stable
+
+    if session.isolation == "read_uncommitted":
+        return
+    with on_interrupt(signal.default_int_handler):
+        if session.interrupted:
+            raise KeyboardInterrupt
+        wait_until_stable(
+            session.cluster,
+            ends,
+            WAIT_MS if session.timeout is None else round(session.timeout * 1000),
+            advice="nothing was printed. 'ottla txn list' shows the transaction, --timeout sets "
+            "the wait, and --isolation read_uncommitted reads past it",
+            on_wait=note,
+        )
 
 
 def polls[Record](

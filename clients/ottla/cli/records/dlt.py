@@ -88,6 +88,7 @@ def list_(
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
         for topic in topics:
             try:
+                reader.wait_for_transactions(topic, None, note)
                 letters = reader.waiting(reader.ranges(topic), _retry_progress(reader, topic) or {})
                 summaries.append(dlt_view.summarize(topic, letters))
             except ProtocolError as error:
@@ -141,6 +142,8 @@ def show(
         raise typer.BadParameter("an offset belongs to a partition: add --partition")
     target = find_target(bootstrap)
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
+        if offset is None or offset not in reader.ranges(topic, partition).popitem()[1]:
+            reader.wait_for_transactions(topic, partition, note)
         retried = _retry_progress(reader, topic)
         if offset is not None:
             ((key, offsets),) = reader.ranges(topic, partition).items()
@@ -231,6 +234,7 @@ def retry(
     """
     from ottla.cli.records import dlt_view
     from ottla.dead_letters import retry as retrying
+    from ottla.dead_letters.reader import Reader
 
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
@@ -247,6 +251,8 @@ def retry(
         include_superseded=include_superseded,
         skip_superseded=skip_superseded,
     )
+    with Reader(target.bootstrap, options) as reader:
+        reader.wait_for_transactions(topic, partition, note)
     report = retrying.Report()
     try:
         retrying.retry(target.bootstrap, options, selection, report, execute=execute)

@@ -12,6 +12,7 @@ from ottla.cli.terminal.output import note
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import Position, cursor_text, time_text
 from ottla.tools.search import Filter, Scan, TopicLog
+from ottla.tools.search.offsets import offsets_at
 
 _RECORDS_PER_SCAN_STEP: Final = 2_000
 _SECONDS_PER_SCAN_STEP: Final = 0.5
@@ -40,6 +41,8 @@ class StoredRecords:
         self._shown_at = time.monotonic()
         """When the command last printed records or its progress."""
         self.ranges = dict(ranges)
+        self.next_offsets = {index: offsets.stop for index, offsets in ranges.items()}
+        """Where a command continues that also prints new records."""
 
     def narrow(self, start: Position | None, until: Position | None) -> None:
         """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive).
@@ -51,6 +54,8 @@ class StoredRecords:
             until = None
         starts, stops = self._resolve_position(start), self._resolve_position(until)
         for index, offsets in self.ranges.items():
+            # The start may lie behind an open transaction, and so beyond the stored records.
+            self.next_offsets[index] = max(offsets.stop, starts.get(index, 0))
             stop = min(stops.get(index, offsets.stop), offsets.stop)
             self.ranges[index] = range(min(starts.get(index, offsets.start), stop), stop)
 
@@ -75,6 +80,11 @@ class StoredRecords:
                 count -= 1
         self.ranges = newest_ranges
 
+    def has_at_least(self, count: int) -> bool:
+        """Return whether the ranges have `count` records that match."""
+        scan = Scan(self._log, self.ranges, self._filter, on_window=self._show_progress)
+        return sum(map(len, self._scan_batches(scan, count))) == count
+
     def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
         """Yield up to `count` records in batches, oldest first."""
         if not self.ranges:
@@ -88,7 +98,9 @@ class StoredRecords:
                 note(f"That also prints late records with timestamps before {start}.")
 
     def _resolve_position(self, position: Position | None) -> Mapping[int, int]:
-        return {} if position is None else self._log.positions(position, self.ranges)
+        if position is None:
+            return {}
+        return offsets_at(self._log, position, self.ranges, self._show_progress)
 
     def _scan_batches(
         self, scan: Scan, remaining_count: int | None

@@ -8,7 +8,7 @@
 
     earliest, latest                the start or the end of each log
     1234, offset 1,234              this offset in each partition
-    -100, +5                        a shift by this number of offsets
+    -100, +5                        a shift. A reader begins with each log's last 100 records
     0:17,1:4                        a cursor: the offset for each partition
 
 Whatever Ottla prints is accepted. Text with two likely meanings is refused: 01/02/2026, CST, an
@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from typing import Final, Literal
 
@@ -83,6 +83,8 @@ class Position:
     shift: int | None = None
     moment: Moment | None = None
     cursor: Mapping[int, int] | None = None
+    is_from_end: bool = field(default=False, compare=False)
+    """Whether a shift has a minus sign. `shift` cannot show that for -0."""
 
     @property
     def note(self) -> str | None:
@@ -149,7 +151,8 @@ def parse_position(
         if prefix or len(digits) != 13:
             number = int(digits)
             if prefix in ("-", "+"):
-                return Position("shift", shift=-number if prefix == "-" else number)
+                shift = -number if prefix == "-" else number
+                return Position("shift", shift=shift, is_from_end=prefix == "-")
             return Position("offset", offset=number)
     if _PARTITION_OFFSETS_PATTERN.fullmatch(text):
         return Position("cursor", cursor=_parse_partition_offsets(text, partitions))

@@ -185,6 +185,43 @@ class Scan:
                 heapq.heappush(queue, self._heap_entry(number))
         return records
 
+    def skip_newest(self, count: int) -> None:
+        """Move the cursor of each partition to the first of its last `count` records.
+
+        The scan must be new, go from the newest record, and have no filter. Subtracting `count`
+        from an offset would not work: transaction markers and aborted records have offsets too, and
+        compaction and unclean elections leave gaps.
+        """
+        for partition in self._partitions:
+            unread = partition.unread
+            if count >= len(unread):
+                self._mark_searched(partition, unread.start, unread.stop)
+            remaining_count = count
+            while remaining_count and partition.unread:
+                remaining_count -= self._skip_window(partition, remaining_count)
+                if self._on_window is not None:
+                    self._on_window(self)
+
+    def _skip_window(self, partition: _PartitionScan, count_max: int) -> int:
+        """Skip up to `count_max` records of the last unread window, and return their number."""
+        window, batches = self._fetch_last_unread(partition)
+        unread, count = partition.unread, 0
+        for batch in batches:
+            header = read_header(batch)
+            # The header counts a batch's records, so only a batch at a boundary is decoded.
+            if count + header.record_count < count_max and header.next_offset <= unread.stop:
+                count += header.record_count
+                continue
+            plain = bytes(self._log.unpack(batch))
+            for record in self._log.records(partition.index, batch, plain, unread, backwards=True):
+                count += 1
+                if count == count_max:
+                    self._mark_searched(partition, record.offset, unread.stop)
+                    return count
+        self._mark_searched(partition, window.start, window.stop)
+        partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
+        return count
+
     def _heap_entry(self, number: int) -> tuple[bool, float, bool, int]:
         """Return a partition's entry in the heap. The partition with the least entry is next."""
         partition = self._partitions[number]

@@ -29,7 +29,6 @@ from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import check_code
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.core.errors import DecodeError, ErrorCode
-from ottla.core.text.positions import Position, check_offset
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.parts import RecordsSource
@@ -96,6 +95,8 @@ class TopicLog:
         """For each partition, how many offsets the latest call of `ranges` left out because a
         transaction is open.
         """
+        self.high_watermarks: dict[int, int] = {}
+        """Each partition's high watermark at the latest call of `ranges`."""
         self._cluster = cluster
 
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
@@ -111,43 +112,13 @@ class TopicLog:
         unstable_counts = {
             index: (high_watermarks[index] or 0) - (ends[index] or 0) for index in indexes
         }
+        self.high_watermarks = {index: high_watermarks[index] or 0 for index in indexes}
         self.held_back = {index: count for index, count in unstable_counts.items() if count > 0}
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
 
-    def positions(self, position: Position, ranges: Mapping[int, range]) -> dict[int, int]:
-        """Return the offset of `position` in each partition, limited to the log's start and end.
-
-        If `position` is a cursor that lacks a partition, that partition is new, and is read from
-        its start. A negative shift counts from the end. Raises ConfigError if an offset is beyond
-        the end of the logs and looks like a timestamp.
-        """
-        targets: Mapping[int, int | None]
-        if position.cursor is not None:
-            targets = {index: position.cursor.get(index, 0) for index in ranges}
-        elif position.offset is not None:
-            check_offset(
-                position.offset, max((offsets.stop for offsets in ranges.values()), default=0)
-            )
-            targets = dict.fromkeys(ranges, position.offset)
-        elif (shift := position.shift) is not None:
-            targets = {
-                i: (offsets.stop if shift < 0 else offsets.start) + shift
-                for i, offsets in ranges.items()
-            }
-        elif position.moment is not None:
-            targets = self._list_offsets([*ranges], position.moment.timestamp_ms)
-        else:
-            targets = dict.fromkeys(ranges, 0 if position.kind == "earliest" else None)
-        # An open transaction ends the range at the last stable offset. A position beyond that
-        # offset is still valid, so limit it to the high watermark instead.
-        return {
-            index: ranges[index].stop
-            if offset is None
-            else min(
-                max(offset, ranges[index].start), ranges[index].stop + self._held_back_count(index)
-            )
-            for index, offset in targets.items()
-        }
+    def offsets_at_time(self, indexes: Sequence[int], timestamp_ms: int) -> dict[int, int | None]:
+        """Return each partition's first offset at or after a time, or None if it has none."""
+        return self._list_offsets(indexes, timestamp_ms)
 
     def missing_offsets(
         self, cursor: Mapping[int, int], ranges: Mapping[int, range]
@@ -158,7 +129,7 @@ class TopicLog:
         """
         problems = {}
         for index, readable in ranges.items():
-            offsets = range(readable.start, readable.stop + self._held_back_count(index))
+            offsets = range(readable.start, max(readable.stop, self.high_watermarks[index]))
             if not offsets.start <= cursor.get(index, offsets.start) <= offsets.stop:
                 problems[index] = missing_offset_text((self.topic, index), cursor[index], offsets)
         return problems
@@ -251,9 +222,6 @@ class TopicLog:
                 record.value,
                 record.headers,
             )
-
-    def _held_back_count(self, index: int) -> int:
-        return self.held_back.get(index, 0)
 
     def _too_large_error(self, header: BatchHeader, error: TooLarge) -> TooLarge:
         return TooLarge(

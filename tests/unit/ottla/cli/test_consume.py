@@ -55,9 +55,6 @@ def test_an_open_transaction_is_reported_and_not_printed(ottla: CommandLine) -> 
     assert uncommitted.errors == ""
     committed = ottla(*read)
     assert "an open transaction holds back partition 0 of topic 't' at offset 5" in committed.errors
-    in_group = ottla("consume", "t", "--group", "g", "--to-end")
-    assert len(in_group.output.splitlines()) == 10
-    assert in_group.errors.count("an open transaction") == 1
     assert len(committed.output.splitlines()) == 10
     assert b"open" not in committed.output
     assert ottla(*read, "--isolation", "snapshot").code == 2

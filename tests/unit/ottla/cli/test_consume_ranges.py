@@ -75,20 +75,6 @@ def test_gaps_and_markers_are_not_counted_and_do_not_delay_the_end(ottla):
     assert numbers(ottla("consume", "t", "--to-end", "-g", "readers")) == []
 
 
-def test_an_open_transaction_that_hides_records_is_reported(ottla):
-    record = (None, b'{"n": 10}', (), NOON_MS + 600_000)
-    batch = build_batch(
-        [record], producer_id=7, producer_epoch=0, base_sequence=0, transactional=True
-    )
-    ottla.kafka.append("t", 0, batch)
-    assert numbers(ottla("consume", "t", "--last", "1", "--isolation", "read_uncommitted")) == [10]
-    done = ottla("consume", "t", "--last", "1")
-    assert numbers(done) == [9]
-    assert "An open transaction hides" in done.errors
-    committed = ottla("consume", "t", "--until", "99", "--isolation", "read_committed")
-    assert numbers(committed) == list(range(10))
-
-
 def test_an_assumed_zone_and_an_empty_result_are_reported(ottla):
     done = ottla("consume", "t", "--from", "2026-01-31 12:08", "-e", "--contains", "Paris")
     assert done.errors == "--from is read as 2026-01-31 12:08:00 UTC.\nNo record matches.\n"
