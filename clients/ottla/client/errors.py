@@ -42,6 +42,10 @@ class DeliveryError(ClientError):
     """Some of a producer's records have failed: the cluster has not acknowledged them."""
 
 
+class NotSentError(ClientError):
+    """A record was not sent, because an earlier record of its partition has failed."""
+
+
 class TransactionAbortableError(ClientError, ErrorWithAdvice):
     """The open transaction can only be aborted. After that the producer can be used again."""
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 import ssl
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Literal
@@ -26,6 +26,7 @@ from ottla.client.errors import (
     ConnectionLostError,
     DeadlineError,
     DeliveryError,
+    NotSentError,
     check_code,
     protocol_error,
     sentence,
@@ -67,6 +68,8 @@ WAIT_MS_MAX = 1_000
 _WIRE_VALUE_BY_ACKS: dict[Acks, int] = {"all": -1, 1: 1, 0: 0}
 # The wait beyond the request's time-out, since the broker normally reports that time-out itself.
 _RESPONSE_TIMEOUT_MARGIN_MS = 2_000
+_SIZE_ERRORS = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+_RECORD_ERRORS = (ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP)
 
 
 @dataclass(slots=True)
@@ -148,6 +151,16 @@ class Producer(ClientContext):
         self.failed = 0
         self.before_requests: Callable[[], None] = lambda: None
         """Runs before each attempt to send batches. If it raises, the batches stay unsent."""
+        self.stops_at_failure = False
+        """Whether a failed record ends its partition: all later records for that partition fail.
+
+        The records before a refused record are still delivered, even from the same batch.
+        """
+        self.fallback_compressions: Sequence[Compression] = ()
+        """The codecs to try for a record that the broker refuses as too large."""
+        self._stopped: set[TopicPartition] = set()
+        # Whether a batch was split to find its refused record, and `send` has not waited for that.
+        self._is_seeking_refusal = False
 
     def _finish(self, *, has_failed: bool) -> None:
         try:
@@ -202,8 +215,9 @@ class Producer(ClientContext):
             if not key:
                 self._partitioner.batch_done(metadata, partition)
             self.poll()
-        while self._accumulator.bytes > self._buffer_bytes:
+        while self._accumulator.bytes > (0 if self._is_seeking_refusal else self._buffer_bytes):
             self._send_and_wait(flushing=True, wait_ms=WAIT_MS_MAX)
+        self._is_seeking_refusal = False
 
     def partition_count(self, topic: str, *, at_least: int = 1) -> int:
         """Return the number of partitions of a topic, which is created as by `send`.
@@ -273,6 +287,11 @@ class Producer(ClientContext):
     def _dispatch(self, *, flushing: bool) -> None:
         """Send the batches that are ready, in one request to every leader that has none in
         flight."""
+        while stopped := [
+            batch for batch in self._accumulator.heads() if batch.key in self._stopped
+        ]:
+            for batch in stopped:
+                self._fail(batch, NotSentError(f"an earlier record for {batch.subject} has failed"))
         now_ms = self._cluster.now_ms()
         ready = self._accumulator.ready(now_ms, flushing=flushing)
         if not ready:
@@ -414,11 +433,15 @@ class Producer(ClientContext):
         if code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
             self._complete_batch(batch, response.base_offset if response.base_offset >= 0 else None)
             return
-        if code == ErrorCode.MESSAGE_TOO_LARGE and batch.count > 1:
+        seeks_refusal = self.stops_at_failure and code in _RECORD_ERRORS
+        if batch.count > 1 and (code in _SIZE_ERRORS or seeks_refusal):
+            self._is_seeking_refusal |= seeks_refusal
             self._accumulator.split(batch)
             return
         subject = batch.subject
-        if code == ErrorCode.MESSAGE_TOO_LARGE:
+        if code in _SIZE_ERRORS:
+            if batch.try_next_compression(self.fallback_compressions):
+                return
             subject = f"a record of {len(batch.data or b'')} bytes for {subject}"
         self._retry_or_fail(batch, protocol_error(code, subject, response.error_message))
 
@@ -477,6 +500,8 @@ class Producer(ClientContext):
         """Remove a batch that has failed for good, and report the error for each of its records."""
         self._accumulator.failed(batch)
         self.failed += batch.count
+        if self.stops_at_failure:
+            self._stopped.add(batch.key)
         self._after_failure(batch, error)
         for on_delivery in batch.on_delivery:
             if on_delivery is None:

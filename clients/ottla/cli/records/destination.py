@@ -25,10 +25,12 @@ class Destination:
     """The topic that `ottla produce` writes to.
 
     The class creates the partitions that copied records need, and warns if the topic will not keep
-    the records as they are.
+    the records as they are. With `has_fixed_partition`, the user has chosen one partition for all
+    records.
     """
 
-    def __init__(self, admin: Admin, topic: str) -> None:
+    def __init__(self, admin: Admin, topic: str, *, has_fixed_partition: bool) -> None:
+        self._has_fixed_partition = has_fixed_partition
         self._admin = admin
         self.topic = topic
         self._topic_partitions = self._partition_count(topic)
@@ -58,7 +60,8 @@ class Destination:
         """
         if not self._has_begun:
             self._has_begun = True
-            if record.source_topic is not None and record.partition is not None:
+            keeps_partition = record.partition is not None and not self._has_fixed_partition
+            if record.source_topic is not None and keeps_partition:
                 self._match_source_partitions(record.source_topic, is_checked=is_checked)
             count = producer.partition_count(self.topic)
             self._topic_partitions = max(self._topic_partitions or 0, count)

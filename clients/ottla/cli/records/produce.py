@@ -20,6 +20,7 @@ from ottla.cli.options.common import BootstrapOption, TopicArgument
 from ottla.cli.options.exclusive import exclude
 from ottla.cli.options.registry import RegistryOption, encoder_of, registry_of
 from ottla.cli.records.cluster_watch import ClusterWatch
+from ottla.cli.records.deliveries import Deliveries
 from ottla.cli.records.destination import Destination
 from ottla.cli.records.json_array import InvalidArrayError, elements_of
 from ottla.cli.records.key_routing import KeyRouting
@@ -46,7 +47,10 @@ from ottla.core.text.terminal_input import (
 
 if TYPE_CHECKING:
     from ottla.cli.records.key_field import KeyField
+    from ottla.cli.records.topic_rules import TopicRules
+    from ottla.client.connections.cluster import Cluster
     from ottla.client.producer import Acks, Producer
+    from ottla.client.producing.accumulator import OnDelivery
     from ottla.record.json_format import NewRecord
 
 _SCHEMAS_PANEL = "Schemas"
@@ -323,6 +327,7 @@ def produce(
             )
         ) as routing,
     ):
+        reader.check_rules = _read_rules(admin.cluster, topic, compression, acks).check
         checks: list[Callable[[NewRecord], None]] = []
         if not subject:
             checks.append(PlainJsonWarning(admin.cluster, target, topic).check)
@@ -346,7 +351,7 @@ def produce(
             single_record = single_record and reader.encoded(single_record)
         except ConfigError as error:
             raise ConfigError(f"the record {error}; nothing was sent") from None
-        destination = Destination(admin, topic)
+        destination = Destination(admin, topic, has_fixed_partition=partition is not None)
         destination.require(reader.partitions_needed)
         if single_record is None and stream.isatty() and array:
             note("Type the array; Ctrl-D ends.")
@@ -367,21 +372,23 @@ def produce(
         ):
             if watch is not None:
                 producer.before_requests = watch.require_same_cluster
+            producer.stops_at_failure = True
+            deliveries = Deliveries(producer, reader.unit)
             skipped = form.trailing_empty_lines
             if single_record is not None:
                 _send(producer, routing, single_record, checks)
             else:
                 lines = (
-                    elements_of(stream, form, producer.flush, progress)
+                    elements_of(stream, form, deliveries.flush, progress)
                     if array
-                    else guard(lines_of(stream, form, producer.flush, progress))
+                    else guard(lines_of(stream, form, deliveries.flush, progress))
                 )
                 # `decided` passes the lines on, and determines whether they are records in JSON.
                 lines = reader.decided(lines)
                 skipped += _send_lines(
-                    producer, destination, routing, lines, reader, stream, checks
+                    deliveries, destination, routing, lines, reader, stream, checks
                 )
-            _flush_and_commit(producer)
+            _flush_and_commit(deliveries)
     if skipped:
         note(f"Skipped {skipped} empty line{'s' if skipped > 1 else ''}.")
     if producer.delivered:
@@ -392,6 +399,19 @@ def produce(
     else:
         noun = "record" if producer.delivered == 1 else "records"
         say(f"{producer.delivered} {noun} sent to {topic} in {seconds:.1f} s.")
+
+
+def _read_rules(
+    cluster: Cluster, topic: str, compression: CompressionChoice, acks: AcksChoice
+) -> TopicRules:
+    from ottla.cli.records.topic_rules import COPY_COMPRESSIONS, TopicRules, read_topic_settings
+    from ottla.record.compression import Compression
+
+    # Without a response, the producer does not learn that a record is too large.
+    copy_compressions = () if acks is AcksChoice.NONE else COPY_COMPRESSIONS
+    settings = read_topic_settings(cluster, topic)
+    codec = Compression.named(compression.value)
+    return TopicRules(settings, cluster.options.clock, codec, copy_compressions)
 
 
 def _examine_array(stream: BufferedReader, name: str, form: Form, reader: RecordReader) -> None:
@@ -409,7 +429,7 @@ def _examine_array(stream: BufferedReader, name: str, form: Form, reader: Record
 
 
 def _send_lines(
-    producer: Producer,
+    deliveries: Deliveries,
     destination: Destination,
     routing: KeyRouting,
     lines: Iterable[tuple[int, bytes]],
@@ -421,6 +441,9 @@ def _send_lines(
 
     An empty line is skipped if keys or JSON are expected.
     """
+    from ottla.cli.records.topic_rules import COPY_COMPRESSIONS
+
+    producer = deliveries.producer
     skipped = number = 0
     is_checked = is_file(stream)
     # Ctrl-C is the normal way to end typed input or an endless pipe. It is an error for a file,
@@ -434,7 +457,7 @@ def _send_lines(
     )
 
     def failure(problem: str) -> OttlaError:
-        return OttlaError(f"{problem}; {_flush_and_summarize(producer, reader.unit)}")
+        return OttlaError(f"{problem}; {_flush_and_summarize(deliveries, reader.unit)}")
 
     try:
         for number, line in lines:
@@ -447,16 +470,19 @@ def _send_lines(
                 continue
             if reader.reads_records:
                 destination.prepare(record, producer, is_checked=is_checked)
-            _send(producer, routing, record, checks)
+                if record.source_topic is not None:
+                    # The original may have fitted its topic only because it was compressed.
+                    producer.fallback_compressions = COPY_COMPRESSIONS
+            _send(producer, routing, record, checks, deliveries.reporter_for(number))
             if producer.failed:
-                break  # The remaining records would fail too, each after waiting for its deadline.
+                deliveries.flush()  # This raises, and names the lines.
     except (TruncatedLineError, InvalidArrayError, InvalidLineError) as error:
         raise failure(str(error)) from None
     except ConfigError as error:
         raise failure(f"{reader.unit} {number}: {error}") from None
     except UnicodeError as error:
         raise OttlaError(
-            f"{_flush_and_summarize(producer, reader.unit)}; the rest cannot be decoded: {error}"
+            f"{_flush_and_summarize(deliveries, reader.unit)}; the rest cannot be decoded: {error}"
         ) from None
     except KeyboardInterrupt:
         if must_reach_end or routing.is_searching:
@@ -469,6 +495,7 @@ def _send(
     routing: KeyRouting,
     record: NewRecord,
     checks: Iterable[Callable[[NewRecord], None]],
+    on_delivery: OnDelivery | None = None,
 ) -> None:
     for check in checks:
         check(record)
@@ -480,15 +507,16 @@ def _send(
             partition=partition,
             headers=record.headers,
             timestamp_ms=record.timestamp_ms,
+            on_delivery=on_delivery,
         )
 
 
-def _flush_and_commit(producer: Producer) -> None:
+def _flush_and_commit(deliveries: Deliveries) -> None:
     from ottla.client.transactional_producer import TransactionalProducer
 
-    producer.flush()
-    if isinstance(producer, TransactionalProducer):
-        producer.commit()
+    deliveries.flush(is_input_read=True)
+    if isinstance(deliveries.producer, TransactionalProducer):
+        deliveries.producer.commit()
 
 
 def _parse_header(text: str) -> tuple[str, bytes]:
@@ -584,11 +612,12 @@ def _create_producer(
     return producer
 
 
-def _flush_and_summarize(producer: Producer, unit: str) -> str:
+def _flush_and_summarize(deliveries: Deliveries, unit: str) -> str:
     """Flush the producer, and return a phrase for an error message on what was sent before the
     error.
     """
-    producer.flush()
+    deliveries.flush()
+    producer = deliveries.producer
     if producer.transactional_id is not None:
         return "the transaction is aborted"
     if not producer.delivered:

@@ -64,6 +64,8 @@ class RecordReader:
     tombstone: bool = False
     key_encoder: Encoder | None = None
     value_encoder: Encoder | None = None
+    check_rules: Callable[[NewRecord], None] = lambda record: None
+    """Raises ConfigError if the topic would refuse an encoded record."""
     partitions_needed: int = 0
     """One more than the highest partition number in the records that were read so far."""
     _warns_of_later_json_record: bool = False
@@ -147,8 +149,8 @@ class RecordReader:
     def encoded(self, record: NewRecord) -> NewRecord:
         """Take a record's key from its key field, and encode key and value with their schemas.
 
-        Raises ConfigError if that fails. The message has no subject, as in "has a value that …",
-        because the caller puts the line number before it.
+        Raises ConfigError if that fails, or if the topic would refuse the result. The message has
+        no subject, as in "has a value that …", because the caller puts the line number first.
         """
         if self.key_field is not None and record.value is not None:
             record.key = self.key_field.key_of(record.value, as_json=self.key_encoder is not None)
@@ -164,6 +166,7 @@ class RecordReader:
             record.headers = tuple(
                 header for header in record.headers if header[0] != "__value_schema_id"
             )
+        self.check_rules(record)
         return record
 
     def _read(self, number: int, line: bytes) -> NewRecord | None:
@@ -208,7 +211,7 @@ class RecordReader:
         if self.key is not None:
             record.key = self.key
         if self.partition is not None or self.repartition:
-            record.partition, record.source_topic = self.partition, None
+            record.partition = self.partition
         elif record.partition is not None:
             self.partitions_needed = max(self.partitions_needed, record.partition + 1)
         return record

@@ -64,6 +64,7 @@ class Batch:
         "created_ms",
         "data",
         "error",
+        "fallbacks",
         "first_try_ms",
         "in_flight",
         "key",
@@ -85,6 +86,8 @@ class Batch:
         self.data: bytearray | None = None
         """The encoded batch. A retry sends the same bytes, so that the broker recognises the
         duplicate."""
+        self.fallbacks: tuple[Compression, ...] = ()
+        """The codecs that were chosen because the batch was too large. The last one is in use."""
         self.producer_id = NO_PRODUCER_ID
         self.producer_epoch = -1
         self.base_sequence = NO_SEQUENCE
@@ -114,7 +117,7 @@ class Batch:
         if self.data is None:
             self.closed = True
             self.data = self.builder.build(
-                compression=compression,
+                compression=self.fallbacks[-1] if self.fallbacks else compression,
                 producer_id=self.producer_id,
                 producer_epoch=self.producer_epoch,
                 base_sequence=self.base_sequence,
@@ -122,8 +125,17 @@ class Batch:
             )
         return self.data
 
+    def try_next_compression(self, choices: Iterable[Compression]) -> bool:
+        """Encode the next attempt with the first untried codec. Returns False if there is none."""
+        for compression in choices:
+            if compression not in self.fallbacks:
+                self.fallbacks += (compression,)
+                self.data = None
+                return True
+        return False
+
     def halves(self) -> tuple[Batch, Batch]:
-        """Split a batch that was too large into two, each with half of the records and not yet
+        """Split a batch that was refused into two, each with half of the records and not yet
         encoded.
 
         The halves reuse the sequence numbers, since the broker has appended nothing of this batch.

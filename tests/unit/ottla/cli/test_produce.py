@@ -92,7 +92,7 @@ def test_failures(ottla: CommandLine) -> None:
     ottla.kafka.errors[ApiKey.PRODUCE].append(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     done = ottla("produce", "t", stdin=b"v\n")
     assert done.code == 1
-    assert "1 record was not delivered" in done.errors
+    assert "line 1 was not delivered" in done.errors
     assert done.text == ""
 
 
@@ -129,7 +129,7 @@ def test_records_that_fail_abort_the_transaction(ottla: CommandLine) -> None:
     ottla.kafka.errors[ApiKey.PRODUCE].append(ErrorCode.INVALID_RECORD)
     done = ottla("produce", "t", "--transactional-id", "x", stdin=b"a\n")
     assert done.code == 1
-    assert "1 record was not delivered" in done.errors
+    assert "line 1 was not delivered" in done.errors
     assert ottla.kafka.transactions["x"].state == "CompleteAbort"
 
 
