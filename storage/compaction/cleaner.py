@@ -132,6 +132,7 @@ def _erase(
 def group_source_segments(job: CompactionJob, end_offset: int) -> list[list[SourceSegment]]:
     """Group the sources that begin below `end_offset`, so that each group fits into one segment."""
     grouped: list[list[SourceSegment]] = []
+    boundaries = set(job.merge_boundaries)
     size = index_size = 0
     for source in job.sources:
         if source.base_offset >= end_offset:
@@ -141,6 +142,7 @@ def group_source_segments(job: CompactionJob, end_offset: int) -> list[list[Sour
         index_size += index_entries * OFFSET_ENTRY_SIZE
         if (
             not grouped
+            or source.base_offset in boundaries
             or size > job.segment_bytes
             or index_size > job.segment_index_bytes
             or source.next_offset - grouped[-1][0].base_offset > RELATIVE_OFFSET_MAX

@@ -59,7 +59,7 @@ from storage.compaction.plan import (
 from storage.compaction.worker_process import WorkerProcess
 from storage.config import NEVER, LogConfig
 from storage.failing_work import Task
-from storage.log.expiry import age_reference_timestamp_ms
+from storage.log.expiry import age_reference_timestamp_ms, merge_boundaries
 from storage.log.log import Log
 from storage.log.reclaiming import replace_segments
 from storage.log.retention import ArchiveRetentionConstraint
@@ -579,6 +579,7 @@ class Compactor:
             epochs=tuple(log.epochs.entries),
             sort_bytes_max=max(0, free_space.free - free_space.reserve) // 4,
             has_blocks=log.directory.has_blocks,
+            merge_boundaries=merge_boundaries(log),
         )
 
     def _discard_unfinished_files(self, folder: str, plan: CompactionPlan) -> None:

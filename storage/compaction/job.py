@@ -73,6 +73,8 @@ class CompactionJob:
     """The disk space in which more than `keys_max` keys may be sorted."""
     has_blocks: bool = False
     """Whether the cleaned segments get the checksums of blocks."""
+    merge_boundaries: tuple[int, ...] = ()
+    """The base offsets of the sources that must not be merged with the source before them."""
     erase_below_offset: int | None = None
     """If set, the pass compacts nothing. It erases the records below this offset from its only
     source (erasure.py), which may reach beyond the last stable offset.
@@ -96,6 +98,7 @@ class CompactionJob:
             }
             fields["limits"] = TombstoneRemovalLimits(*fields["limits"])
             fields["epochs"] = tuple(map(tuple, fields["epochs"]))
+            fields["merge_boundaries"] = tuple(fields.get("merge_boundaries", ()))
             return cls(**fields)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise DecodeError(f"cannot read a compaction job: {error}") from error

@@ -13,6 +13,7 @@ import logging
 from functools import partial
 
 from ottla.core.clock import expiry_timestamp_ms, node_timestamp_ms
+from ottla.record.batch import HEADER_SIZE
 from storage.config import NEVER, TimestampType
 from storage.log.log import Log
 from storage.log.retention import (
@@ -66,6 +67,29 @@ def _latest_arrival_ms(log: Log, segment: Segment) -> int:
     if arrival_ms <= expiry_ms:
         return arrival_ms
     return expiry_ms - (log.clock.now_ms() - segment.arrivals.noted_ms)
+
+
+def merge_boundaries(log: Log) -> tuple[int, ...]:
+    """Return the base offsets at which compaction must begin a new segment, so that records expire.
+
+    A merged segment is as young as its youngest source. Time is therefore divided into periods of
+    `segment.ms`, and records are merged only with segments of their own period. The periods are
+    fixed, so all merges together delay a record's expiry by less than `segment.ms`.
+    """
+    retention = RetentionLimits.of(log.config, NO_ARCHIVE_CONSTRAINT)
+    if retention.age_ms is None:
+        return ()
+    boundaries = []
+    period_of_records: int | None = None  # None while no record follows the last boundary
+    for segment in log.segments:
+        period = (retention_start_ms(log, segment, retention) or 0) // log.config.segment_ms
+        if period_of_records is not None and period != period_of_records:
+            boundaries.append(segment.base_offset)
+            period_of_records = None
+        # If compaction removes all records of a segment, one batch header remains.
+        if segment.size > HEADER_SIZE:
+            period_of_records = period
+    return tuple(boundaries)
 
 
 def roll_deadline_ms(log: Log) -> int:

@@ -111,7 +111,8 @@ def test_a_copy_without_an_age_begins_the_retention_again():
 @pytest.mark.parametrize("stop", [Disk.open, Disk.restart])
 def test_compaction_keeps_the_last_arrival_of_the_segments_that_it_merges(stop):
     policy = frozenset({"compact", "delete"})
-    disk, log = start(LogConfig(cleanup_policy=policy, min_cleanable_dirty_ratio=0))
+    config = LogConfig(cleanup_policy=policy, min_cleanable_dirty_ratio=0, segment_ms=10**15)
+    disk, log = start(config)
     for _ in range(2):
         send(disk, log, keyed((b"key", b"value")))
         log.seal(log.active_segment)
