@@ -98,10 +98,10 @@ class LogConfig:
     has_flush_limit: bool = field(init=False, compare=False)
     """Whether `flush.messages` or `flush.ms` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
-    """The threshold above which validation must parse the records of a produced batch.
+    """The threshold above which a rule of the topic needs the records of a batch.
 
-    The records are parsed if the batch's timestamp is more than this many ms ahead of the clock
-    (message_rules.py). -inf means always, and inf means never.
+    They are needed if the batch's timestamp is more than this many ms ahead of the clock
+    (`must_read_records`). -inf means always, and inf means never.
     """
 
     def __post_init__(self) -> None:

@@ -1,68 +1,91 @@
-"""Decompresses a producer's records only to learn whether that works (SAFETY.md, rule 19).
+"""Decompresses a producer's records for the leader's checks (SAFETY.md, rule 19).
 
-The output is discarded, so a batch may have any decompressed size:
+Most formats do not declare the size of their output. So each way is tried until one has room:
 
-| records | decompressed by | into |
+| records | decompressed by | in memory at a time |
 |---|---|---|
-| few | the event loop | a buffer of `_INLINE_BYTES_MAX` |
-| usual | a thread of `codec_pool` | that thread's buffer of `_THREAD_BYTES_MAX` |
-| larger | the one thread of `_stream_pool` | nothing: they are read as a stream |
+| up to `_INLINE_BYTES_MAX` | the event loop | one batch, in a buffer that is used again |
+| up to USUAL_DECOMPRESSED_BYTES_MAX | a thread of `codec_pool` | a few batches |
+| larger | the one thread of `_large_batch_pool` | one batch |
 
-A decompression bomb therefore delays only other batches of the last kind. It uses the memory of
-one codec window, which is at most 128 MiB for zstd, or of one snappy block.
+A decompression bomb therefore delays only other batches of the last kind, unless the broker has
+memory for only one usual batch. It uses at most the caller's limit and one window of its codec.
 """
 
 from __future__ import annotations
 
 import contextlib
-import threading
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from ottla.core.errors import DecodeError
-from ottla.record.compression import Compression, TooLarge, decompressed_size, new_buffer
+from ottla.record.compression import (
+    Buffer,
+    Compression,
+    TooLarge,
+    decompress_to_view,
+    decompress_with_buffer,
+    new_buffer,
+)
 from ottla.record.frames import check_whole_frame
 from storage.process.slicing import Pace
-from storage.process.threads import INLINE_COMPRESSED_BYTES_MAX, codec_pool
+from storage.process.threads import (
+    INLINE_COMPRESSED_BYTES_MAX,
+    USUAL_DECOMPRESSED_BYTES_MAX,
+    decompressed_records,
+    decompression_slot,
+)
 
 _INLINE_PACKED_BYTES_MAX: Final = 128 << 10
 """Larger input goes to a thread. The slower gzip has the limit INLINE_COMPRESSED_BYTES_MAX."""
 _INLINE_BYTES_MAX: Final = 1 << 20
-_THREAD_BYTES_MAX: Final = 4 << 20
 _BYTES_PER_STEP: Final = 2048
-_RECORD_BYTES_MIN: Final = 7
+_STEPS_PER_BATCH: Final = 32
 
-_stream_pool: Final = ThreadPoolExecutor(1, "large-batches")
-_buffers: Final = threading.local()
+_large_batch_pool: Final = ThreadPoolExecutor(1, "large-batches")
+_free_buffers: Final[list[memoryview | None]] = [None]
+"""The inline buffer, unless a check is using it. It is None until its first use."""
 
 
-def check_decompresses(
-    packed: memoryview, codec: Compression, record_count: int, pace: Pace
-) -> None:
-    """Raise DecodeError if the records do not decompress, or are too short for their count."""
+def check_decompressed[T](
+    packed: memoryview, codec: Compression, bytes_max: int, pace: Pace, check: Callable[[Buffer], T]
+) -> T:
+    """Decompress the records of a batch, and return the result of `check` for them.
+
+    `check` borrows the records until it returns, and may pause. `bytes_max` must be at least 1 MiB.
+    Raises TooLarge if the records have more bytes, and DecodeError if they do not decompress.
+    """
+    pace.step(_STEPS_PER_BATCH)
     check_whole_frame(packed, codec, pace.step)
-    size = _measure(packed, codec, pace)
-    if size < record_count * _RECORD_BYTES_MIN:
-        raise DecodeError(f"{record_count} records cannot decompress to only {size} bytes")
-
-
-def _measure(packed: memoryview, codec: Compression, pace: Pace) -> int:
-    """Return the decompressed size, by the first way that has room for the output."""
     is_slow = codec is Compression.GZIP
     if len(packed) <= (INLINE_COMPRESSED_BYTES_MAX if is_slow else _INLINE_PACKED_BYTES_MAX):
-        with contextlib.suppress(TooLarge):
-            size = decompressed_size(packed, codec, _buffer()[:_INLINE_BYTES_MAX], pace.step)
-            pace.step(size // _BYTES_PER_STEP)
-            return size
-    with contextlib.suppress(TooLarge):
-        return pace.in_thread(codec_pool, lambda: decompressed_size(packed, codec, _buffer()))
-    return pace.in_thread(_stream_pool, partial(decompressed_size, packed, codec, None))
+        with contextlib.suppress(TooLarge), _borrow_buffer() as buffer:
+            if buffer is not None:
+                data = decompress_with_buffer(packed, codec, buffer, pace.step)
+                pace.step(len(data) // _BYTES_PER_STEP)
+                return check(data)
+    usual_bytes_max = min(bytes_max, USUAL_DECOMPRESSED_BYTES_MAX)
+    try:
+        with decompressed_records(packed, codec, usual_bytes_max, pace) as data:
+            return check(data)
+    except TooLarge:
+        if usual_bytes_max == bytes_max:
+            raise
+    decompress = partial(decompress_to_view, packed, codec, bytes_max, expected_bytes=bytes_max)
+    with decompression_slot(1, pace):
+        return check(pace.in_thread(_large_batch_pool, decompress))
 
 
-def _buffer() -> memoryview:
-    """Return this thread's output buffer. Nobody reads it, so paused checks may share it."""
-    buffer: memoryview | None = getattr(_buffers, "output", None)
-    if buffer is None:
-        buffer = _buffers.output = new_buffer(_THREAD_BYTES_MAX)
-    return buffer
+@contextlib.contextmanager
+def _borrow_buffer() -> Iterator[memoryview | None]:
+    """Provide the inline buffer, or None if a paused check is using it."""
+    try:
+        buffer = _free_buffers.pop() or new_buffer(_INLINE_BYTES_MAX)
+    except IndexError:
+        buffer = None
+    try:
+        yield buffer
+    finally:
+        if buffer is not None:
+            _free_buffers.append(buffer)

@@ -1,25 +1,19 @@
-"""Applies a topic's rules for timestamps, keys and compression to a produced batch.
+"""Checks the records of a produced batch, and applies the topic's rules (SAFETY.md, rule 19).
 
-Kafka reads every record of every batch. In Ottla the batch header is enough for most topics, and
-the records are read only if the topic's settings require it (SAFETY.md, rule 19):
+As in Kafka, every record is read. That checks the number of records, the offset deltas 0, 1, 2 …,
+and every length. It also corrects the header's max timestamp. The topic's rules are:
 
-| rule | decided by | when |
-|---|---|---|
-| `message.timestamp.after.max.ms` | the header's max timestamp | CreateTime |
-| `message.timestamp.before.max.ms` | the records | CreateTime, and the setting is not the default |
-| a key in every record | the records | `cleanup.policy` contains compact |
-| `compression.type` | the header, then the records | it names another codec than the batch has |
+| rule | when |
+|---|---|
+| `message.timestamp.after.max.ms` and `message.timestamp.before.max.ms` | CreateTime |
+| a key in every record | `cleanup.policy` contains compact |
+| `compression.type` | it names another codec than the batch has |
 
-The records are decompressed, up to `decompressed_bytes_max`, and each record costs up to a
-microsecond if the loops are interpreted. Compressing them again takes 4 to 30 ms per MB at the
-default levels, depending on the codec. The Produce handler therefore calls `prepare` before the
-append, where other requests may run meanwhile. If the recompressed batch does not decompress
-correctly, the original batch is stored.
-
-Reading also checks what Kafka always checks: the number of records, the offset deltas 0, 1, 2 …,
-every length, and the header's max timestamp, which is corrected. If no rule requires reading the
-records, the broker trusts the producer in these points, and only consumers notice such errors. It
-still refuses compressed records that do not decompress (frame_check.py).
+The records may decompress to 128 MiB, or to `decompressed_bytes_max` if `must_read_records` holds.
+Each record costs up to a microsecond if the loops are interpreted. Compressing the records again
+takes 4 to 30 ms per MB at the default levels, depending on the codec. The Produce handler therefore
+calls `prepare` before the append, where other requests may run meanwhile. If the recompressed batch
+does not decompress correctly, the original batch is stored.
 
 If some records of a batch break a rule, the whole batch is refused. The response names these
 records (KIP-467).
@@ -51,11 +45,10 @@ from ottla.record.compression import (
     RewriteError,
     TooLarge,
 )
-from ottla.record.frames import check_whole_frame
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP
 from storage.config import LogConfig, TimestampType
-from storage.log.frame_check import check_decompresses
+from storage.log.frame_check import check_decompressed
 from storage.log.validation import (
     INLINE_CRC_BYTES_MAX,
     check_size,
@@ -64,14 +57,13 @@ from storage.log.validation import (
 )
 from storage.loops.records import check_records
 from storage.process.slicing import NEVER_PAUSING_PACE, Pace
-from storage.process.threads import codec_pool, decompressed_records
+from storage.process.threads import codec_pool
 
 logger = logging.getLogger(__name__)
 _codec_failure_log = RateLimitedLogger(logger, keys_max=len(Compression))
 
 _INLINE_COMPRESSION_BYTES_MAX = 8 << 10
 """Records with more bytes than this are compressed in a thread."""
-_PACE_STEPS_PER_BATCH = 32
 _DECOMPRESSION_RATIO_MAX = 16
 _DECOMPRESSION_LIMIT_BASE_BYTES_MIN = 1 << 20
 _RECORD_ERRORS_MAX = 1_000
@@ -107,11 +99,10 @@ def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace)
     The errors of `validate_batch` are raised. The errors of `apply_topic_rules` are kept in the
     result.
     """
-    pace.step(_PACE_STEPS_PER_BATCH)
-    validate = partial(validate_batch, batch, config, internal=False)
-    header = (
-        pace.in_thread(codec_pool, validate) if len(batch) > INLINE_CRC_BYTES_MAX else validate()
-    )
+    if len(batch) > INLINE_CRC_BYTES_MAX:
+        header = pace.in_thread(codec_pool, partial(validate_batch, batch, config, internal=False))
+    else:
+        header = validate_batch(batch, config, internal=False)
     try:
         return PreparedBatch(header, apply_topic_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
@@ -133,22 +124,24 @@ def apply_topic_rules(
 
     Raises INVALID_TIMESTAMP or INVALID_RECORD if records break a rule (RecordsRefused names them),
     or if the records do not decompress or contradict the header. Raises MESSAGE_TOO_LARGE or
-    RECORD_LIST_TOO_LARGE if records that must be read exceed the limit of decompression, or are too
-    large in the topic's compression. Producers split such a batch.
+    RECORD_LIST_TOO_LARGE if the records exceed the limit of decompression, or are too large in
+    the topic's compression. Producers split such a batch.
     """
+    packed, limit = batch[HEADER_SIZE:], DECOMPRESSED_BYTES_MAX
     try:
-        if not must_read_records(header, config, timestamp_ms):
-            if header.attributes & COMPRESSION_MASK:
-                check_decompresses(
-                    batch[HEADER_SIZE:], header.compression, header.record_count, pace
-                )
-            return batch
-        limit = decompressed_bytes_max(config)
-        check_whole_frame(batch[HEADER_SIZE:], header.compression, pace.step)
-        with decompressed_records(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
-            return _apply_rules_to_records(batch, header, data, config, timestamp_ms, pace)
+        if not header.attributes & COMPRESSION_MASK:
+            if len(packed) > limit:
+                raise TooLarge(f"the records have more than {limit} bytes")
+            return _apply_rules_to_records(batch, header, config, timestamp_ms, pace, packed)
+        if must_read_records(header, config, timestamp_ms):
+            limit = decompressed_bytes_max(config)
+        apply = partial(_apply_rules_to_records, batch, header, config, timestamp_ms, pace)
+        return check_decompressed(packed, header.compression, limit, pace, apply)
     except TooLarge as error:
-        raise too_large_error(error) from error
+        if limit < DECOMPRESSED_BYTES_MAX:
+            raise too_large_error(error) from error
+        message = f"{error}; send smaller batches"
+        raise ProtocolError(ErrorCode.MESSAGE_TOO_LARGE, message) from error
     except DecodeError as error:
         raise ProtocolError(ErrorCode.INVALID_RECORD, str(error)) from error
 
@@ -164,10 +157,10 @@ def too_large_error(error: TooLarge) -> ProtocolError:
 def _apply_rules_to_records(
     batch: memoryview,
     header: BatchHeader,
-    data: Buffer,
     config: LogConfig,
     timestamp_ms: int,
     pace: Pace,
+    data: Buffer,
 ) -> memoryview:
     """Apply the topic's rules to the decompressed records in `data`, and return the batch to
     append.
@@ -217,7 +210,7 @@ def _recompress(
 
 
 def decompressed_bytes_max(config: LogConfig) -> int:
-    """Return the largest decompressed size of one batch.
+    """Return the largest decompressed size of a batch whose records a rule of the topic needs.
 
     The limit is sixteen times `max.message.bytes`, but at least 16 MiB and at most 128 MiB. This
     bounds the memory and the CPU time that a small batch can demand.

@@ -1,8 +1,8 @@
 """Checks every batch before its append. Pure; does not decompress data.
 
-The checks are Kafka's rules for message format 2 (SAFETY.md, rule 19). `message_rules` applies the
-topic's rules that the header cannot decide. The producer state checks duplicates and sequences,
-before any byte of the batch is changed.
+The checks are Kafka's rules for message format 2 (SAFETY.md, rule 19). `message_rules` checks the
+records and the topic's rules. The producer state checks duplicates and sequences, before any byte
+of the batch is changed.
 
 An *internal* batch is written by this broker's group or transaction coordinator. A *run* is a
 sequence of batches of one leader epoch, which a checksum has already verified and which are
@@ -101,8 +101,10 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
 
 
 def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether `apply_topic_rules` must read the records of a client's batch, because the header
-    alone cannot show that the batch follows the topic's rules.
+    """Whether a rule of the topic needs the records of a batch, because the header cannot decide.
+
+    The broker's own writers, such as the audit log, skip `apply_topic_rules` otherwise. The Produce
+    handler never does.
 
     `config.unread_ahead_ms_max` is how far a batch's timestamp may lie ahead of the broker's time
     without its records being read.
@@ -113,8 +115,8 @@ def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int)
 
 
 def needs_slow_preparation(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether appending a client's batch may take long, so that the caller should first run
-    `message_rules.prepare`. The batch need not be validated yet.
+    """Whether `message_rules.prepare` may take long even for a few records, so that the caller
+    must be able to pause. The batch need not be validated yet.
     """
     if len(batch) < HEADER_SIZE:
         return False

@@ -8,7 +8,8 @@ ctypedef const unsigned char[::1] Bytes
 # A table of 256 entries. Its index is not checked, so only a `Byte` may be one.
 ctypedef const Int* Table
 
-cdef Int _RECORDS_PER_STEP, _VARINT_BYTES_MAX, _LENGTH_OVERHEAD, _CONTROL_BIT, _TRANSACTION_BITS
+cdef Int _RECORDS_PER_STEP, _VARINT_BYTES_MAX, _VARLONG_BYTES_MAX
+cdef Int _LENGTH_OVERHEAD, _CONTROL_BIT, _TRANSACTION_BITS
 cdef Int[256] _FIRST_VALUE, _SECOND_FACTOR
 
 @cython.locals(
@@ -22,7 +23,7 @@ cpdef tuple skip_records(Bytes data, Int count, Int ignored_delta, Int stop_delt
 cdef Int _skip_headers(Bytes data, Int cursor, Int count) except -1
 
 @cython.locals(byte=Byte, value=Int, size=Int, scale=Int)
-cdef (Int, Int) _read_varint(Bytes data, Int cursor) except *
+cdef (Int, Int) _read_varint(Bytes data, Int cursor, Int bytes_max) except *
 
 @cython.locals(
     view=Bytes, is_compiled=bint, marks=list, transactional=list, beginnings=list, markers=list,

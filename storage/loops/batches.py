@@ -22,7 +22,8 @@ DELTA_LIMIT = 1 << 56
 exclusive."""
 
 _RECORDS_PER_STEP = 128
-_VARINT_BYTES_MAX = 8
+_VARINT_BYTES_MAX = 5
+_VARLONG_BYTES_MAX = 8
 # A zig-zag varint of up to two bytes is _FIRST_VALUE[first] + second * _SECOND_FACTOR[first]. The
 # interpreter does these look-ups faster than shifts.
 _FIRST_VALUE = [((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256)]
@@ -49,7 +50,7 @@ def skip_records(
     """Check and skip up to `count` decompressed records, and stop before the first unusual one.
 
     A record is unusual if it is malformed, if its offset delta is not its number, if it has over 63
-    headers or a varint of over 8 bytes, or if its timestamp delta is at least `stop_delta`. The
+    headers, or if its timestamp delta has over 8 bytes or is at least `stop_delta`. The
     caller decides about such a record with a general parser.
 
     Returns the position and the number of the next record, which may lie beyond the data. If all
@@ -80,7 +81,7 @@ def skip_records(
                 length = first_value[byte] + second * second_factor[byte]
                 cursor = start + 2
             else:
-                length, cursor = _read_varint(data, start)
+                length, cursor = _read_varint(data, start, _VARINT_BYTES_MAX)
             record_end = cursor + length
             # The timestamp delta follows one byte of attributes.
             if (byte := data[cursor + 1]) < 0x80:
@@ -90,7 +91,7 @@ def skip_records(
                 delta = first_value[byte] + second * second_factor[byte]
                 cursor += 3
             else:
-                delta, cursor = _read_varint(data, cursor + 1)
+                delta, cursor = _read_varint(data, cursor + 1, _VARLONG_BYTES_MAX)
             if delta != previous_delta and delta != ignored_delta:
                 previous_delta = delta
                 if delta > highest_delta:
@@ -106,7 +107,7 @@ def skip_records(
                 offset_delta = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
-                offset_delta, cursor = _read_varint(data, cursor)
+                offset_delta, cursor = _read_varint(data, cursor, _VARINT_BYTES_MAX)
             if offset_delta != number:
                 break
             # The key.
@@ -117,11 +118,13 @@ def skip_records(
                 length = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
-                length, cursor = _read_varint(data, cursor)
+                length, cursor = _read_varint(data, cursor, _VARINT_BYTES_MAX)
             if length >= 0:
                 cursor += length
-            else:
+            elif length == -1:
                 without_key += 1
+            else:
+                break
             # The value.
             if (byte := data[cursor]) < 0x80:
                 length = first_value[byte]
@@ -130,9 +133,11 @@ def skip_records(
                 length = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
-                length, cursor = _read_varint(data, cursor)
+                length, cursor = _read_varint(data, cursor, _VARINT_BYTES_MAX)
             if length >= 0:
                 cursor += length
+            elif length != -1:
+                break
             # The number of headers.
             if byte := data[cursor]:
                 if byte & 0x81:  # it is negative, or has a second byte
@@ -154,25 +159,27 @@ def skip_records(
 def _skip_headers(data: Buffer, cursor: int, count: int) -> int:
     """Return the position after `count` headers. Raises IndexError if one is unusual."""
     for _ in range(count):
-        length, cursor = _read_varint(data, cursor)
+        length, cursor = _read_varint(data, cursor, _VARINT_BYTES_MAX)
         if length < 0:
             raise IndexError
         # Skip the header's key, and read the length of its value.
-        length, cursor = _read_varint(data, cursor + length)
+        length, cursor = _read_varint(data, cursor + length, _VARINT_BYTES_MAX)
         if length > 0:
             cursor += length
+        elif length < -1:
+            raise IndexError
     return cursor
 
 
-def _read_varint(data: Buffer, cursor: int) -> tuple[int, int]:
-    """Return a zig-zag varint and the next position. Raises IndexError if it has over 8 bytes."""
+def _read_varint(data: Buffer, cursor: int, bytes_max: int) -> tuple[int, int]:
+    """Return a zig-zag varint and the next position. Raises IndexError above `bytes_max` bytes."""
     byte = data[cursor]
     if byte < 0x80:
         return _FIRST_VALUE[byte], cursor + 1
     value = byte & 0x7F
     size, scale = 1, 128
     while byte >= 0x80:
-        if size == _VARINT_BYTES_MAX:
+        if size == bytes_max:
             raise IndexError
         byte = data[cursor + size]
         value += (byte & 0x7F) * scale

@@ -22,6 +22,8 @@ _COPIED_BYTES_MAX: Final = 0 if loops.IS_COMPILED else 1 << 20
 """The largest data that is copied to `bytes`, which the interpreter indexes faster than a view. A
 larger copy would delay the event loop.
 """
+_COMPILED_RECORDS_PER_STEP: Final = 32
+"""The compiled loop reads about this many records in a microsecond, which is a step of a `Pace`."""
 
 
 def check_records(data: Buffer, header: BatchHeader, on_step: Callable[[int], None]) -> Walk:
@@ -29,8 +31,13 @@ def check_records(data: Buffer, header: BatchHeader, on_step: Callable[[int], No
     size, count, base = len(data), header.record_count, header.base_timestamp
     if size <= _COPIED_BYTES_MAX:
         data = bytes(data)
+    records_per_step = _COMPILED_RECORDS_PER_STEP if loops.IS_COMPILED else 1
     end, skipped, lowest_delta, highest_delta, without_key = loops.skip_records(
-        data, count, NO_TIMESTAMP - base, _DELTA_LIMIT, on_step
+        data,
+        count,
+        NO_TIMESTAMP - base,
+        _DELTA_LIMIT,
+        lambda records: on_step(records // records_per_step),
     )
     if skipped != count or end != size or abs(base) > _BASE_TIMESTAMP_MAX:
         return walk_records(data, header, on_step)

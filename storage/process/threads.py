@@ -38,8 +38,10 @@ which is cheaper than a thread.
 """
 CONCURRENT_DECOMPRESSIONS_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""
-_DEFAULT_DECOMPRESSED_BYTES_MAX: Final = 17 * MIB
+USUAL_DECOMPRESSED_BYTES_MAX: Final = 17 * MIB
 """A size that covers a decompressed batch of a topic with the default `max.message.bytes`."""
+_EXPECTED_RATIO: Final = 8
+"""Records that expand by more than this are decompressed again, into a larger buffer."""
 _BYTES_PER_STEP: Final = 256
 """Decompressing this many bytes counts as one step of a `Pace`."""
 
@@ -74,31 +76,32 @@ def decompressed_records(
             pace.step(len(data) // _BYTES_PER_STEP)
     if data is not None:
         yield data
-    else:
-        with (
-            _acquire_decompression_slot(bytes_max)
-            if pace is PAUSING_PACE
-            else contextlib.nullcontext()
-        ):
-            yield pace.in_thread(codec_pool, lambda: decompress_to_view(packed, codec, bytes_max))
+        return
+    is_usual = bytes_max <= USUAL_DECOMPRESSED_BYTES_MAX
+    size = USUAL_DECOMPRESSED_BYTES_MAX if is_usual else DECOMPRESSED_BYTES_MAX
+    count = budget.item_limit_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
+    expected_bytes = len(packed) * _EXPECTED_RATIO
+    with decompression_slot(count, pace):
+        yield pace.in_thread(
+            codec_pool,
+            lambda: decompress_to_view(packed, codec, bytes_max, expected_bytes=expected_bytes),
+        )
 
 
 @contextlib.contextmanager
-def _acquire_decompression_slot(bytes_max: int) -> Iterator[None]:
-    """Wait until another large batch may be in memory."""
-    loop = asyncio.get_running_loop()
-    size = (
-        _DEFAULT_DECOMPRESSED_BYTES_MAX
-        if bytes_max <= _DEFAULT_DECOMPRESSED_BYTES_MAX
-        else DECOMPRESSED_BYTES_MAX
-    )
-    count = budget.item_limit_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
-    semaphore = _decompression_semaphores.setdefault((loop, count), asyncio.Semaphore(count))
+def decompression_slot(count: int, pace: Pace) -> Iterator[None]:
+    """Wait until another large batch may be in memory.
+
+    All callers with the same `count` share that many slots. Only work that can pause needs one.
+    """
     with contextlib.ExitStack() as undo:
+        if pace is PAUSING_PACE:
+            key = asyncio.get_running_loop(), count
+            semaphore = _decompression_semaphores.setdefault(key, asyncio.Semaphore(count))
 
-        async def acquire() -> None:
-            await semaphore.acquire()
-            undo.callback(semaphore.release)
+            async def acquire() -> None:
+                await semaphore.acquire()
+                undo.callback(semaphore.release)
 
-        wait(acquire())  # `wait` may raise even after the acquisition; `undo` then releases
+            wait(acquire())  # `wait` may raise even after the acquisition; `undo` then releases
         yield

@@ -5,8 +5,8 @@ and at once if possible. A batch may have to wait before its append:
 
 - for its partition, if that is new (new_partitions.py),
 - for a disk whose queued writes are far behind (at most once in a request), or
-- until its records are decompressed, and validated if the topic's settings require that
-  (storage/log/message_rules.py, broker/schemas/validation.py).
+- until its records are decompressed and validated (storage/log/message_rules.py,
+  broker/schemas/validation.py).
 
 The first attempt raises `WorkTooLong` at such a batch. The request then continues with that batch
 inside a `Work`, which runs a function in *slices* and lets other tasks run between them. The
@@ -48,7 +48,6 @@ from ottla.protocol.messages.produce_response import (
 )
 from ottla.record.batch import (
     ATTRIBUTES_POSITION,
-    COMPRESSION_MASK,
     HEADER_SIZE,
     TRANSACTIONAL_BIT,
     read_header,
@@ -156,7 +155,7 @@ class PendingProduce:
     """The number of waiting batches, plus one until `when_done` is called."""
     _may_wait_for_disk = True
     _brief_pace: BriefPace | None = None
-    """Bounds the decompression of all batches together in the first attempt."""
+    """Bounds the checks of all batches together in the first attempt."""
     _new_partitions: NewPartitionWait | None = None
 
     def __init__(
@@ -297,7 +296,7 @@ class PendingProduce:
         if services.metadata.state.mirrored_topics:
             services.metadata.state.check_not_mirrored(partition.topic_id)
         prepared = None
-        if log is not None:
+        if log is not None and partition.is_leader:
             prepared = self._decode_and_validate_records(partition, log, records, pace)
         # A batch must not overtake an earlier batch of its producer that was refused.
         if services.refused_batches.refusals:
@@ -309,21 +308,14 @@ class PendingProduce:
 
     def _decode_and_validate_records(
         self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
-    ) -> PreparedBatch | None:
-        """Decompress the records, and validate them if the topic's settings require that."""
-        prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
-        if needs_slow_preparation(records, log.config, timestamp_ms) and partition.is_leader:
-            if pace is None:
-                raise WorkTooLong
-            prepared = prepare(records, log.config, timestamp_ms, pace)
-        elif (
-            len(records) >= HEADER_SIZE
-            and records[_ATTRIBUTES_LOW_BYTE_POSITION] & COMPRESSION_MASK
-            and partition.is_leader
-        ):
-            self._brief_pace = self._brief_pace or BriefPace()
-            prepared = prepare(records, log.config, timestamp_ms, pace or self._brief_pace)
-        if not log.config.schema_rules or not partition.is_leader:
+    ) -> PreparedBatch:
+        """Decompress the records, and validate them."""
+        timestamp_ms = self._services.clock.timestamp_ms()
+        if pace is None and needs_slow_preparation(records, log.config, timestamp_ms):
+            raise WorkTooLong
+        self._brief_pace = self._brief_pace or BriefPace()
+        prepared = prepare(records, log.config, timestamp_ms, pace or self._brief_pace)
+        if not log.config.schema_rules:
             return prepared
         if self._services.schemas is None:  # the node is still starting
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)

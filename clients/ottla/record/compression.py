@@ -21,8 +21,7 @@ Framing, as the Java client writes and reads it:
 from __future__ import annotations
 
 import mmap
-import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from functools import cache
 from struct import Struct
@@ -167,49 +166,40 @@ def decompress_to_view(
         raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
 
 
-def decompressed_size(
-    data: Buffer,
-    codec: Compression,
-    scratch: memoryview | None,
-    step: Callable[[int], None] = lambda _: None,
-) -> int:
-    """Decompress `data`, discard the output, and return its size. `codec` must not be NONE.
+def decompress_with_buffer(
+    data: Buffer, codec: Compression, buffer: memoryview, step: Callable[[int], None]
+) -> Buffer:
+    """Decompress `data`, and return the output, which may be a view of `buffer`.
 
-    Raises DecodeError if the input is damaged, and TooLarge if the output does not fit into
-    `scratch`. Without `scratch`, the output has no limit, and is not kept in memory as a whole.
-    `step` is called with 1 for each snappy block.
+    `codec` must not be NONE. `step` is called with 1 for each snappy block. Raises DecodeError if
+    the input is damaged, and TooLarge if the output does not fit into `buffer`.
     """
     try:
         if codec is Compression.SNAPPY:
-            return _snappy_decompressed_size(memoryview(data), scratch, step)
-        if scratch is None:
-            return _decompress_into(data, codec, cramjam.File(os.devnull))
-        if codec is Compression.LZ4 and (
-            content := lz4.decompress_single_block(data, len(scratch))
-        ):
-            return len(content)
-        return _decompress_into(data, codec, scratch)
+            is_xerial = bytes(data[: len(_XERIAL_MAGIC)]) == _XERIAL_MAGIC
+            blocks = _xerial_blocks(memoryview(data)) if is_xerial else (data,)
+            return _decompress_snappy_blocks(blocks, buffer, step)
+        if codec is Compression.LZ4 and (content := lz4.decompress_single_block(data, len(buffer))):
+            return content
+        return buffer[: _decompress_into(data, codec, buffer)]
     except cramjam.DecompressionError as error:
-        has_buffer = scratch is not None and codec is not Compression.SNAPPY
-        if has_buffer and str(error) == _buffer_full_error_text(codec):
-            raise TooLarge("the records do not fit into the buffer") from None
+        if codec is not Compression.SNAPPY and str(error) == _buffer_full_error_text(codec):
+            raise _too_large_error(len(buffer)) from None
         raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
 
 
-def _snappy_decompressed_size(
-    data: memoryview, scratch: memoryview | None, step: Callable[[int], None]
-) -> int:
-    """Decompress block by block. A block has at most _SNAPPY_RATIO_MAX times its own size."""
-    is_xerial = bytes(data[: len(_XERIAL_MAGIC)]) == _XERIAL_MAGIC
-    limit, total = len(data) * _SNAPPY_RATIO_MAX if scratch is None else len(scratch), 0
-    for block in _xerial_blocks(data) if is_xerial else (data,):
-        size = _snappy_declared_size(block, 1 << 32)
-        if (total := total + size) > limit:
-            raise _too_large_error(limit)
-        output = new_buffer(size) if scratch is None else scratch[:size]
-        cramjam.snappy.decompress_raw_into(block, output)
+def _decompress_snappy_blocks(
+    blocks: Iterable[Buffer], buffer: memoryview, step: Callable[[int], None] = lambda _: None
+) -> memoryview:
+    """Decompress raw blocks into `buffer`, and return the part that they fill."""
+    end = 0
+    for block in blocks:
+        start, end = end, end + _snappy_declared_size(block, len(buffer))
+        if end > len(buffer):
+            raise _too_large_error(len(buffer))
+        cramjam.snappy.decompress_raw_into(block, buffer[start:end])
         step(1)
-    return total
+    return buffer[:end]
 
 
 def new_buffer(size: int) -> memoryview:
@@ -249,7 +239,7 @@ def _decompress_with_growing_buffer(
         return output[:written]
 
 
-def _decompress_into(data: Buffer, codec: Compression, output: memoryview | cramjam.File) -> int:
+def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> int:
     if codec is Compression.GZIP:
         return cramjam.gzip.decompress_into(data, output)
     if codec is Compression.LZ4:
@@ -334,20 +324,12 @@ def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
     only_block = data[_XERIAL_FIRST_BLOCK_POSITION:]
     if only_block and _INT32_STRUCT.unpack_from(data, len(_XERIAL_HEADER))[0] == len(only_block):
         return _decompress_snappy(only_block, limit)
-    blocks: list[tuple[memoryview, int]] = []
     total = 0
     for block in _xerial_blocks(data):
-        size = _snappy_declared_size(block, limit)
-        blocks.append((block, size))
-        total += size
+        total += _snappy_declared_size(block, limit)
         if total > limit:
             raise _too_large_error(limit)
-    output = new_buffer(total)
-    written = 0
-    for block, size in blocks:
-        cramjam.snappy.decompress_raw_into(block, output[written : written + size])
-        written += size
-    return output
+    return _decompress_snappy_blocks(_xerial_blocks(data), new_buffer(total))
 
 
 def _xerial_blocks(data: memoryview) -> Iterator[memoryview]:

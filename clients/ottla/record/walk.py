@@ -16,6 +16,7 @@ from ottla.record.compression import Buffer
 
 NO_TIMESTAMP = -1
 _RECORDS_PER_STEP = 128
+_INT32_BYTES_MAX = 5
 _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
 
@@ -49,18 +50,18 @@ def walk_records(
         for number in range(header.record_count):
             if number and not number % _RECORDS_PER_STEP:
                 on_step(_RECORDS_PER_STEP)
-            length, cursor = read_varint(data, cursor)
+            length, cursor = _read_int32(data, cursor)
             record_end = cursor + length
             timestamp_delta, cursor = read_varint(data, cursor + 1)  # 1: attributes, unused
-            offset_delta, cursor = read_varint(data, cursor)
+            offset_delta, cursor = _read_int32(data, cursor)
             if offset_delta != number:
                 raise DecodeError(f"record {number} has offset delta {offset_delta}")
-            key_length, cursor = read_varint(data, cursor)
+            key_length, cursor = _read_length(data, cursor)
             if key_length >= 0:
                 cursor += key_length
             else:
                 without_key += 1
-            value_length, cursor = read_varint(data, cursor)
+            value_length, cursor = _read_length(data, cursor)
             if value_length >= 0:
                 cursor += value_length
             cursor = _skip_headers(data, cursor, on_step) if data[cursor] else cursor + 1
@@ -93,18 +94,34 @@ def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> 
 
     `cursor` is the position of their count.
     """
-    count, cursor = read_varint(data, cursor)
+    count, cursor = _read_int32(data, cursor)
     if count < 0:
         raise DecodeError(f"a record claims {count} headers")
     # A header has at least two bytes, so a count that is too high soon raises IndexError.
     for number in range(count):
         if not number % _RECORDS_PER_STEP:
             on_step(min(count, _RECORDS_PER_STEP))
-        length, cursor = read_varint(data, cursor)
+        length, cursor = _read_int32(data, cursor)
         if length < 0:
             raise DecodeError("a record header has no key")
         # Skip the header's key, and read the length of its value.
-        length, cursor = read_varint(data, cursor + length)
+        length, cursor = _read_length(data, cursor + length)
         if length > 0:
             cursor += length
     return cursor
+
+
+def _read_length(data: Buffer, cursor: int) -> tuple[int, int]:
+    """Read the length of a key or a value. Only -1 means null: librdkafka fails at a lower one."""
+    length, end = _read_int32(data, cursor)
+    if length < -1:
+        raise DecodeError(f"a key or a value claims {length} bytes")
+    return length, end
+
+
+def _read_int32(data: Buffer, cursor: int) -> tuple[int, int]:
+    """Read a varint that Java reads as 32 bits. Java fails at a longer one, whatever its value."""
+    value, end = read_varint(data, cursor)
+    if end - cursor > _INT32_BYTES_MAX:
+        raise DecodeError(f"a varint of 32 bits has {end - cursor} bytes")
+    return value, end

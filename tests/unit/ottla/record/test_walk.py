@@ -61,6 +61,8 @@ RECORD = b"\x0e\x00\x00\x00\x02k\x00\x00"  # 7 bytes: attributes, 0, 0, key "k",
         (b"\x12\x00\x00\x00\x02k\x00\x02\x01\x00", "header has no key"),
         (b"\x0d\x00\x00\x00\x02k\x00\x00", "should end"),
         (b"\xff" * 11, "more than 10 bytes"),
+        (b"\x0c\x00\x00\x00\x03\x00\x00", "claims -2 bytes"),
+        (b"\x8e\x80\x80\x80\x80\x00" + RECORD[1:], "32 bits has 6 bytes"),
     ],
 )
 def test_bytes_that_are_no_records(data: bytes, reason: str) -> None:

@@ -8,12 +8,13 @@ import cramjam
 import pytest
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.record.batch import iter_records
-from ottla.record.compression import Compression, compress
+from ottla.record.batch import HEADER_SIZE, iter_records
+from ottla.record.build import build_batch
+from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Compression, compress
 from storage.config import LogConfig
 from storage.log.message_rules import prepare
 from storage.log.validation import check_replicated
-from storage.process.slicing import NEVER_PAUSING_PACE, BriefPace, WorkTooLong
+from storage.process.slicing import NEVER_PAUSING_PACE, BriefPace, Pace, WorkTooLong
 from tests.support.storage.disk import Disk
 from tests.support.storage.frames import (
     LINKED,
@@ -30,7 +31,6 @@ CODECS = [codec for codec in Compression if codec is not Compression.NONE]
 ORDINARY = LogConfig()
 COMPACTED = LogConfig(cleanup_policy=frozenset({"compact"}))
 CHECKED = LogConfig.from_topic_configs({"message.timestamp.before.max.ms": "9000000000000"})
-"""The setting that docs/reference/differences.md recommends."""
 TINY_BLOCKS = lz4_of_tiny_blocks(RECORDS[:400]) + lz4_of_tiny_blocks(RECORDS[400:])
 DEEP_DAMAGE = {
     "lz4 checksum": (WRONG_CONTENT_CHECKSUM, Compression.LZ4),
@@ -48,6 +48,17 @@ def refusal(frame: bytes, codec: Compression, config: LogConfig) -> str | None:
     except ProtocolError as error:
         return f"{error.code.name}: {error.message}"
     return None
+
+
+def records_of_size(size: int) -> bytes:
+    """Return six records of `size` bytes together, which must be well above 1 MiB."""
+
+    def build(value_size: int) -> bytes:
+        values = [b""] * 5 + [bytes(value_size)]
+        return bytes(build_batch([(b"k", value, (), NOW) for value in values])[HEADER_SIZE:])
+
+    overhead = len(build(2 << 20)) - (2 << 20)
+    return build(size - overhead)
 
 
 @pytest.mark.parametrize("config", [ORDINARY, COMPACTED], ids=["ordinary", "compacted"])
@@ -79,8 +90,9 @@ def test_an_lz4_frame_with_any_options_is_accepted_only_if_it_is_whole(options):
     assert refusal(frame, Compression.LZ4, COMPACTED) is None
     for size in range(len(frame)):
         assert refusal(frame[:size], Compression.LZ4, ORDINARY)
+    large = records_of_size(2 << 20)
     for block_size in (4, 5, 6, 7):
-        frame = lz4.compress(RECORDS * 2_000, block_linked=False, block_size=block_size, **named)
+        frame = lz4.compress(large, block_linked=False, block_size=block_size, **named)
         assert refusal(frame, Compression.LZ4, ORDINARY) is None
 
 
@@ -118,13 +130,15 @@ def test_only_a_leader_refuses_a_broken_frame(damage):
 
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
 def test_a_frame_with_too_few_bytes_for_its_records_is_refused(codec):
-    assert "6 records cannot" in (refusal(compress(b"short", codec), codec, ORDINARY) or "")
+    assert "ends beyond its batch" in (refusal(compress(RECORDS[:5], codec), codec, ORDINARY) or "")
 
 
 @pytest.mark.parametrize("size", [2 << 20, 18 << 20])
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
 def test_a_batch_of_any_decompressed_size_is_checked_to_its_end_in_a_thread(codec, size):
-    frame = compress(bytes(size), codec)
+    records = records_of_size(size)
+    assert "left over" in (refusal(compress(records + b"\0", codec), codec, ORDINARY) or "")
+    frame = compress(records, codec)
     assert refusal(frame, codec, ORDINARY) is None
     assert (refusal(frame[:-2], codec, ORDINARY) or "").startswith("INVALID_RECORD")
     with pytest.raises(WorkTooLong):
@@ -137,10 +151,39 @@ def test_raw_snappy_is_checked_too():
     assert "damaged snappy" in (refusal(frame[:-2], Compression.SNAPPY, ORDINARY) or "")
 
 
-def test_a_decompression_bomb_takes_little_memory():
+def test_records_may_decompress_to_exactly_what_a_consumer_can_read():
+    frame = compress(records_of_size(DECOMPRESSED_BYTES_MAX), Compression.ZSTD)
+    assert refusal(frame, Compression.ZSTD, ORDINARY) is None
+    longer = frame + compress(b"\0", Compression.ZSTD)
+    assert refusal(longer, Compression.ZSTD, ORDINARY) == (
+        "MESSAGE_TOO_LARGE: the records decompress to more than 134217728 bytes; "
+        "send smaller batches"
+    )
+
+
+@pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
+def test_only_a_leader_refuses_more_than_128_mib(codec):
+    part = compress(bytes(1 << 20), codec)
+    is_lz4 = codec is Compression.LZ4  # it may have only one frame
+    frame = part[:7] + part[7:-4] * 129 + part[-4:] if is_lz4 else part * 129
+    config = LogConfig(max_message_bytes=8 << 20) if codec is Compression.SNAPPY else ORDINARY
+    assert "more than 134217728 bytes" in (refusal(frame, codec, config) or "")
+    assert check_replicated(batch_of(frame, codec), 0, -1, "t-0")
+
+
+def test_a_paused_check_keeps_its_records_while_another_batch_is_checked():
+    class Interrupting(Pace):
+        def step(self, count):
+            assert refusal(compress(b"\xff" * 5_000, Compression.ZSTD), Compression.ZSTD, ORDINARY)
+
+    batch = batch_of(compress(RECORDS, Compression.ZSTD), Compression.ZSTD)
+    assert prepare(batch, ORDINARY, NOW, Interrupting()).result() is batch
+
+
+def test_a_decompression_bomb_is_refused_with_bounded_memory():
     bomb = compress(bytes(16 << 20), Compression.ZSTD) * 128  # 2 GiB
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    assert refusal(bomb, Compression.ZSTD, ORDINARY) is None
+    assert (refusal(bomb, Compression.ZSTD, ORDINARY) or "").startswith("MESSAGE_TOO_LARGE")
     unit_bytes = 1 if sys.platform == "darwin" else 1024
     assert (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) * unit_bytes < 200 << 20
 

@@ -13,6 +13,7 @@ from ottla.record.build import BatchBuilder, build_batch
 from ottla.record.compression import Compression
 from storage.config import LogConfig, TimestampType
 from storage.log.message_rules import apply_topic_rules, decompressed_bytes_max
+from tests.support.storage.disk import Disk
 
 NOW = 1_700_000_000_000
 HOUR = 3_600_000
@@ -79,11 +80,11 @@ def test_how_far_in_the_past_a_time_may_lie() -> None:
     assert str(NOW - 1_001) in error.message
 
 
-def test_a_header_that_understates_its_times_is_found_out_where_records_are_looked_at() -> None:
+def test_a_header_that_understates_its_times_is_found_out() -> None:
     batch = bytearray(records(NOW, NOW + HOUR + 1))
     struct.pack_into(">q", batch, 35, NOW)
     struct.pack_into(">I", batch, 17, crc32c(batch[21:]))
-    assert named(refusal(memoryview(batch), SECOND_OLD)) == [1]
+    assert named(refusal(memoryview(batch), LogConfig())) == [1]
 
 
 def test_records_without_times_have_none_that_is_wrong() -> None:
@@ -155,7 +156,9 @@ def test_a_refusal_does_not_search_a_huge_batch(monkeypatch: pytest.MonkeyPatch)
 # Inside a batch
 
 
-@pytest.mark.parametrize("config", [COMPACTED, SECOND_OLD, LogConfig(compression_type="gzip")])
+@pytest.mark.parametrize(
+    "config", [LogConfig(), COMPACTED, SECOND_OLD, LogConfig(compression_type="gzip")]
+)
 def test_records_are_checked_where_they_are_looked_at(config: LogConfig) -> None:
     assert refusal(unreadable(), config).code is ErrorCode.INVALID_RECORD
     builder = BatchBuilder()
@@ -165,10 +168,10 @@ def test_records_are_checked_where_they_are_looked_at(config: LogConfig) -> None
     assert (gap.code, gap.message) == (ErrorCode.INVALID_RECORD, "record 1 has offset delta 2")
 
 
-@pytest.mark.parametrize("config", [LogConfig(), LogConfig(compression_type="uncompressed")])
-def test_and_nowhere_else(config: LogConfig) -> None:
-    batch = unreadable()
-    assert apply(batch, config)[0] is batch
+def test_and_nowhere_else() -> None:
+    log = Disk().open()
+    log.append_as_follower(unreadable())
+    assert log.log_end_offset == 1
 
 
 def test_compression_that_is_none() -> None:
@@ -177,7 +180,7 @@ def test_compression_that_is_none() -> None:
             assert refusal(unreadable(codec), COMPACTED).code is ErrorCode.INVALID_RECORD
 
 
-@pytest.mark.parametrize("config", [COMPACTED, LogConfig(compression_type="gzip")])
+@pytest.mark.parametrize("config", [LogConfig(), COMPACTED, LogConfig(compression_type="gzip")])
 def test_a_wrong_max_timestamp_is_put_right(config: LogConfig) -> None:
     batch = bytearray(records(NOW - 5, NOW - 7))
     struct.pack_into(">q", batch, 35, NOW)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from broker.api.handlers import list_offsets, produce
+from broker.api.handlers.produce_batches import Batch, PendingProduce
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
 from broker.coordinators.transactions.admission import TransactionVerifier
@@ -27,15 +28,17 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
-from ottla.record.compression import Compression
+from ottla.record.compression import Compression, compress
 from storage.process import threads
 from storage.process.slicing import PAUSING_PACE, wait
 from tests.support.broker.partitions import lead
-from tests.support.storage.frames import WRONG_CONTENT_CHECKSUM, batch_of
+from tests.support.storage.frames import RECORDS, WRONG_CONTENT_CHECKSUM, batch_of
+from tests.support.storage.odd_batches import varint
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
 
-LARGE = bytes(2 * threads.INLINE_DECOMPRESSED_BYTES_MAX)
+LARGE = bytes(1 << 20)
+"""With its key, this value is too large to be decompressed on the event loop."""
 
 
 def batch(value: bytes = LARGE, timestamp: int = TIME_MS, **options: Any) -> bytearray:
@@ -107,6 +110,59 @@ def test_an_ordinary_topic_responds_to_a_broken_frame_with_invalid_record() -> N
         reply = send(services, request(bytearray(batch_of(WRONG_CONTENT_CHECKSUM))))
         assert (await result(reply)).error_code == ErrorCode.INVALID_RECORD
         assert partition.log_end_offset == 0
+
+    asyncio.run(test())
+
+
+def ending_with(fields: bytes, length_error: int = 0, padding: int = 0) -> bytes:
+    """Return five valid records, and a sixth with `fields` as its key, value and headers."""
+    body = b"\x00\x00" + varint(5) + fields
+    return RECORDS[: len(RECORDS) // 6 * 5] + varint(len(body) + length_error, padding) + body
+
+
+NULL_FIELDS = b"\x01\x01\x00"
+MALFORMED_RECORDS = {
+    "too long": ending_with(NULL_FIELDS, length_error=1),
+    "too short": ending_with(NULL_FIELDS, length_error=-1),
+    "length of six bytes": ending_with(NULL_FIELDS, padding=5),
+    "long key": ending_with(b"\x7e\x01\x00"),
+    "key of -2 bytes": ending_with(b"\x03\x01\x00"),
+    "long value": ending_with(b"\x01\x7e\x00"),
+    "value of -2 bytes": ending_with(b"\x01\x03\x00"),
+    "missing header": ending_with(b"\x01\x01\x02"),
+    "header without key": ending_with(b"\x01\x01\x02\x01\x01"),
+    "header value of -2 bytes": ending_with(b"\x01\x01\x02\x00\x03"),
+    "missing record": RECORDS[: len(RECORDS) // 6 * 5],
+    "extra byte": RECORDS + b"\x00",
+}
+
+
+@pytest.mark.parametrize("codec", Compression, ids=lambda codec: codec.name)
+def test_an_ordinary_topic_refuses_records_with_a_wrong_length(codec: Compression) -> None:
+    async def test() -> None:
+        services, (partition,) = broker()
+
+        async def error_code(records: bytes) -> int:
+            data = bytearray(batch_of(compress(records, codec), codec))
+            return (await result(send(services, request(data)))).error_code
+
+        for fault, records in MALFORMED_RECORDS.items():
+            assert await error_code(records) == ErrorCode.INVALID_RECORD, fault
+        assert partition.log_end_offset == 0
+        assert await error_code(ending_with(NULL_FIELDS, padding=4)) == ErrorCode.NONE
+
+    asyncio.run(test())
+
+
+def test_a_batch_of_very_many_records_is_not_checked_in_the_first_attempt() -> None:
+    async def test() -> None:
+        services, (partition,) = broker()
+        records = memoryview(build_batch([(None, None, (), TIME_MS)] * 20_000))
+        session = Session("c", "P")
+        pending = PendingProduce(services, session, 9, None, 1, 10_000, [Batch("t", 0, records)])
+        assert not pending.try_append_without_waiting()
+        assert (await result(pending.append_rest_cooperatively())).error_code == ErrorCode.NONE
+        assert partition.log_end_offset == 20_000
 
     asyncio.run(test())
 
@@ -184,9 +240,9 @@ def test_only_a_few_large_batches_are_in_memory_at_a_time(monkeypatch: pytest.Mo
         ahead: list[int] = []
         decompress = threads.decompress_to_view
 
-        def counted(*arguments: Any) -> Any:
+        def counted(*arguments: Any, **options: Any) -> Any:
             ahead.append(len(ahead) + 1 - partition.log_end_offset)
-            return decompress(*arguments)
+            return decompress(*arguments, **options)
 
         monkeypatch.setattr(threads, "decompress_to_view", counted)
         await asyncio.gather(*(result(send(services, request(batch()))) for _ in range(40)))
